@@ -89,9 +89,9 @@ def x86_64_missing() -> str | None:
 @functools.cache
 def loop_missing() -> str | None:
     """Why no disks of containers can be broken from here, or None."""
-    from splitbrain.harness.environments.docker.availability import no_loop
+    from splitbrain.harness.environments.docker.availability import why_no_loop_disks
 
-    return no_loop({"disk": "loop"})
+    return why_no_loop_disks({"disk": "loop"})
 
 
 @functools.cache
@@ -108,9 +108,9 @@ def browser_missing() -> str | None:
 @functools.cache
 def namespaces_missing() -> str | None:
     """Why no network namespace can be made, or None."""
-    from splitbrain.harness.environments.local.namespaces import missing
+    from splitbrain.harness.environments.local.namespaces import why_no_namespaces
 
-    return missing() or None
+    return why_no_namespaces() or None
 
 
 @functools.cache

@@ -5,7 +5,7 @@ import tarfile
 from collections.abc import Mapping
 from pathlib import Path
 
-from splitbrain.harness.environments.disk import checked_path
+from splitbrain.harness.environments.disk import validate_path
 
 
 def pack_files(files: Mapping[str, str | bytes | Path], prefix: str = "") -> bytes:
@@ -30,7 +30,7 @@ def write_files(files: Mapping[str, str | bytes | Path], folder: Path) -> None:
     """Write files below a folder, with the permissions that `pack_files` gives them."""
     for name, content in files.items():
         data, mode = _read(content)
-        relative = Path(checked_path(name))
+        relative = Path(validate_path(name))
         for parent in reversed(relative.parents[:-1]):
             (folder / parent).mkdir(exist_ok=True)
             (folder / parent).chmod(0o755)

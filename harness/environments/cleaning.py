@@ -32,12 +32,12 @@ def clean_remote(request: CleanupRequest) -> Iterable[str]:
     Raises:
         UsageError: No machines are named, or only one run is to be removed.
     """
-    from splitbrain.harness.environments.ssh.environment import access_of, machines_of
+    from splitbrain.harness.environments.ssh.environment import build_ssh_settings, list_machines
     from splitbrain.harness.environments.ssh.fleet import clean_machines
 
     if request.run_id:
         raise UsageError("splitbrain cleanup: --on ssh ends every run on the machines, so it does not take --run.")
-    machines = machines_of(request.options)
+    machines = list_machines(request.options)
     if not machines:
         raise UsageError("splitbrain cleanup: --on ssh needs machines; name them with --machines or --machines-file.")
-    return clean_machines(machines, access_of(request.options))
+    return clean_machines(machines, build_ssh_settings(request.options))

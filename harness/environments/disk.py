@@ -18,7 +18,7 @@ from pathlib import Path, PurePosixPath
 
 
 @functools.lru_cache(maxsize=1024)
-def checked_path(path: str) -> str:
+def validate_path(path: str) -> str:
     """Return the path if it is normalized, relative and inside the disk; raise ValueError otherwise."""
     if not path or PurePosixPath(path).is_absolute() or ".." in path.split("/") or str(PurePosixPath(path)) != path:
         raise ValueError(f"{path!r} is not a valid path on this disk: use a relative, '/'-separated path without '..'.")
@@ -69,7 +69,7 @@ class RealDisk:
         return sorted(path.relative_to(self._root).as_posix() for path in self._root.rglob("*") if path.is_file())
 
     def _resolve(self, path: str) -> Path:
-        return self._root / checked_path(path)
+        return self._root / validate_path(path)
 
     def _prepare(self, path: str) -> Path:
         """Resolve a path, and create its parent folders."""

@@ -95,7 +95,7 @@ def examine_local(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
 
 def examine_machines(options: Mapping[str, Any]) -> list[Diagnosis]:
     """The environment `ssh`: each machine that is named, as it answers now, and the faults."""
-    from splitbrain.harness.environments.ssh.environment import SshEnvironment, access_of, machines_of
+    from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
     from splitbrain.harness.environments.ssh.inspection import inspect_machines
 
     environment = SshEnvironment()
@@ -103,7 +103,7 @@ def examine_machines(options: Mapping[str, Any]) -> list[Diagnosis]:
         what, _, remedy = reason.partition("; ")
         machines = [Diagnosis("ssh", "machines", False, what, remedy or "correct it")]
     else:
-        seen = inspect_machines(machines_of(options), access_of(options))
+        seen = inspect_machines(list_machines(options), build_ssh_settings(options))
         machines = [Diagnosis("ssh", host.name, not host.lacks, host.description, host.lacks) for host in seen]
     return [*machines, *_check_faults(environment, options)]
 
@@ -179,12 +179,12 @@ def _not_tried(capability: str) -> Diagnosis:
 
 
 def _check_netem(client: DockerClient) -> Diagnosis:
-    from splitbrain.harness.environments.docker.availability import refused
+    from splitbrain.harness.environments.docker.availability import find_option_problem
     from splitbrain.harness.environments.docker.trials import find_node_image
 
     if find_node_image(client) is None:
         return _not_tried("--links netem")
-    problem, _, remedy = (refused({"links": "netem"}) or "").removeprefix("--links netem: ").partition("; ")
+    problem, _, remedy = (find_option_problem({"links": "netem"}) or "").removeprefix("--links netem: ").partition("; ")
     return Diagnosis("docker", "--links netem", not problem, problem or "the kernel can shape links", remedy, "extra")
 
 

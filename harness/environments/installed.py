@@ -9,7 +9,7 @@ from splitbrain.harness.interfaces.product_protocol import Node, Start
 from splitbrain.harness.interfaces.system import System
 
 
-def search_path_of(system: System) -> list[str]:
+def expand_search_path(system: System) -> list[str]:
     """The folders to search before PATH, with the system's version filled in."""
     return [folder.replace("{version}", system.version) for folder in system.search_path]
 
@@ -21,7 +21,7 @@ def build_command(system: System, node: Node, start: Start, words: Sequence[str]
         environment=dict(start.environment),
         user=start.user,
         folder=start.working_directory or node.files,
-        search_path=search_path_of(system),
+        search_path=expand_search_path(system),
         stop_signal=start.stop_signal,
     )
 

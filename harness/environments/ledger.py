@@ -36,7 +36,7 @@ from splitbrain.harness.base import commands
 from splitbrain.harness.base.clock import sleep_s
 from splitbrain.harness.base.errors import InfrastructureError
 
-Kind = Literal["link", "namespace", "folder"]
+ResourceKind = Literal["link", "namespace", "folder"]
 NO_RUN: Final = "work"
 """The run id of temporary things that belong to no stored run."""
 MOUNTS: Final = Path("/proc/self/mountinfo")
@@ -47,7 +47,7 @@ RETRIES_S: Final = (0.0, 0.05, 0.2, 0.5)
 class LedgerEntry(msgspec.Struct, frozen=True):
     """One line of a ledger: a resource that is about to be created."""
 
-    kind: Kind
+    kind: ResourceKind
     name: str
 
 
@@ -81,7 +81,7 @@ class Ledger:
         with self._file:
             _remove_all(self._path)
 
-    def add(self, kind: Kind, name: str) -> None:
+    def add(self, kind: ResourceKind, name: str) -> None:
         """Record a resource before creating it."""
         line = msgspec.json.encode(LedgerEntry(kind, name)) + b"\n"
         try:
@@ -127,9 +127,9 @@ def remove_leftovers(run_id: str | None = None, everything: bool = False) -> Ite
         InfrastructureError: Something could not be removed. Its ledger is kept, and the other ledgers are cleaned.
     """
     failures = []
-    for folder in filter(_is_private, _candidate_folders()):
+    for folder in filter(_is_private, _list_candidate_folders()):
         for path in sorted(folder.glob("*.jsonl")):
-            if run_id in (None, _run_of(path)):
+            if run_id in (None, _parse_run_id(path)):
                 try:
                     yield from _remove_unless_alive(path, everything)
                 except InfrastructureError as error:
@@ -145,7 +145,7 @@ def _remove_unless_alive(path: Path, everything: bool) -> list[str]:
     return []
 
 
-def _run_of(path: Path) -> str:
+def _parse_run_id(path: Path) -> str:
     return path.name.rpartition("-")[0]
 
 
@@ -160,7 +160,7 @@ def _try_lock(file: IO[bytes]) -> bool:
 
 def _remove_all(path: Path) -> list[str]:
     """Remove everything that a ledger lists, and then the ledger."""
-    run = _run_of(path)
+    run = _parse_run_id(path)
     removed = []
     failures = []
     # Links first: the kernel removes a deleted namespace's links only some time later.
@@ -212,9 +212,9 @@ def _remove_folder(name: str) -> bool:
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
         return False
     folder = folder.resolve()
-    for mount_point in mounted_below(str(folder)):
+    for mount_point in list_mounts_below(str(folder)):
         commands.run(["umount", "--lazy", mount_point])
-    for device in _loop_devices(folder):
+    for device in _find_loop_devices(folder):
         commands.run(["losetup", "--detach", device])
     for pause_s in RETRIES_S:
         sleep_s(pause_s)
@@ -224,7 +224,7 @@ def _remove_folder(name: str) -> bool:
     raise InfrastructureError(f"The folder {folder} could not be removed.")
 
 
-def mounted_below(folder: str) -> list[str]:
+def list_mounts_below(folder: str) -> list[str]:
     """The mount points at or below a folder, most recent first."""
     points = []
     for line in MOUNTS.read_bytes().splitlines() if MOUNTS.exists() else ():
@@ -234,14 +234,14 @@ def mounted_below(folder: str) -> list[str]:
     return [point for point in reversed(points) if f"{point}/".startswith(f"{folder.rstrip('/')}/")]
 
 
-def _loop_devices(folder: Path) -> Iterator[str]:
+def _find_loop_devices(folder: Path) -> Iterator[str]:
     for file in Path("/sys/block").glob("loop*/loop/backing_file"):
         with contextlib.suppress(OSError):  # it was detached meanwhile
             if file.read_text().startswith(f"{folder}/"):
                 yield f"/dev/{file.parts[3]}"
 
 
-_REMOVERS: Final[dict[Kind, tuple[str, Callable[[str], bool]]]] = {
+_REMOVERS: Final[dict[ResourceKind, tuple[str, Callable[[str], bool]]]] = {
     "link": (r"sb[0-9a-f]{6}\d{1,3}", _remove_link),
     "namespace": (r"splitbrain-[\w.-]+", _remove_namespace),
     "folder": (r"/(?:.*/)?splitbrain-[\w.-]+", _remove_folder),
@@ -254,18 +254,18 @@ _REMOVERS: Final[dict[Kind, tuple[str, Callable[[str], bool]]]] = {
 
 def _choose_folder() -> Path:
     """Return the first candidate folder that is private and writable, creating it if necessary."""
-    for folder in _candidate_folders():
+    for folder in _list_candidate_folders():
         with contextlib.suppress(OSError):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         if _is_private(folder) and os.access(folder, os.W_OK):
             return folder
     raise InfrastructureError(
         "There is no safe place to write down what this run makes: none of"
-        f" {', '.join(map(str, _candidate_folders()))} is a folder of yours with mode 0700."
+        f" {', '.join(map(str, _list_candidate_folders()))} is a folder of yours with mode 0700."
     )
 
 
-def _candidate_folders() -> list[Path]:
+def _list_candidate_folders() -> list[Path]:
     """$XDG_STATE_HOME (by default in the home folder), then the temporary folder.
 
     The home folder comes from the password database: under `sudo`, $HOME may belong to another user.

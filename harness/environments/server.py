@@ -95,11 +95,11 @@ def extend_path(path: str, search_path: Sequence[str]) -> str:
     """Put the folders of `search_path` before a PATH. Of those that match one glob, the newest version comes first."""
     folders = []
     for pattern in search_path:
-        folders += sorted(glob.glob(pattern), key=_numbers_in, reverse=True)  # noqa: PTH207 (the pattern is absolute)
+        folders += sorted(glob.glob(pattern), key=_extract_numbers, reverse=True)  # noqa: PTH207 (the pattern is absolute)
     return os.pathsep.join([*folders, path, *SYSTEM_PATH])
 
 
-def _numbers_in(text: str) -> list[int]:
+def _extract_numbers(text: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", text)]
 
 
@@ -133,7 +133,7 @@ def has_other_users() -> bool:
     return sum(int(line.split()[2]) for line in ranges) > 1
 
 
-def become(user: str) -> None:
+def switch_user(user: str) -> None:
     """Change the user of this process, as far as it can be changed."""
     if not user or os.geteuid() != 0:
         return
@@ -153,7 +153,7 @@ def become(user: str) -> None:
 
 
 def give_folder(folder: str, user: str) -> None:
-    """Make a folder belong to the user that `become` changes to."""
+    """Make a folder belong to the user that `switch_user` changes to."""
     if user and has_other_users():
         os.chown(folder, *find_user(user))
 
@@ -161,7 +161,7 @@ def give_folder(folder: str, user: str) -> None:
 # ── processes ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def stat(pid: int | str) -> list[str]:
+def read_stat(pid: int | str) -> list[str]:
     """The fields of /proc/PID/stat from the state letter on; [] where there is no such process."""
     try:
         with open(f"{PROC}/{pid}/stat", "rb", buffering=0) as file:  # noqa: PTH123 (several times as fast as pathlib)
@@ -170,13 +170,13 @@ def stat(pid: int | str) -> list[str]:
         return []
 
 
-def descendants(keeper: int) -> dict[int, str]:
+def find_descendants(keeper: int) -> dict[int, str]:
     """The state letter of every living descendant of a process, by pid, except those in its own session.
 
     A program has a session of its own. So `keeper` may also be the tracer above a keeper (`file_calls.py`).
     """
     names = os.listdir(PROC)  # noqa: PTH208 (faster than pathlib)
-    fields = {int(name): status for name in names if name.isdecimal() and (status := stat(name))}
+    fields = {int(name): status for name in names if name.isdecimal() and (status := read_stat(name))}
     children: dict[int, list[int]] = {}
     for pid, status in fields.items():
         children.setdefault(int(status[1]), []).append(pid)
@@ -192,35 +192,35 @@ def descendants(keeper: int) -> dict[int, str]:
 
 
 def is_descendant(pid: int, keeper: int) -> bool:
-    """Whether a process descends from another. Unlike `descendants`, this does not read every process."""
-    while status := stat(pid):
+    """Whether a process descends from another. Unlike `find_descendants`, this does not read every process."""
+    while status := read_stat(pid):
         pid = int(status[1])
         if pid == keeper:
             return True
     return False
 
 
-def state(keeper: int) -> Literal["running", "paused", "stopped"]:
+def read_state(keeper: int) -> Literal["running", "paused", "stopped"]:
     """What the server does: "paused" only if every process is stopped, "stopped" only if none lives."""
-    return state_of(descendants(keeper))
+    return summarize_state(find_descendants(keeper))
 
 
-def state_of(family: dict[int, str]) -> Literal["running", "paused", "stopped"]:
-    """Like `state`, from the result of `descendants`."""
+def summarize_state(family: dict[int, str]) -> Literal["running", "paused", "stopped"]:
+    """Like `read_state`, from the result of `find_descendants`."""
     letters = family.values()
     if not letters:
         return "stopped"
     return "paused" if all(letter in STOPPED for letter in letters) else "running"
 
 
-def send(pids: Iterable[int], number: signal.Signals) -> None:
+def send_signal(pids: Iterable[int], number: signal.Signals) -> None:
     """Signal those of the processes that still exist."""
     for pid in pids:
         with contextlib.suppress(OSError):
             os.kill(pid, number)
 
 
-def strike(keeper: int, number: signal.Signals) -> None:
+def signal_all(keeper: int, number: signal.Signals) -> None:
     """Signal all of the server's processes until each is in the expected state.
 
     Raises:
@@ -229,7 +229,7 @@ def strike(keeper: int, number: signal.Signals) -> None:
     settled = 0  # require two clean scans in a row: one may miss a process that was just forked or adopted
     left: list[int] = []
     for attempt in range(TRIES):
-        family = descendants(keeper)
+        family = find_descendants(keeper)
         if number == signal.SIGKILL or attempt == 0:  # a traced process looks stopped during a call
             left = list(family)
         else:
@@ -237,7 +237,7 @@ def strike(keeper: int, number: signal.Signals) -> None:
         settled = 0 if left else settled + 1
         if settled == 2:
             return
-        send(left, number)
+        send_signal(left, number)
         if left:
             time.sleep(PAUSE_S)
     raise TimeoutError(f"{number.name} did not work on the server's processes {' '.join(map(str, left))}")
@@ -251,7 +251,7 @@ def kill_orphans(log: Path) -> None:
         for process in PROC.glob("[0-9]*"):
             with contextlib.suppress(OSError):
                 if log in ((process / "fd/1").readlink(), (process / "fd/2").readlink()):
-                    orphans |= {int(process.name), *descendants(int(process.name))}
+                    orphans |= {int(process.name), *find_descendants(int(process.name))}
         if not orphans:
             return
         for pid in orphans:
@@ -260,18 +260,18 @@ def kill_orphans(log: Path) -> None:
         time.sleep(PAUSE_S)
 
 
-def act(keeper: int, action: str) -> None:
+def apply_action(keeper: int, action: str) -> None:
     """Kill, stop, pause or resume all processes of a keeper."""
     if action != "stop":
-        strike(keeper, SIGNALS[action])
+        signal_all(keeper, SIGNALS[action])
         return
     with contextlib.suppress(ProcessLookupError):
         os.kill(keeper, signal.SIGTERM)
     for _ in range(TRIES):
-        if state(keeper) == "stopped":
+        if read_state(keeper) == "stopped":
             return
         time.sleep(PAUSE_S)
-    strike(keeper, signal.SIGKILL)
+    signal_all(keeper, signal.SIGKILL)
 
 
 def keep(command: ServerCommand, started: Callable[[], object]) -> int:
@@ -287,7 +287,7 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
             env=environment,
             cwd=command.folder,
             start_new_session=True,
-            preexec_fn=partial(become, command.user),
+            preexec_fn=partial(switch_user, command.user),
         )
     except (OSError, subprocess.SubprocessError) as error:
         os.write(1, f"{command.words[0]} cannot be started: {error}\n".encode())
@@ -304,10 +304,10 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
             continue
         code = 128 + os.WTERMSIG(status) if os.WIFSIGNALED(status) else os.WEXITSTATUS(status)
         first.returncode = code
-        if left := descendants(os.getpid()):
+        if left := find_descendants(os.getpid()):
             os.write(1, f"The server's first process ended, so the {len(left)} others are killed.\n".encode())
             with contextlib.suppress(TimeoutError):  # one that waits for a hung disk dies later
-                strike(os.getpid(), signal.SIGKILL)
+                signal_all(os.getpid(), signal.SIGKILL)
 
 
 def _signal_group(leader: int, number: signal.Signals) -> None:
@@ -315,19 +315,19 @@ def _signal_group(leader: int, number: signal.Signals) -> None:
         os.killpg(leader, number)
 
 
-def keep_with(parent: int, command: ServerCommand) -> int:
+def keep_while_parent_lives(parent: int, command: ServerCommand) -> int:
     """As `keep`, for a command that must not outlive the process that started its keeper."""
-    signal.signal(signal.SIGHUP, lambda *_: strike(os.getpid(), signal.SIGKILL))
+    signal.signal(signal.SIGHUP, lambda *_: signal_all(os.getpid(), signal.SIGKILL))
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGHUP, 0, 0, 0)
     if parent not in (0, os.getppid()):
         return CANNOT_START
     return keep(command, lambda: None)
 
 
-def keep_for(seconds: float, command: ServerCommand) -> int:
+def keep_with_timeout(seconds: float, command: ServerCommand) -> int:
     """As `keep`, for a command that is killed after a time, or by the verb `kill`."""
     name = f"command-{os.getpid()}"
-    signal.signal(signal.SIGALRM, lambda *_: strike(os.getpid(), signal.SIGKILL))
+    signal.signal(signal.SIGALRM, lambda *_: signal_all(os.getpid(), signal.SIGKILL))
     signal.setitimer(signal.ITIMER_REAL, seconds)
     try:
         return keep(command, partial(write_pid_file, name))
@@ -391,7 +391,7 @@ def format_exit(name: str) -> str:
 def write_pid_file(name: str) -> None:
     """Atomically record the keeper's pid and start time."""
     temporary = RUN_FOLDER / f"{name}.new"
-    temporary.write_text(f"{os.getpid()} {stat(os.getpid())[19]}\n")
+    temporary.write_text(f"{os.getpid()} {read_stat(os.getpid())[19]}\n")
     temporary.replace(RUN_FOLDER / f"{name}.pid")
 
 
@@ -401,14 +401,14 @@ def read_pid_file(name: str) -> int:
         number, started = (RUN_FOLDER / f"{name}.pid").read_text().split()
     except (OSError, ValueError):
         return 0
-    fields = stat(number)
+    fields = read_stat(number)
     return int(number) if fields and fields[0] not in ENDED and fields[19] == started else 0
 
 
 def control(verb: str, name: str) -> None:
     """Run a verb that takes only the name of a program."""
     keeper = read_pid_file(name)
-    now = state(keeper) if keeper else "stopped"
+    now = read_state(keeper) if keeper else "stopped"
     if verb == "state":
         sys.stdout.write(f"{now}\n")
     elif verb == "start":
@@ -419,7 +419,7 @@ def control(verb: str, name: str) -> None:
         if now == "stopped":
             sys.stdout.buffer.write(format_exit(name).encode())
     elif now != "stopped":
-        act(keeper, verb)
+        apply_action(keeper, verb)
 
 
 def _read_command() -> ServerCommand:
@@ -429,9 +429,9 @@ def _read_command() -> ServerCommand:
 def main(verb: str, arguments: Sequence[str]) -> int:
     """Run one of the commands in the module docstring, and return the exit status."""
     if verb == "attend":
-        return keep_with(int(arguments[0]), _read_command())
+        return keep_while_parent_lives(int(arguments[0]), _read_command())
     if verb == "run":
-        return keep_for(float(arguments[0]), _read_command())
+        return keep_with_timeout(float(arguments[0]), _read_command())
     if verb == "missing":
         sys.stdout.write(find_missing(**json.load(sys.stdin.buffer)))
     elif verb == "own":

@@ -45,7 +45,7 @@ LOG: Final = logging.getLogger("servers")
 
 
 @dataclass(frozen=True)
-class Exit:
+class ProgramExit:
     """How a program ended.
 
     Attributes:
@@ -68,7 +68,7 @@ class ExpectedState(Enum):
 
 
 @dataclass
-class Program:
+class SupervisedProgram:
     """What the harness knows about one program of a node.
 
     Attributes:
@@ -134,7 +134,7 @@ class SupervisedNode(ABC):
         self.has_data = False
         self.first_launch_ns = 0
         self.members = Members(())
-        self.programs = {program: Program(program) for program in system.programs}
+        self.programs = {program: SupervisedProgram(program) for program in system.programs}
         self.exits: list[ServerExit] = []
         self.host_folders: Sequence[Path] = ()
         self.clock_environment: Mapping[str, str] = {}
@@ -237,7 +237,7 @@ class SupervisedNode(ABC):
                     self._full_disk = f"This machine's disk is full, so servers cannot write: make room in {folder}."
         return self._full_disk
 
-    def select(self, program: str) -> list[Program]:
+    def select(self, program: str) -> list[SupervisedProgram]:
         """The program of that name; all programs for ""."""
         return [self.programs[program]] if program else list(self.programs.values())
 
@@ -286,7 +286,7 @@ class SupervisedNode(ABC):
         """Ask the operating system; "stopped" if the program was never started"""
 
     @abstractmethod
-    async def _find_exit(self, program: str) -> Exit | None:
+    async def _find_exit(self, program: str) -> ProgramExit | None:
         """How a program that was started has ended; None while it runs."""
 
     @abstractmethod
@@ -295,7 +295,7 @@ class SupervisedNode(ABC):
 
     # ── starting ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _start_programs(self, programs: Sequence[Program]) -> None:
+    async def _start_programs(self, programs: Sequence[SupervisedProgram]) -> None:
         if not programs:
             return
         if full_disk := self.find_full_disk():  # its data may be damaged, and the server would be blamed
@@ -341,7 +341,7 @@ class SupervisedNode(ABC):
                 raise SetupError(f"{where} waits for the port {start.ready_port!r}, which is not in `ports`.")
         return {name: starts[name] for name in names}
 
-    async def _run_before(self, program: Program, start: Start) -> None:
+    async def _run_before(self, program: SupervisedProgram, start: Start) -> None:
         try:
             for command in start.before:
                 await self._run_to_end(program.name, start, command, BEFORE_S)
@@ -351,7 +351,7 @@ class SupervisedNode(ABC):
                 await self._wipe()  # else the next start would take half-made files for data
             raise SetupError(str(error)) from error
 
-    async def _wait_for_port(self, program: Program) -> None:
+    async def _wait_for_port(self, program: SupervisedProgram) -> None:
         """Wait until the program listens. If it exits instead, whoever waits for the cluster reports that."""
         port = self.ports[program.start.ready_port]
         timeout_s = self.system.patience.start_s
@@ -373,16 +373,16 @@ class SupervisedNode(ABC):
                 each.phase = ExpectedState.DOWN
             await self._signal_all(programs, action)
 
-    async def _signal_all(self, programs: Iterable[Program], action: Action) -> None:
+    async def _signal_all(self, programs: Iterable[SupervisedProgram], action: Action) -> None:
         await asyncio.gather(*(self._signal(program.name, action) for program in programs))
 
-    async def _needs_attention(self, program: Program) -> bool:
+    async def _needs_attention(self, program: SupervisedProgram) -> bool:
         """Look without the lock, so that a slow node delays no fault."""
         if program.phase is ExpectedState.RUNNING:
             return await self._find_exit(program.name) is not None
         return program.phase is ExpectedState.RESTART_PENDING
 
-    async def _notice_exit(self, program: Program) -> None:
+    async def _notice_exit(self, program: SupervisedProgram) -> None:
         """If a program has exited by itself, record that, and decide whether it is due for a restart."""
         if program.phase is not ExpectedState.RUNNING:
             return
@@ -414,7 +414,7 @@ class SupervisedNode(ABC):
             self._count_failure(program, _describe_exit(program, ending))
         await self._write_to_log(program.name, f"splitbrain: {program.title} exited with code {ending.code}")
 
-    def _count_failure(self, program: Program, description: str) -> None:
+    def _count_failure(self, program: SupervisedProgram, description: str) -> None:
         program.quick_exits += 1
         if program.start.restarts and program.quick_exits < QUICK_EXITS_MAX:
             program.phase = ExpectedState.RESTART_PENDING
@@ -423,7 +423,7 @@ class SupervisedNode(ABC):
         if self.members.formed:  # before that, the set-up fails with the same words
             LOG.warning("%s: %s", self.name, description)
 
-    async def _restart_due(self, programs: Iterable[Program]) -> None:
+    async def _restart_due(self, programs: Iterable[SupervisedProgram]) -> None:
         for program in programs:
             await self._notice_exit(program)
             if program.phase is not ExpectedState.RESTART_PENDING:
@@ -434,7 +434,7 @@ class SupervisedNode(ABC):
                 program.failure = f"{program.title} could not be started again: {error}"
                 self._count_failure(program, program.failure)
 
-    async def _describe_absence(self, program: Program) -> str:
+    async def _describe_absence(self, program: SupervisedProgram) -> str:
         if program.phase is ExpectedState.NEW:
             return f"{self.name}: {program.title} was never started"
         if program.will_be_restarted:
@@ -447,7 +447,7 @@ class SupervisedNode(ABC):
         return f"{self.name}: {_describe_exit(program, ending)}"
 
 
-def _describe_exit(program: Program, ending: Exit) -> str:
+def _describe_exit(program: SupervisedProgram, ending: ProgramExit) -> str:
     why = ", out of memory" if ending.out_of_memory else ""
     return f"{program.title} exited with code {ending.code}{why}: {quote_log(ending.log)}"
 

@@ -54,7 +54,7 @@ class Guard:
                 patch.setattr(multiprocessing.process.BaseProcess, "start", lambda _: self.refuse("starts a process"))
                 # To refuse plans early, `resolve` lets a process try the kernel's packet queues. Here they just work.
                 for module in ("docker.availability", "local.environment"):
-                    patch.setattr(f"splitbrain.harness.environments.{module}.no_queue", lambda: None)
+                    patch.setattr(f"splitbrain.harness.environments.{module}.why_no_queue", lambda: None)
                 # It asks the engine about its machine. Here no engine answers.
                 patch.setattr("splitbrain.harness.environments.docker.engine._ask_machine", lambda _host: None)
                 # Messages do not depend on whether the tests run on Ubuntu.

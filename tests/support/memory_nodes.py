@@ -17,7 +17,7 @@ from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import SHOW_ADDRESSES
 from splitbrain.harness.environments.docker.node_image import CHAIN, CONNECT, HEARD_FOLDER, TELL_LINKS
 from splitbrain.harness.environments.docker.rules import SAVE
-from splitbrain.harness.environments.ssh.connection import Completed
+from splitbrain.harness.environments.ssh.connection import CompletedCommand
 from splitbrain.harness.environments.ssh.node import SERVER
 
 
@@ -104,7 +104,7 @@ class MemoryRemote:
         self.name = name
         self.connected = False
 
-    async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> Completed:
+    async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> CompletedCommand:
         if self.name in self.nodes.silent | self.nodes.dead.keys():
             self.connected = False
             raise RemoteError(self.name, shlex.join(arguments), None, "cannot connect")
@@ -127,31 +127,33 @@ class MemoryRemote:
     def close(self) -> None:
         self.connected = False
 
-    def _do(self, words: list[Any], stdin: bytes) -> Completed:
+    def _do(self, words: list[Any], stdin: bytes) -> CompletedCommand:
         if words[0] == "iptables-restore":
             self.nodes.take_rules(self.name, stdin.decode())
         elif tuple(words) == SAVE:
-            return Completed(0, self.nodes.save_rules(self.name), "")
+            return CompletedCommand(0, self.nodes.save_rules(self.name), "")
         elif tuple(words) == TELL_LINKS:
             self.nodes.queues[self.name] = json.loads(stdin)["links"]
         elif words[0] == "bash":
             self.nodes.send_probe(self.name, *words[3:])
         elif tuple(words) == SHOW_ADDRESSES:
             address = self.nodes.addresses[self.name]
-            return Completed(0, f"2: eth0    inet {address}/24 brd 10.0.0.255 scope global eth0\n", "")
+            return CompletedCommand(0, f"2: eth0    inet {address}/24 brd 10.0.0.255 scope global eth0\n", "")
         elif tuple(words[: len(CONNECT)]) == CONNECT:
-            return Completed(0, " ".join(self.nodes.connect(self.name, address) for address in words[-2::-2]), "")
+            return CompletedCommand(
+                0, " ".join(self.nodes.connect(self.name, address) for address in words[-2::-2]), ""
+            )
         elif tuple(words[: len(SERVER)]) == SERVER:
             verb = words[len(SERVER)]
             command = json.loads(stdin)["words"] if verb == "start" else []
-            return Completed(0, self.nodes.serve(self.name, verb, command), "")
+            return CompletedCommand(0, self.nodes.serve(self.name, verb, command), "")
         elif words[:2] == ["ls", "-A"]:
             pass
         elif words[:2] == ["test", "-e"]:
             heard = words[2].removeprefix(f"{HEARD_FOLDER}/") in self.nodes.heard[self.name]
-            return Completed(0 if heard else 1, "", "")
+            return CompletedCommand(0 if heard else 1, "", "")
         elif words[:2] == ["rm", "--force"]:
             self.nodes.heard[self.name].remove(words[2].removeprefix(f"{HEARD_FOLDER}/"))
         else:
-            return Completed(127, "", f"{words[0]}: not found")
-        return Completed(0, "", "")
+            return CompletedCommand(127, "", f"{words[0]}: not found")
+        return CompletedCommand(0, "", "")

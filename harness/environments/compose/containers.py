@@ -25,12 +25,12 @@ from splitbrain.harness.environments.compose.guard import STOP_S
 from splitbrain.harness.environments.docker.access import has_route
 from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.environments.docker.engine import FAILURES, plain
-from splitbrain.harness.environments.docker.host import Host, why_not
+from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
+from splitbrain.harness.environments.docker.host import ContainerOnHost, why_no_host_access
 from splitbrain.harness.environments.docker.loopback import SHARED_HOST, choose_hosts, reserve_port
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node_image import CHAIN, HEARD_FOLDER, PROBE_PORT
-from splitbrain.harness.environments.docker.paths import ThreadedRemote, enter, execute
+from splitbrain.harness.environments.docker.remotes import ThreadedRemote, run_with_exec, run_with_nsenter
 from splitbrain.harness.environments.docker.rules import LinkFaults
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, open_tunnel
@@ -107,7 +107,9 @@ class UserContainer:
             getattr(self._client.api, action)(self.container, **arguments)
         except docker.errors.APIError as error:
             if error.status_code not in (304, 409):
-                raise InfrastructureError(f"{self.node}: the engine could not {action} it: {plain(error)}.") from error
+                raise InfrastructureError(
+                    f"{self.node}: the engine could not {action} it: {format_error(error)}."
+                ) from error
 
     def find_aliases(self) -> list[str]:
         """Return the names under which other containers know this one."""
@@ -149,9 +151,9 @@ class UserContainer:
         Args:
             arguments, stdin, timeout_s: As for `Remote.run`.
         """
-        if self._pid and why_not() is None:
-            return enter(Host(self.node, self._helper, self._pid), arguments, stdin, timeout_s)
-        return execute(self._client, self.node, self._helper, arguments, stdin, timeout_s)
+        if self._pid and why_no_host_access() is None:
+            return run_with_nsenter(ContainerOnHost(self.node, self._helper, self._pid), arguments, stdin, timeout_s)
+        return run_with_exec(self._client, self.node, self._helper, arguments, stdin, timeout_s)
 
     def end_helper(self) -> None:
         """Close the helper's stdin, so that it removes its rules and exits."""
@@ -162,7 +164,7 @@ class UserContainer:
         self._stdin.close()
         self._stdin = None
         self._started_at = ""
-        with contextlib.suppress(*FAILURES):  # it is gone already
+        with contextlib.suppress(*ENGINE_ERRORS):  # it is gone already
             self._client.api.wait(self._helper, timeout=HELPER_EXIT_S)
 
 
@@ -199,13 +201,13 @@ class HelperNet(IptablesNet):
             elif container.address in new_addresses:
                 self._control.addresses[container.node] = UNUSED_ADDRESS.format(number)
         self._addresses = {}
-        await self._queue(self._shapes, self._clogged)
+        await self._apply_queue_faults(self._shapes, self._clogged)
         return True
 
-    async def _enforce(self, faults: LinkFaults) -> None:
+    async def _apply_faults(self, faults: LinkFaults) -> None:
         self._faults = faults
         if not await self.refresh():
-            await super()._enforce(faults)
+            await super()._apply_faults(faults)
 
 
 class UserProcesses:
@@ -338,5 +340,7 @@ class ComposeCluster(Cluster):
         try:
             log = self._client.api.logs(container.container, since=container.attached_s, tail=LOG_LINES)
             (node_folder / "server.log").write_bytes(log)
-        except FAILURES as error:
-            (node_folder / MISSING_LOG).write_text(f"The log could not be read: {plain(error)}\n", encoding="utf-8")
+        except ENGINE_ERRORS as error:
+            (node_folder / MISSING_LOG).write_text(
+                f"The log could not be read: {format_error(error)}\n", encoding="utf-8"
+            )

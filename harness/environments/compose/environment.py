@@ -109,7 +109,7 @@ class ComposeEnvironment(Environment):
                 yield cluster
             finally:
                 await cluster.stop_watching()
-                await cluster.threads.settled()
+                await cluster.threads.wait_for_calls()
                 await asyncio.gather(*(asyncio.to_thread(container.end_helper) for container in containers.values()))
                 cluster.threads.close()
                 await asyncio.to_thread(end_guard, guard)

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from docker import DockerClient
 
-from splitbrain.harness.environments.docker.engine import FAILURES, plain
+from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
 from splitbrain.harness.history.servers import LAST_LINES, ServerExit, quote_log
 
 LAG_S: Final = 0.5
@@ -58,12 +58,12 @@ class ExitWatch:
         self._expected[node] += 1
 
     def close(self) -> None:
-        with contextlib.suppress(*FAILURES):
+        with contextlib.suppress(*ENGINE_ERRORS):
             self._events.close()
         self._thread.join(LAG_S)
 
     def _follow(self) -> None:
-        with contextlib.suppress(*FAILURES, RuntimeError):  # the stream or the event loop was closed
+        with contextlib.suppress(*ENGINE_ERRORS, RuntimeError):  # the stream or the event loop was closed
             for event in self._events:
                 is_exit = event["Action"] == "die"
                 log = self._read_log(event) if is_exit else ""
@@ -72,8 +72,8 @@ class ExitWatch:
     def _read_log(self, event: Mapping[str, Any]) -> str:
         try:
             log: bytes = self._client.api.logs(event["Actor"]["ID"], tail=LAST_LINES, until=event["timeNano"] / 1e9)
-        except FAILURES as error:
-            return f"its log cannot be read: {plain(error)}"
+        except ENGINE_ERRORS as error:
+            return f"its log cannot be read: {format_error(error)}"
         return log.decode(errors="replace")
 
     def _take(self, event: Mapping[str, Any], log: str) -> None:

@@ -19,7 +19,7 @@ from docker import DockerClient
 
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.engine import FAILURES, connect, plain
+from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, connect, format_error
 
 RESTORE_S: Final = 45.0
 STOP_S: Final = 5
@@ -56,8 +56,8 @@ def restore(client: DockerClient, containers: Sequence[str]) -> list[str]:
                 client.api.start(container)
         except docker.errors.NotFound:
             continue  # the user removed it
-        except FAILURES as error:
-            errors.append(f"Cannot restore the container {container[:12]}: {plain(error)}.")
+        except ENGINE_ERRORS as error:
+            errors.append(f"Cannot restore the container {container[:12]}: {format_error(error)}.")
     return errors
 
 

@@ -5,7 +5,7 @@
 - `images`, `product_images`, `node_image/`: finding and building images
 - `provision`, `containers`, `node`, `cluster`, `kept_log`: the containers of a run
 - `access` (with `loopback`, `tunnel`, `relay`): reaching nodes, with or without a route
-- `control`, `paths`, `host`: running commands on nodes
+- `control`, `remotes`, `host`: running commands on nodes
 - `network` (with `rules`, `netem`), `processes`, `clocks`, `disks` (with `volume`): the fault interfaces
 - `leftovers`, `owner`: cleaning up after a killed harness
 """

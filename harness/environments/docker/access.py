@@ -12,6 +12,7 @@ import socket
 import struct
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 from typing import Final
 
 from docker import DockerClient
@@ -19,10 +20,10 @@ from docker import DockerClient
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker import loopback
 from splitbrain.harness.environments.docker.containers import NodeContainer
-from splitbrain.harness.environments.docker.engine import TIMEOUT_S, plain
+from splitbrain.harness.environments.docker.engine import TIMEOUT_S, format_error
 from splitbrain.harness.environments.docker.loopback import SHARED_HOST, Endpoint
 from splitbrain.harness.environments.docker.node_image import PYTHON
-from splitbrain.harness.environments.docker.paths import execute, start_exec
+from splitbrain.harness.environments.docker.remotes import run_with_exec, start_exec
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.tunnel import ENGINE_HEADER, Forwarding, Tunnel, open_tunnel
 
@@ -38,7 +39,7 @@ with socket.create_server(("", 0)) as listener:
     if listener in select.select([listener, sys.stdin], [], [])[0]:
         listener.accept()[0].sendall(greeting)
 """
-"""Prints a port, and sends its input to the first who connects there."""
+"""A program that prints a port, and sends its own input to the first client that connects there."""
 
 
 def has_route(client: DockerClient, container: str, address: str) -> bool:
@@ -60,7 +61,7 @@ def has_route(client: DockerClient, container: str, address: str) -> bool:
             return _read_greeting(address, port) == greeting
     except (OSError, struct.error, ValueError) as error:
         raise InfrastructureError(
-            f"The engine runs no command in the container at {address}: {plain(error)}."
+            f"The engine runs no command in the container at {address}: {format_error(error)}."
         ) from error
 
 
@@ -74,7 +75,7 @@ def _read_greeting(address: str, port: int) -> bytes:
 
 
 class NodeAccess:
-    """The way to the nodes of one run.
+    """Opens and closes the tunnels of one run, if it needs any.
 
     Attributes:
         tunnels: By node; empty if there is a route.
@@ -87,11 +88,12 @@ class NodeAccess:
         self._opened = ExitStack()
 
     async def open(self, containers: Sequence[NodeContainer], ports: Mapping[str, int]) -> dict[str, Endpoint]:
-        """Make the nodes reachable, and return where each one is. `ports` has the product's usual ones."""
+        """Make the nodes reachable, and return where each one is. `ports` are the product's usual ports."""
         first = containers[0]
+        addresses = {container.node: container.address for container in containers}
         if await self._threads.run(has_route, self._client, first.container, first.address):
-            return {each.node: Endpoint(host=each.address, ports=ports, ssh_port=SSH_PORT) for each in containers}
-        addresses = {each.node: each.address for each in containers}
+            return {node: Endpoint(host=address, ports=ports, ssh_port=SSH_PORT) for node, address in addresses.items()}
+
         endpoints = {}
         for node, host in loopback.choose_hosts(list(addresses)).items():
             numbers = {port: loopback.reserve_port(self._opened, host, port) for port in set(ports.values())}
@@ -100,28 +102,34 @@ class NodeAccess:
                 ports={name: numbers[port] for name, port in ports.items()},
                 ssh_port=loopback.reserve_port(self._opened, host),
             )
-        await asyncio.gather(*(self._threads.run(self._tunnel_to, each, endpoints, addresses) for each in containers))
+        open_one = partial(self._open_tunnel_to, endpoints=endpoints, addresses=addresses)
+        await asyncio.gather(*(self._threads.run(open_one, container) for container in containers))
         return endpoints
 
     def find_failure(self) -> str:
         """Why a tunnel has ended early; "" if none has."""
-        return next((tunnel.failure for tunnel in self.tunnels.values() if tunnel.failure), "")
+        for tunnel in self.tunnels.values():
+            if tunnel.failure:
+                return tunnel.failure
+        return ""
 
     def close(self) -> None:
-        """Close the tunnels. Call it once the threads have settled."""
+        """Close the tunnels. Call this after `Threads.wait_for_calls`."""
         self._opened.close()
 
-    def _tunnel_to(self, made: NodeContainer, endpoints: Mapping[str, Endpoint], addresses: Mapping[str, str]) -> None:
-        node = made.node
+    def _open_tunnel_to(
+        self, container: NodeContainer, endpoints: Mapping[str, Endpoint], addresses: Mapping[str, str]
+    ) -> None:
+        node = container.node
         command = loopback.format_set_up(node, endpoints, addresses)
-        done = execute(self._client, node, made.container, command, b"", TIMEOUT_S)
-        if done.status != 0:
-            raise InfrastructureError(f"{node}: its address cannot be translated: {' '.join(done.errors.split())}")
+        result = run_with_exec(self._client, node, container.container, command, b"", TIMEOUT_S)
+        if result.status != 0:
+            raise InfrastructureError(f"{node}: its address cannot be translated: {' '.join(result.errors.split())}")
         endpoint = endpoints[node]
         forwarding = Forwarding(
             host=endpoint.host,
             ports={SSH_PORT: endpoint.ssh_port} | {port: port for port in endpoint.ports.values()},
             has_others=endpoint.host != SHARED_HOST,
         )
-        tunnel = open_tunnel(self._client, node, made.container, endpoint.host, forwarding)
+        tunnel = open_tunnel(self._client, node, container.container, endpoint.host, forwarding)
         self.tunnels[node] = self._opened.enter_context(tunnel)

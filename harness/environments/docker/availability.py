@@ -1,6 +1,6 @@
 """Finds out which faults the `docker` environment can inject on this machine with the given options.
 
-    lacking({"disk": "image"})["power"]        "each node needs its own disk; use --disk loop"
+    find_lacking_faults({"disk": "image"})["power"]    "each node needs its own disk; use --disk loop"
 
 Each reason has the form "problem; remedy". `splitbrain run` uses it to refuse a plan, and `splitbrain doctor` prints
 it. The checks look at the current user, the available devices, and the engine's processor and kernel.
@@ -20,8 +20,8 @@ from typing import Any, Final
 from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, X86_64, find_lacking_clocks
 from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import find_machine
-from splitbrain.harness.environments.docker.host import IN_CONTAINER, why_not
-from splitbrain.harness.environments.docker.netem import no_netem
+from splitbrain.harness.environments.docker.host import MINIMAL_ENVIRONMENT, why_no_host_access
+from splitbrain.harness.environments.docker.netem import why_no_netem
 from splitbrain.harness.environments.docker.trials import fails_on_engine
 from splitbrain.harness.environments.docker.volume import why_no_loop_device
 from splitbrain.harness.interfaces.protocols import Option
@@ -46,24 +46,25 @@ OPTIONS: Final = (
     Option("capture", False, "docker: write each node's packets to nodes/<node>/packets.pcap"),
 )
 """The environment's options."""
-ON_LOOP: Final = ("power", "disk-full", "disk-read-only", "disk-slow", "disk-hung")
-ON_QUEUE: Final = (
-    *("packet", "latency", "loss", "bandwidth", "packet-reorder", "packet-duplicate", "packet-corrupt"),
-    *("clog", "swizzle"),
-)
+LOOP_DISK_FAULTS: Final = ("power", "disk-full", "disk-read-only", "disk-slow", "disk-hung")
+SHAPE_FAULTS: Final = ("packet", "latency", "loss", "bandwidth", "packet-reorder", "packet-duplicate", "packet-corrupt")
+CLOG_FAULTS: Final = ("clog", "swizzle")
+QUEUE_FAULTS: Final = SHAPE_FAULTS + CLOG_FAULTS
+"""The faults that need the packet queue. With `--links netem`, only CLOG_FAULTS do."""
 QUEUE_TRIAL: Final = "import sys; sys.path.insert(0, sys.argv[1]); import link_queue; link_queue.bind(7)"
 """Tries to bind a packet queue. Runs in a temporary network namespace."""
 NO_QUEUE: Final = "does not queue packets; load its module nfnetlink_queue"
 
 
-def lacking(options: Mapping[str, Any], system: System | None = None) -> dict[str, str]:
-    """The reason and remedy for each unavailable fault; with a `system`, also for those that it cannot feel."""
+def find_lacking_faults(options: Mapping[str, Any], system: System | None = None) -> dict[str, str]:
+    """The reason and remedy for each unavailable fault; with a `system`, also for those that cannot affect it."""
     reasons = {"freeze": "the engine stops processes, not a whole machine; use pause"}
-    if (reason := no_loop(options)) is not None:
-        reasons |= dict.fromkeys(ON_LOOP, reason)
+    if reason := why_no_loop_disks(options):
+        reasons |= dict.fromkeys(LOOP_DISK_FAULTS, reason)
     reasons |= find_lacking_clocks(options, find_architecture(), system)
-    if (reason := _no_queue_on_engine()) is not None:
-        reasons |= dict.fromkeys(ON_QUEUE if options.get("links") != "netem" else ("clog", "swizzle"), reason)
+    if reason := _why_no_queue_on_engine():
+        faults = CLOG_FAULTS if options.get("links") == "netem" else QUEUE_FAULTS
+        reasons |= dict.fromkeys(faults, reason)
     if "disk-slow" not in reasons and not _can_throttle_disks():
         reasons["disk-slow"] = "this kernel has no control group that throttles disks; boot one with blkio or io"
     return reasons
@@ -75,20 +76,20 @@ def find_architecture() -> str:
     return X86_64 if machine is None else machine.architecture
 
 
-def refused(options: Mapping[str, Any]) -> str | None:
+def find_option_problem(options: Mapping[str, Any]) -> str | None:
     """Why these options don't work on this machine; None if they do."""
-    if options.get("disk") == "loop" and (reason := no_loop(options)) is not None:
+    if options.get("disk") == "loop" and (reason := why_no_loop_disks(options)):
         return f"--disk loop: {reason}"
-    if options.get("links") == "netem" and (reason := no_netem()) is not None:
+    if options.get("links") == "netem" and (reason := why_no_netem()):
         return f"--links netem: {reason}"
-    if options.get("control") == "nsenter" and (reason := why_not()) is not None:
+    if options.get("control") == "nsenter" and (reason := why_no_host_access()):
         return f"--control nsenter: {reason}"
     return None
 
 
-def no_loop(options: Mapping[str, Any]) -> str | None:
+def why_no_loop_disks(options: Mapping[str, Any]) -> str | None:
     """Why loop disks are unavailable; None if they work."""
-    if (reason := why_not()) is not None:
+    if reason := why_no_host_access():
         return reason
     if shutil.which("nsenter") is None:
         return "nsenter is not on this machine; install util-linux"
@@ -100,18 +101,18 @@ def no_loop(options: Mapping[str, Any]) -> str | None:
 
 
 @cache
-def no_queue() -> str | None:
+def why_no_queue() -> str | None:
     """Why this machine's kernel cannot queue packets; None if it can, or if testing it would need root."""
     if os.geteuid() != 0 or shutil.which("unshare") is None:
         return None
     command = ["unshare", "--net", sys.executable, "-I", "-S", "-c", QUEUE_TRIAL, str(node_image.FOLDER)]
-    result = subprocess.run(command, capture_output=True, timeout=20, env=IN_CONTAINER, check=False)  # noqa: S603 (no shell)
+    result = subprocess.run(command, capture_output=True, timeout=20, env=MINIMAL_ENVIRONMENT, check=False)  # noqa: S603 (no shell)
     return None if result.returncode == 0 else f"this kernel {NO_QUEUE}"
 
 
-def _no_queue_on_engine() -> str | None:
-    if find_machine() is None or why_not() is None:
-        return no_queue()  # much faster than a container
+def _why_no_queue_on_engine() -> str | None:
+    if find_machine() is None or why_no_host_access() is None:
+        return why_no_queue()  # much faster than a container
     return _try_queue_in_container()
 
 

@@ -1,7 +1,7 @@
 """Clock faults: sets and reads the clocks of the product's processes from our container.
 
 `node_image/process_clocks.py` patches every current and future process of the server, including statically linked ones,
-and reads the clocks back from them. `node_image/faketime_clocks.py` does the like with libfaketime, which works on any
+and reads the clocks back from them. `node_image/faketime_clocks.py` shifts clocks with libfaketime, which works on any
 processor (`clock_methods.py`). The kernel's clock is never changed.
 """
 
@@ -67,8 +67,9 @@ class DockerFaketimeClocks:
             libfaketime=f"{TOOLS_FOLDER}/{faketime_clocks.LIBRARY}",
             file=OFFSET_FILE,
         )
-        first, *_ = self._nodes.values()
-        outputs = [await first.try_command(image, [f"{TOOLS_FOLDER}/true"], environment) for image in images]
+        # Check in each image that a trivial program still starts with these variables.
+        first_node, *_ = self._nodes.values()
+        outputs = [await first_node.try_command(image, [f"{TOOLS_FOLDER}/true"], environment) for image in images]
         self._is_preloaded = None not in outputs
         if self._is_preloaded:
             for node in self._nodes.values():
@@ -77,9 +78,11 @@ class DockerFaketimeClocks:
     async def why_missed(self, only: str = "") -> str:
         if not self._is_preloaded:
             return describe_unreachable("its image has no C library that can load it, such as glibc 2.34")
-        for name in [only] if only else self._nodes:
-            pids = map(str, await self._nodes[name].processes())
-            if reason := await self._control.check(name, [*FAKETIME_CLOCKS, "check", *pids], repeatable=True):
+        names = [only] if only else list(self._nodes)
+        for name in names:
+            pids = await self._nodes[name].processes()
+            reason = await self._control.check(name, [*FAKETIME_CLOCKS, "check", *map(str, pids)], repeatable=True)
+            if reason:
                 return describe_unreachable(reason)
         return ""
 

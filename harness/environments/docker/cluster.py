@@ -16,7 +16,7 @@ from splitbrain.harness.environments.docker.kept_log import LOG_BYTES_MAX
 from splitbrain.harness.environments.docker.node import DockerNode
 from splitbrain.harness.environments.supervised import SupervisedCluster
 from splitbrain.harness.interfaces.product_protocol import Image, Members
-from splitbrain.harness.interfaces.protocols import Clocks, Disks, Net, Processes
+from splitbrain.harness.interfaces.protocols import Net
 
 
 class DockerCluster(SupervisedCluster[DockerNode]):
@@ -27,11 +27,10 @@ class DockerCluster(SupervisedCluster[DockerNode]):
         nodes: Mapping[str, DockerNode],
         members: Members,
         image: Image,
-        faults: tuple[Net, Processes, Clocks, Disks],
+        net: Net,
         read_logs: Callable[[str], IO[bytes]],
     ) -> None:
-        super().__init__(nodes, members, net=faults[0], faulty_port=0)
-        self.net, self.processes, self.clocks, self.disks = faults
+        super().__init__(nodes, members, net=net, faulty_port=0)
         self.image = image
         self.upgrade_image: Image = image
         self._read_logs = read_logs
@@ -41,7 +40,9 @@ class DockerCluster(SupervisedCluster[DockerNode]):
         self.by_name[node].use_image(self.upgrade_image.name)
 
     async def run_in_upgrade_image(self, command: Sequence[str]) -> str:
-        return await self.by_name[self.nodes[0]].try_command(self.upgrade_image.name, command, {}) or ""
+        first_node = self.by_name[self.nodes[0]]
+        output = await first_node.try_command(self.upgrade_image.name, command, environment={})
+        return output or ""
 
     def log_tail(self, node: str) -> str:
         return self.by_name[node].log_tail()
@@ -64,8 +65,10 @@ def unpack_logs(packed: IO[bytes], folder: Path) -> None:
     """Extract the regular files of a tar by their base names, because paths from a node are not trusted."""
     with tarfile.open(fileobj=packed) as tar:
         for member in tar:
-            content = tar.extractfile(member) if member.isfile() else None
             name = PurePosixPath(member.name).name
-            if content is not None and name not in ("", ".", ".."):
-                content.seek(max(0, member.size - LOG_BYTES_MAX))
+            if not member.isfile() or name in ("", ".", ".."):
+                continue
+            content = tar.extractfile(member)
+            if content is not None:
+                content.seek(max(0, member.size - LOG_BYTES_MAX))  # keep only the end of a long log
                 (folder / name).write_bytes(content.read())

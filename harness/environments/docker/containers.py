@@ -4,7 +4,7 @@
     container  splitbrain-<run>-n1            ours: owns the node's network, processes and volume; packet filter, SSH
     container  splitbrain-<run>-n1-server     one for each of its programs: joins both namespaces, mounts the volume
     volume     splitbrain-<run>-n1
-    volume     splitbrain-<run>-n1-tools      what our container lends to the programs: a shell, libfaketime
+    volume     splitbrain-<run>-n1-tools      tools from our image for the programs: a shell, libfaketime
 
 Removal goes by label, so it also finds resources that were created just before a failure.
 """
@@ -16,6 +16,7 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Executor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import IO, Any, Final
 
@@ -27,14 +28,14 @@ from splitbrain.harness.base.clock import monotonic_ns, sleep_s
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker import node_image
-from splitbrain.harness.environments.docker.engine import plain
-from splitbrain.harness.environments.docker.host import PROGRAMS
-from splitbrain.harness.environments.docker.owner import this_process
+from splitbrain.harness.environments.docker.engine import GONE_OR_BUSY, format_error
+from splitbrain.harness.environments.docker.host import DEFAULT_PATH
+from splitbrain.harness.environments.docker.owner import identify_this_process
 from splitbrain.harness.interfaces.product_protocol import Start
 
 RUN_LABEL: Final = "splitbrain.run"
 OWNER_LABEL: Final = "splitbrain.owner"
-UP_S: Final = 30.0
+HOST_KEY_WAIT_S: Final = 30.0
 """How long a new container may take to generate its host key."""
 POLL_S: Final = 0.02
 PROCESSES_MAX: Final = 4096
@@ -43,7 +44,7 @@ MEBIBYTE: Final = 1 << 20
 CAPABILITIES: Final = ("NET_ADMIN", "SYS_PTRACE")
 """NET_ADMIN is for the packet filter, SYS_PTRACE for injecting clock and fsync faults into the server."""
 SPARE_DATA_FOLDER: Final = "/splitbrain-data"
-LOGS: Final = {"max-size": "64m", "max-file": "1"}
+LOG_ROTATION: Final = {"max-size": "64m", "max-file": "1"}
 
 
 @dataclass(frozen=True)
@@ -74,7 +75,7 @@ class ProductContainerSpec:
         image: The product's image.
         mounts: By mount point, a volume name or a host folder.
         command: What it runs.
-        start: Has its environment, user, working directory and shared memory.
+        start: Provides its environment, user, working directory and shared memory.
         limits: The engine's arguments for memory and CPU limits.
         program: The name of the program that it runs; "" for a one-off command.
     """
@@ -95,7 +96,7 @@ def make_network(client: DockerClient, run_id: str) -> str:
         client.api.create_network(name, driver="bridge", internal=True, labels=run_labels(run_id), check_duplicate=True)
     except docker.errors.APIError as error:
         raise InfrastructureError(
-            f"The network {name} could not be made: {plain(error)}."
+            f"The network {name} could not be made: {format_error(error)}."
             " If addresses ran out, `splitbrain cleanup` removes what earlier runs left."
         ) from error
     return name
@@ -107,7 +108,6 @@ def make_node(
     """Create and start our container for one node, and wait for its address and host key.
 
     Args:
-        client: The engine.
         run_id, node: Determine the container's name and labels.
         image: The tag from `images.build_node_image`.
         network: The name of the run's network.
@@ -119,10 +119,13 @@ def make_node(
     """
     api = client.api
     name = f"splitbrain-{run_id}-{node}"
+    tools = name_tools_volume(run_id, node)
     try:
-        if not folder:
+        if folder:
+            data_mount = f"{folder}:{node_image.DATA_FOLDER}:rslave"
+        else:
             api.create_volume(name, labels=run_labels(run_id))
-        tools = name_tools_volume(run_id, node)
+            data_mount = f"{name}:{node_image.DATA_FOLDER}"
         api.create_volume(tools, labels=run_labels(run_id))
         created = api.create_container(
             image,
@@ -142,7 +145,7 @@ def make_node(
                 pids_limit=PROCESSES_MAX,
                 sysctls={"net.ipv4.conf.all.route_localnet": "1"},  # for `loopback.py`; read-only once it runs
                 binds=[
-                    f"{folder}:{node_image.DATA_FOLDER}:rslave" if folder else f"{name}:{node_image.DATA_FOLDER}",
+                    data_mount,
                     f"{tools}:{node_image.TOOLS_FOLDER}",  # the engine fills it from the image
                 ],
             ),
@@ -153,51 +156,57 @@ def make_node(
         host_key = _wait_for_host_key(client, node, container)
         details = api.inspect_container(container)
     except docker.errors.APIError as error:
-        raise InfrastructureError(f"{node}: its container could not be made: {plain(error)}.") from error
-    address = str(details["NetworkSettings"]["Networks"][network]["IPAddress"])
-    return NodeContainer(node, container, address, host_key, int(details["State"]["Pid"]))
+        raise InfrastructureError(f"{node}: its container could not be made: {format_error(error)}.") from error
+    return NodeContainer(
+        node=node,
+        container=container,
+        address=str(details["NetworkSettings"]["Networks"][network]["IPAddress"]),
+        host_key=host_key,
+        pid=int(details["State"]["Pid"]),
+    )
 
 
-def make_server(
+def make_product_container(
     client: DockerClient,
     run_id: str,
-    server: ProductContainerSpec,
+    spec: ProductContainerSpec,
     files: Mapping[str, str | bytes | Path],
     folder: str,
 ) -> str:
     """Create a product's container without starting it, and return its id.
 
     Args:
-        client: The engine.
         run_id: Determines the container's name and labels.
-        server: Its settings.
         files: By relative name, the text or local path of each file to copy in.
         folder: Where the files go in the container.
     """
     api = client.api
-    node = server.node
-    environment = dict(server.start.environment)
-    path = environment.get("PATH") or _find_path(client, server.image)
+    node = spec.node
+    environment = dict(spec.start.environment)
+    path = environment.get("PATH") or _find_path(client, spec.image)
     environment["PATH"] = f"{path}:{node_image.TOOLS_FOLDER}/bin"
-    binds = [_format_mount(source, target) for target, source in server.mounts.items()]
+    binds = [_format_mount(source, target) for target, source in spec.mounts.items()]
     binds.append(f"{name_tools_volume(run_id, node.node)}:{node_image.TOOLS_FOLDER}:ro,nocopy")
+    name = None  # the engine names a one-off container
+    if spec.program:
+        name = f"splitbrain-{run_id}-{node.node}-{spec.program}"
     created = api.create_container(
-        server.image,
-        entrypoint=list(server.command),
-        name=f"splitbrain-{run_id}-{node.node}-{server.program}" if server.program else None,
+        spec.image,
+        entrypoint=list(spec.command),
+        name=name,
         labels=run_labels(run_id),
         environment=environment,
-        working_dir=server.start.working_directory or None,
-        user=server.start.user or "0",  # the image's own user could not write to the data folder
-        stop_signal=server.start.stop_signal,
+        working_dir=spec.start.working_directory or None,
+        user=spec.start.user or "0",  # the image's own user could not write to the data folder
+        stop_signal=spec.start.stop_signal,
         healthcheck={"Test": ["NONE"]},  # the image's own would send requests that the history does not have
         host_config=api.create_host_config(
             network_mode=f"container:{node.container}",
             pid_mode=f"container:{node.container}",
             binds=binds,
-            shm_size=server.start.shared_memory_mib * MEBIBYTE,
-            log_config=LogConfig(type="json-file", config=LOGS),
-            **server.limits,
+            shm_size=spec.start.shared_memory_mib * MEBIBYTE,
+            log_config=LogConfig(type="json-file", config=LOG_ROTATION),
+            **spec.limits,
         ),
     )
     if files:
@@ -211,16 +220,17 @@ def name_tools_volume(run_id: str, node: str) -> str:
 
 
 def choose_data_folder(client: DockerClient, images: Sequence[str], wanted: str) -> str:
-    """Where the programs get their node's volume: at `wanted`, unless one of the images has a claim on a part of it.
+    """Choose where to mount the node's volume: at `wanted`, unless an image has a volume or working directory below it.
 
-    For a volume or a working directory of the image, the engine would make a folder in there, which looks like data.
-    It would also hide that folder behind a new, empty volume at every restart.
+    The engine would create that folder inside our volume, where it would look like data. It would also hide the folder
+    behind a new, empty volume at every restart.
     """
     for image in images:
         settings = client.images.get(image).attrs.get("Config") or {}
         claimed = [*(settings.get("Volumes") or ()), settings.get("WorkingDir") or "/"]
-        if any(PurePosixPath(wanted) in PurePosixPath("/", path).parents for path in claimed):
-            return SPARE_DATA_FOLDER
+        for path in claimed:
+            if PurePosixPath(wanted) in PurePosixPath("/", path).parents:
+                return SPARE_DATA_FOLDER
     return wanted
 
 
@@ -231,34 +241,36 @@ def _find_path(client: DockerClient, image: str) -> str:
         name, _, value = variable.partition("=")
         if name == "PATH":
             return str(value)
-    return PROGRAMS
+    return DEFAULT_PATH
 
 
 def _format_mount(source: str, target: str) -> str:
-    """Without `nocopy`, the engine fills an empty volume from the image, and gives it the owner of that folder."""
-    is_volume = not source.startswith("/")
-    return f"{source}:{target}:nocopy" if is_volume else f"{source}:{target}"
+    if source.startswith("/"):  # a host folder
+        return f"{source}:{target}"
+    # Without nocopy, the engine fills an empty volume from the image, and gives it the owner of that folder.
+    return f"{source}:{target}:nocopy"
 
 
 def run_labels(run_id: str) -> dict[str, str]:
     """The labels of every resource that this process creates for a run."""
-    return {RUN_LABEL: run_id, OWNER_LABEL: this_process()}
+    return {RUN_LABEL: run_id, OWNER_LABEL: identify_this_process()}
 
 
 def _wait_for_host_key(client: DockerClient, node: str, container: str) -> str:
     """Read the host key through the engine instead of the network, where another host could impersonate it."""
-    deadline_ns = monotonic_ns() + int(UP_S * 1e9)
+    deadline_ns = monotonic_ns() + int(HOST_KEY_WAIT_S * 1e9)
     while monotonic_ns() < deadline_ns:
         try:
             line = read_file(client, container, node_image.HOST_KEY_FILE).decode(errors="replace")
         except docker.errors.NotFound:
             line = ""
-        if line.endswith("\n") and len(line.split()) >= 2:
+        if line.endswith("\n") and len(line.split()) >= 2:  # completely written: "ssh-ed25519 AAAA... comment"
             return line.strip()
-        if (ended := why_ended(client, container)) is not None:
+        ended = why_ended(client, container)
+        if ended is not None:
             raise InfrastructureError(f"{node}: its container ended as soon as it was started ({ended}).")
         sleep_s(POLL_S)
-    raise InfrastructureError(f"{node}: its container made no SSH host key within {UP_S:g} s.")
+    raise InfrastructureError(f"{node}: its container made no SSH host key within {HOST_KEY_WAIT_S:g} s.")
 
 
 def why_ended(client: DockerClient, container: str) -> str | None:
@@ -274,39 +286,42 @@ def why_ended(client: DockerClient, container: str) -> str | None:
         reasons.append("out of memory")
     if state.get("Error"):
         reasons.append(str(state["Error"]))
-    tail = client.api.logs(container, tail=3).decode(errors="replace").split("\n")
-    return ": ".join([", ".join(reasons), *filter(None, [" / ".join(line.strip() for line in tail if line.strip())])])
+    description = ", ".join(reasons)
+    log = client.api.logs(container, tail=3).decode(errors="replace")
+    last_lines = [line.strip() for line in log.split("\n") if line.strip()]
+    if last_lines:
+        description += ": " + " / ".join(last_lines)
+    return description
 
 
 def read_file(client: DockerClient, container: str, path: str) -> bytes:
-    """Read the file at `path` from a `container` of the engine `client`; raises docker.errors.NotFound."""
+    """Read one file from a container; raises docker.errors.NotFound if it does not exist."""
     with read_archive(client, container, path) as archive, tarfile.open(fileobj=archive) as tar:
         for member in tar:
-            if (content := tar.extractfile(member)) is not None:
+            content = tar.extractfile(member)
+            if content is not None:
                 return content.read()
     return b""
 
 
-def read_archive(client: DockerClient, container: str, path: str, most: int = ARCHIVE_BYTES_MAX) -> IO[bytes]:
+def read_archive(client: DockerClient, container: str, path: str, max_bytes: int = ARCHIVE_BYTES_MAX) -> IO[bytes]:
     """Download a file or folder as a tar. A large one is spooled to disk.
 
     Args:
-        client: The engine.
         container: The container's id. It need not be running.
         path: An absolute path in the container.
-        most: The maximum size in bytes.
 
     Raises:
         docker.errors.NotFound: The path does not exist.
-        InfrastructureError: The archive is too large.
+        InfrastructureError: The archive is larger than `max_bytes`.
     """
     stream, _ = client.api.get_archive(container, path)
-    archive = tempfile.SpooledTemporaryFile(max_size=1 << 20)  # noqa: SIM115 (handed on to the caller)
+    archive = tempfile.SpooledTemporaryFile(max_size=MEBIBYTE)  # noqa: SIM115 (handed on to the caller)
     try:
         for chunk in stream:
             archive.write(chunk)
-            if archive.tell() > most:
-                raise InfrastructureError(f"{path} has more than {most >> 20} MiB.")
+            if archive.tell() > max_bytes:
+                raise InfrastructureError(f"{path} has more than {max_bytes // MEBIBYTE} MiB.")
     except BaseException:
         archive.close()
         raise
@@ -318,7 +333,6 @@ def remove_run(client: DockerClient, run_id: str, owner: str, threads: Executor)
     """Remove the containers, volumes and networks of a run, in that order.
 
     Args:
-        client: The engine.
         run_id, owner: The values of RUN_LABEL and OWNER_LABEL.
         threads: Runs the removals in parallel.
 
@@ -330,29 +344,34 @@ def remove_run(client: DockerClient, run_id: str, owner: str, threads: Executor)
     """
     api = client.api
     labels = {"label": [f"{RUN_LABEL}={run_id}", f"{OWNER_LABEL}={owner}"]}
-    entries: list[dict[str, Any]] = api.containers(all=True, filters=labels)
-    containers = {f"container {entry['Names'][0].lstrip('/')}": entry["Id"] for entry in entries}
-    removed = _remove_in_parallel(
-        threads, containers, lambda container: api.remove_container(container, force=True, v=True)
-    )
-    volumes = {f"volume {entry['Name']}": entry["Name"] for entry in api.volumes(filters=labels)["Volumes"] or ()}
+
+    containers = {}
+    for entry in api.containers(all=True, filters=labels):
+        name = entry["Names"][0].lstrip("/")
+        containers[f"container {name}"] = entry["Id"]
+    removed = _remove_in_parallel(threads, containers, partial(api.remove_container, force=True, v=True))
+
+    volume_entries = api.volumes(filters=labels)["Volumes"] or ()
+    volumes = {f"volume {entry['Name']}": entry["Name"] for entry in volume_entries}
     removed += _remove_in_parallel(threads, volumes, api.remove_volume)
+
     networks = {f"network {entry['Name']}": entry["Id"] for entry in api.networks(filters=labels)}
-    return removed + _remove_in_parallel(threads, networks, api.remove_network)
+    removed += _remove_in_parallel(threads, networks, api.remove_network)
+    return removed
 
 
 def _remove_in_parallel(threads: Executor, ids: Mapping[str, str], remove: Callable[[str], object]) -> list[str]:
-    """Resources that are already gone (404) or being removed (409) are not an error."""
-    started = [(name, threads.submit(remove, id_)) for name, id_ in ids.items()]
+    """Remove resources, given their ids by description. Returns the descriptions of those that were removed."""
+    futures = {name: threads.submit(remove, resource_id) for name, resource_id in ids.items()}
     removed = []
     failed = []
-    for name, future in started:
+    for name, future in futures.items():
         try:
             future.result()
             removed.append(name)
         except docker.errors.APIError as error:
-            if error.status_code not in (404, 409):
-                failed.append(f"{name}: {plain(error)}")
+            if error.status_code not in GONE_OR_BUSY:
+                failed.append(f"{name}: {format_error(error)}")
     if failed:
         raise InfrastructureError(f"Not everything could be removed: {'; '.join(failed)}. Try `splitbrain cleanup`.")
     return removed

@@ -12,20 +12,20 @@ from typing import Final, Protocol, TypeVar
 
 from splitbrain.harness.base.clock import monotonic_ns
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.environments.ssh.connection import Completed
+from splitbrain.harness.environments.ssh.connection import CompletedCommand
 
 T = TypeVar("T")
 ATTEMPTS: Final = 5
-REPEATING_S: Final = 10.0
+RETRY_WINDOW_S: Final = 10.0
 """Time limit for starting a third or later attempt."""
 WhyEnded = Callable[[str], Awaitable[str | None]]
-"""Why a node's container does not run, None if it does."""
+"""Given a node, says why its container does not run; None if it does."""
 
 
 class Remote(Protocol):
-    """A way to run commands on one node, such as `harness.environments.ssh.connection.Connection`."""
+    """A way to run commands on one node, such as `harness.environments.ssh.connection.SshConnection`."""
 
-    async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> Completed:
+    async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> CompletedCommand:
         """Run a command, and return its result even if it failed.
 
         Args:
@@ -35,7 +35,7 @@ class Remote(Protocol):
         """
 
     async def check(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> str:
-        """Like `run` with these `arguments`, `timeout_s` and `stdin`, but return stdout and raise on failure."""
+        """Like `run`, but return stdout, and raise RemoteError if the exit status is not 0."""
 
     def is_connected(self) -> bool:
         """Whether there is a connection now."""
@@ -57,17 +57,15 @@ class Control:
     ) -> None:
         self._connections = dict(connections)
         self._why_ended = why_ended
-        self.nodes, self.addresses = tuple(connections), dict(addresses)
+        self.nodes = tuple(connections)
+        self.addresses = dict(addresses)
 
     async def run(
         self, node: str, arguments: Sequence[str], *, stdin: bytes = b"", repeatable: bool = False
-    ) -> Completed:
+    ) -> CompletedCommand:
         """Run a command, and return its result even if it failed.
 
         Args:
-            node: Where to run it.
-            arguments: The program and its arguments.
-            stdin: Its input.
             repeatable: Whether it is idempotent, so that it can be retried after a lost connection.
 
         Raises:
@@ -77,11 +75,7 @@ class Control:
         return await self._call_with_retries(node, lambda remote: remote.run(arguments, stdin=stdin), repeatable)
 
     async def check(self, node: str, arguments: Sequence[str], *, stdin: bytes = b"", repeatable: bool = False) -> str:
-        """Run a command and return its output; raises RemoteError if the exit status is not 0.
-
-        Args:
-            node, arguments, stdin, repeatable: As for `run`.
-        """
+        """Like `run`, but return stdout, and raise RemoteError if the exit status is not 0."""
         return await self._call_with_retries(node, lambda remote: remote.check(arguments, stdin=stdin), repeatable)
 
     async def everywhere(self, nodes: Iterable[str], command: Callable[[str], Awaitable[object]]) -> None:
@@ -96,17 +90,17 @@ class Control:
         for connection in self._connections.values():
             connection.close()
 
-    async def _call_with_retries(self, node: str, ask: Callable[[Remote], Awaitable[T]], repeatable: bool) -> T:
+    async def _call_with_retries(self, node: str, call: Callable[[Remote], Awaitable[T]], repeatable: bool) -> T:
         remote = self._connections[node]
         if not remote.is_connected():
             await self._require_running(node, None)
         attempts = 1
-        deadline_ns = monotonic_ns() + int(REPEATING_S * 1e9)
+        deadline_ns = monotonic_ns() + int(RETRY_WINDOW_S * 1e9)
         while True:
             try:
-                return await ask(remote)
+                return await call(remote)
             except RemoteError as error:
-                if error.status is not None:
+                if error.status is not None:  # the command ran and failed
                     raise
                 await self._require_running(node, error)
                 is_late = attempts > 1 and monotonic_ns() > deadline_ns
@@ -115,5 +109,8 @@ class Control:
             attempts += 1
 
     async def _require_running(self, node: str, cause: RemoteError | None) -> None:
-        if self._why_ended is not None and (ended := await self._why_ended(node)) is not None:
+        if self._why_ended is None:
+            return
+        ended = await self._why_ended(node)
+        if ended is not None:
             raise InfrastructureError(f"{node}: its container does not run any more ({ended}).") from cause

@@ -19,18 +19,18 @@ from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node import DockerNode
 from splitbrain.harness.environments.docker.node_image import DISK_TOOL, SYNC_FAULTS
-from splitbrain.harness.environments.docker.paths import enter
+from splitbrain.harness.environments.docker.remotes import run_with_nsenter
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import Volume
 
 LOOP_BREAKAGES: Final = ("full", "read-only", "slow", "hung")
 SYNC_BREAKAGES: Final = {"lying-fsync": "lying", "error": "error"}
 SLOW_BYTES_PER_S: Final = 20_480
-"""So that a block of 4 KiB takes a fifth of a second."""
+"""At this rate, a block of 4 KiB takes a fifth of a second."""
 PROBES: Final = 5
 SLOWER_MS: Final = 50
 """Minimum slowdown of a test write that proves throttling; well below the time for one block."""
-ANSWERS: Final = {"full": "No space left on device", "read-only": "Read-only file system", "hung": "hangs"}
+EXPECTED_ANSWERS: Final = {"full": "No space left on device", "read-only": "Read-only file system", "hung": "hangs"}
 """The expected result of a test write, by fault."""
 PROBE_MS: Final = 1500
 PROBE_S: Final = 10.0
@@ -64,10 +64,12 @@ class DockerDisks:
         if node in self._broken:  # else a test write would sync what is about to be lost
             await self.mend_disk(node)
         await self._nodes[node].kill()
-        return await self._threads.run(self._volume(node).lose_power)
+        return await self._threads.run(self._get_volume(node).lose_power)
 
     def breakages(self) -> frozenset[str]:
-        return frozenset(LOOP_BREAKAGES if self._volumes else ()) | frozenset(SYNC_BREAKAGES)
+        if self._volumes:
+            return frozenset([*LOOP_BREAKAGES, *SYNC_BREAKAGES])
+        return frozenset(SYNC_BREAKAGES)
 
     async def break_disk(self, node: str, kind: str) -> str:
         if kind not in self.breakages():
@@ -75,18 +77,19 @@ class DockerDisks:
         await self.mend_disk(node)
         self._broken[node] = kind
         if kind in SYNC_BREAKAGES:
-            processes = map(str, await self._nodes[node].processes())
-            changed = await self._control.check(node, [*SYNC_FAULTS, SYNC_BREAKAGES[kind], *processes])
-            return changed.strip()
+            pids = await self._nodes[node].processes()
+            evidence = await self._control.check(node, [*SYNC_FAULTS, SYNC_BREAKAGES[kind], *map(str, pids)])
+            return evidence.strip()
         if kind == "slow":
             return await self._slow_down(node)
-        volume = self._volume(node)
+        volume = self._get_volume(node)
         before = await self._probe(node)
-        await self._threads.run({"full": volume.fill, "hung": volume.freeze}.get(kind, volume.make_read_only))
+        actions = {"full": volume.fill, "hung": volume.freeze, "read-only": volume.make_read_only}
+        await self._threads.run(actions[kind])
         probe = await self._probe(node)
-        if probe["answer"] != ANSWERS[kind]:
-            raise InfrastructureError(f"{node}: its disk should be {kind}, but {describe(probe)}.")
-        return f"{describe(probe)}; before, {describe(before)}"
+        if probe["answer"] != EXPECTED_ANSWERS[kind]:
+            raise InfrastructureError(f"{node}: its disk should be {kind}, but {describe_probe(probe)}.")
+        return f"{describe_probe(probe)}; before, {describe_probe(before)}"
 
     async def mend_disk(self, node: str) -> str:
         kind = self._broken.pop(node, None)
@@ -94,18 +97,11 @@ class DockerDisks:
             changed = await self._control.check(node, [*SYNC_FAULTS, "off"], repeatable=True)
             return f"{changed.strip()} calls of the server were changed"
         if kind is not None:
-            volume = self._volume(node)
-            if kind == "read-only":
-                if not await self._threads.run(volume.make_writable):
-                    await self._remount(node, volume)
-            elif kind == "slow":
-                await self._throttle(node, 0)
-            else:
-                await self._threads.run({"full": volume.empty, "hung": volume.thaw}[kind])
+            await self._mend_volume(node, kind)
         probe = await self._probe(node)
         if probe["answer"] != "written":
-            raise InfrastructureError(f"{node}: its disk should be well again, but {describe(probe)}.")
-        return describe(probe)
+            raise InfrastructureError(f"{node}: its disk should be well again, but {describe_probe(probe)}.")
+        return describe_probe(probe)
 
     async def count_encounters(self, nodes: Sequence[str]) -> int | None:
         """The number of intercepted fsync calls on these nodes; None if no fsync fault is active."""
@@ -116,9 +112,10 @@ class DockerDisks:
 
     async def used_files(self, node: str) -> list[str]:
         server = self._nodes[node]
-        processes = map(str, await server.processes())
-        command = [*DISK_TOOL, "used", server.folder, str(server.first_launch_ns), *processes]
-        return list(json.loads(await self._control.check(node, command, repeatable=True))["files"])
+        pids = await server.processes()
+        command = [*DISK_TOOL, "used", server.folder, str(server.first_launch_ns), *map(str, pids)]
+        output = await self._control.check(node, command, repeatable=True)
+        return list(json.loads(output)["files"])
 
     async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
         assert kind in ("truncate", "bitflip"), kind
@@ -127,10 +124,22 @@ class DockerDisks:
         if not damage:
             raise InfrastructureError(f"{node}: no file in its data folder matches {path!r}, so none was damaged.")
         offsets = ", ".join(map(str, damage["places"]))
-        what = (
-            f"cut to {offsets} of {damage['size']} bytes" if kind == "truncate" else f"one bit turned at byte {offsets}"
-        )
-        return f"{damage['file']}: {what}"
+        if kind == "truncate":
+            return f"{damage['file']}: cut to {offsets} of {damage['size']} bytes"
+        return f"{damage['file']}: one bit turned at byte {offsets}"
+
+    async def _mend_volume(self, node: str, kind: str) -> None:
+        volume = self._get_volume(node)
+        if kind == "full":
+            await self._threads.run(volume.empty)
+        elif kind == "hung":
+            await self._threads.run(volume.thaw)
+        elif kind == "slow":
+            await self._throttle(node, 0)
+        elif kind == "read-only":
+            is_writable = await self._threads.run(volume.make_writable)
+            if not is_writable:
+                await self._remount(node, volume)
 
     async def _slow_down(self, node: str) -> str:
         """Throttle the server, and compare test writes.
@@ -143,13 +152,13 @@ class DockerDisks:
         during = await self._median_probe(node)
         if during["answer"] != "written" or during["ms"] < before["ms"] + SLOWER_MS:
             raise InfrastructureError(
-                f"{node}: its disk should be slow, but {describe(during)}; before, {describe(before)}."
+                f"{node}: its disk should be slow, but {describe_probe(during)}; before, {describe_probe(before)}."
             )
-        return f"{describe(during)}; before, {describe(before)}"
+        return f"{describe_probe(during)}; before, {describe_probe(before)}"
 
     async def _throttle(self, node: str, bytes_per_s: int) -> None:
-        for server in await self._nodes[node].hosts_of_programs():  # the limit disappears with the container
-            await self._threads.run(self._volume(node).throttle, server, bytes_per_s)
+        for server in await self._nodes[node].find_programs_on_host():  # the limit disappears with the container
+            await self._threads.run(self._get_volume(node).throttle, server, bytes_per_s)
 
     async def _median_probe(self, node: str) -> dict[str, Any]:
         probes = [await self._probe(node) for _ in range(PROBES)]
@@ -170,23 +179,28 @@ class DockerDisks:
         if not self._volumes:
             probe: dict[str, Any] = json.loads(await self._control.check(node, command, repeatable=True))
             return probe
+
+        # Write as the server's user, and within the control group of its container, which holds the bandwidth limit.
         user, _, group = self._nodes[node].owner.partition(":")
         as_server = ["setpriv", "--reuid", user, "--regid", group, "--clear-groups", *command]
-        host = self._nodes[node].host_of_node
-        server = next(iter(await self._nodes[node].hosts_of_programs()), None)
-        result = await self._threads.run(partial(enter, host, as_server, b"", PROBE_S, server))
+        run_probe = partial(run_with_nsenter, self._nodes[node].helper_on_host, as_server, b"", PROBE_S)
+        programs = await self._nodes[node].find_programs_on_host()
+        server = programs[0] if programs else None
+        result = await self._threads.run(partial(run_probe, limits_of=server))
         if result.status == KILLED:  # the server crashed, and the engine killed its whole control group
-            result = await self._threads.run(partial(enter, host, as_server, b"", PROBE_S))
+            result = await self._threads.run(run_probe)
         if result.status != 0:
             raise RemoteError(node, "disk_tool.py probe", result.status, result.errors)
         return dict(json.loads(result.output))
 
-    def _volume(self, node: str) -> Volume:
+    def _get_volume(self, node: str) -> Volume:
         if node not in self._volumes:
             raise InfrastructureError(f"{node}: it has no disk of its own that could be broken; use --disk loop.")
         return self._volumes[node]
 
 
-def describe(probe: Mapping[str, Any]) -> str:
+def describe_probe(probe: Mapping[str, Any]) -> str:
     """Format the result of a test write as evidence."""
-    return f"a test write: {probe['answer']}" + (f" in {probe['ms']:.0f} ms" if probe["answer"] != "hangs" else "")
+    if probe["answer"] == "hangs":
+        return "a test write: hangs"
+    return f"a test write: {probe['answer']} in {probe['ms']:.0f} ms"

@@ -19,6 +19,7 @@ import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 
@@ -39,8 +40,13 @@ ASK_S: Final = 10
 CONNECTIONS_MAX: Final = 64
 SESSIONS_MAX: Final = 4
 """Maximum number of concurrent calls over SSH."""
-FAILURES: Final = (docker.errors.DockerException, requests.RequestException, paramiko.SSHException)
+ENGINE_ERRORS: Final = (docker.errors.DockerException, requests.RequestException, paramiko.SSHException)
 """What a call of the engine may raise."""
+ALREADY_IN_STATE: Final = (HTTPStatus.NOT_MODIFIED, HTTPStatus.CONFLICT)
+"""How the engine answers if a container is in the requested state already, or has exited."""
+GONE_OR_BUSY: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)
+"""How the engine answers a removal if the resource is gone, being removed, or in use."""
+MESSAGE_LENGTH_MAX: Final = 500
 DEFAULT_SOCKET: Final = "unix:///var/run/docker.sock"
 REMEDY: Final = "Start one (systemctl start docker), or name one in DOCKER_HOST."
 
@@ -61,7 +67,7 @@ class EngineMachine:
 
 
 _MACHINES: Final[dict[str, EngineMachine | None]] = {}
-"""What each engine has said, by its address. None stands for silence, until `connect` reaches that engine."""
+"""A cache, by the engine's address. None marks an engine that did not answer, until `connect` reaches it."""
 
 
 def find_machine() -> EngineMachine | None:
@@ -85,13 +91,12 @@ def _ask_machine(host: str) -> EngineMachine | None:
 def _describe_machine(host: str, info: dict[str, Any]) -> EngineMachine:
     here = os.uname()
     is_rootless = "name=rootless" in (info.get("SecurityOptions") or ())
-    is_same = info["Name"] == here.nodename and info["KernelVersion"] == here.release
-    return EngineMachine(
-        architecture=info["Architecture"],
-        kernel=info["KernelVersion"],
+    is_same_system = info["Name"] == here.nodename and info["KernelVersion"] == here.release
+    is_here = False
+    if is_same_system and host.startswith("unix://") and not is_rootless:
         # A container may have its host's name, but it does not have the engine's files.
-        is_here=is_same and host.startswith("unix://") and os.path.isdir(info["DockerRootDir"]) and not is_rootless,  # noqa: PTH112 (Path.is_dir raises without permission)
-    )
+        is_here = os.path.isdir(info["DockerRootDir"])  # noqa: PTH112 (Path.is_dir raises without permission)
+    return EngineMachine(architecture=info["Architecture"], kernel=info["KernelVersion"], is_here=is_here)
 
 
 def find_engine() -> dict[str, Any]:
@@ -107,7 +112,7 @@ def find_engine() -> dict[str, Any]:
             return _read_variables()
         return _read_context(folder, name)
     except (OSError, ValueError, KeyError, docker.errors.TLSParameterError) as error:
-        raise InfrastructureError(f"Docker's settings in {folder} cannot be used: {plain(error)}.") from error
+        raise InfrastructureError(f"Docker's settings in {folder} cannot be used: {format_error(error)}.") from error
 
 
 def _read_variables() -> dict[str, Any]:
@@ -122,19 +127,25 @@ def _find_context_name(folder: Path) -> str:
     if name := os.environ.get("DOCKER_CONTEXT"):
         return name
     try:
-        return json.loads((folder / "config.json").read_bytes()).get("currentContext") or "default"
+        config = json.loads((folder / "config.json").read_bytes())
     except (OSError, ValueError):  # the docker command goes on without the file, too
         return "default"
+    return config.get("currentContext") or "default"
 
 
 def _read_context(folder: Path, name: str) -> dict[str, Any]:
-    """The SDK finds no context unless there is a config.json, and ignores certificates unless there are three."""
+    """Read a Docker context from its files.
+
+    The SDK can do this too, but it finds no context without a config.json, and ignores certificates unless all three
+    files exist.
+    """
     digest = hashlib.sha256(name.encode()).hexdigest()
     description = folder / "contexts" / "meta" / digest / "meta.json"
     if not description.exists():
         raise InfrastructureError(f"There is no Docker context {name!r}. Choose one that `docker context ls` lists.")
     endpoint = json.loads(description.read_bytes())["Endpoints"]["docker"]
-    files = {path.stem: str(path) for path in (folder / "contexts" / "tls" / digest / "docker").glob("*.pem")}
+    tls_folder = folder / "contexts" / "tls" / digest / "docker"
+    files = {path.stem: str(path) for path in tls_folder.glob("*.pem")}  # the keys are "ca", "cert" and "key"
     is_verified = not endpoint.get("SkipTLSVerify")
     if not endpoint["Host"].startswith("tcp://") or (is_verified and not files):
         return {"base_url": endpoint["Host"]}
@@ -175,9 +186,11 @@ def connect(timeout_s: float = TIMEOUT_S) -> Iterator[docker.DockerClient]:
     host = engine["base_url"]
     _try_socket(host)
     try:
-        client = docker.DockerClient(**engine, timeout=int(timeout_s), max_pool_size=calls_at_once())
-    except (*FAILURES, OSError) as error:
-        raise InfrastructureError(f"The Docker engine at {host} does not answer: {plain(error)}. {REMEDY}") from error
+        client = docker.DockerClient(**engine, timeout=int(timeout_s), max_pool_size=find_concurrency_limit())
+    except (*ENGINE_ERRORS, OSError) as error:
+        raise InfrastructureError(
+            f"The Docker engine at {host} does not answer: {format_error(error)}. {REMEDY}"
+        ) from error
     try:
         client.api.ping()
         if _MACHINES.get(host) is None:
@@ -185,7 +198,7 @@ def connect(timeout_s: float = TIMEOUT_S) -> Iterator[docker.DockerClient]:
         yield client
     except (requests.ConnectionError, requests.Timeout) as error:
         raise InfrastructureError(
-            f"The Docker engine at {host} stopped answering: {plain(error)}. {REMEDY}"
+            f"The Docker engine at {host} stopped answering: {format_error(error)}. {REMEDY}"
             " What could not be removed is left to `splitbrain cleanup`."
         ) from error
     except paramiko.ChannelException as error:
@@ -194,21 +207,24 @@ def connect(timeout_s: float = TIMEOUT_S) -> Iterator[docker.DockerClient]:
             " set MaxSessions 100 in its sshd_config."
         ) from error
     except (docker.errors.DockerException, paramiko.SSHException) as error:
-        raise InfrastructureError(f"The Docker engine at {host} refused: {plain(error)}.") from error
+        raise InfrastructureError(f"The Docker engine at {host} refused: {format_error(error)}.") from error
     finally:
         client.close()
 
 
-def calls_at_once() -> int:
+def find_concurrency_limit() -> int:
     """The maximum number of concurrent engine calls."""
-    return SESSIONS_MAX if find_engine()["base_url"].startswith("ssh://") else CONNECTIONS_MAX
+    is_over_ssh = find_engine()["base_url"].startswith("ssh://")
+    return SESSIONS_MAX if is_over_ssh else CONNECTIONS_MAX
 
 
-def plain(error: Exception) -> str:
+def format_error(error: Exception) -> str:
     """Extract the engine's message from an SDK error, as one line without a final period."""
     message = getattr(error, "explanation", None) or str(error) or type(error).__name__
-    text = message.decode(errors="replace") if isinstance(message, bytes) else str(message)
-    return " ".join(text.split())[:500].rstrip(".")
+    if isinstance(message, bytes):
+        message = message.decode(errors="replace")
+    one_line = " ".join(str(message).split())
+    return one_line[:MESSAGE_LENGTH_MAX].rstrip(".")
 
 
 def _try_socket(host: str) -> None:

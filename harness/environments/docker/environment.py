@@ -1,10 +1,10 @@
-"""The `docker` environment: products in containers on a private network, with faults made by the engine and the kernel.
+"""The `docker` environment: products run in containers on a private network; the engine and the kernel inject faults.
 
     async with DockerEnvironment(None).cluster(product, ("n1", "n2", "n3"), options, run_id) as cluster:
         await cluster.net.cut([("n1", "n2")])
 
-The engine's SDK blocks, and so does paramiko: their calls run on threads. A call that has begun cannot be cancelled, so
-leaving waits for those that are still running, and then removes everything that carries the run's label.
+The engine's SDK and paramiko block, so their calls run on threads. A call that has begun cannot be cancelled. On exit
+we therefore wait for the running calls, and then remove everything that carries the run's label.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import Any, Final
 from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError, PlanError
-from splitbrain.harness.environments.docker.availability import OPTIONS, lacking, refused
+from splitbrain.harness.environments.docker.availability import OPTIONS, find_lacking_faults, find_option_problem
 from splitbrain.harness.environments.docker.clocks import DockerClocks
 from splitbrain.harness.environments.docker.disks import DockerDisks
 from splitbrain.harness.environments.docker.engine import connect
@@ -27,7 +27,7 @@ from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.processes import DockerProcesses
-from splitbrain.harness.environments.docker.product_images import Images, describe_image, why_no_image
+from splitbrain.harness.environments.docker.product_images import ProductImages, describe_image, why_no_image
 from splitbrain.harness.environments.docker.provision import Provision
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.interfaces.environment_kind import Environment
@@ -65,7 +65,7 @@ class DockerEnvironment(Environment):
         enter_namespace_with_loopback()
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
-        return refused(own_options(options, self.name))
+        return find_option_problem(own_options(options, self.name))
 
     def check_options(self, system: System, options: Mapping[str, Any]) -> None:
         """Raise PlanError if an image is misspelt, or the product has no such image."""
@@ -77,10 +77,13 @@ class DockerEnvironment(Environment):
         """Name the image, and that of a rolling upgrade."""
         choices = _choose_images(system, own_options(options, self.name))
         labels = ("image", "next image")
-        return [f"{label}: {describe_image(*choice)}" for label, choice in zip(labels, choices, strict=False)]
+        lines = []
+        for label, (product, chosen) in zip(labels, choices, strict=False):
+            lines.append(f"{label}: {describe_image(product, chosen)}")
+        return lines
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        reasons = dict(lacking(own_options(options, self.name), self.system))
+        reasons = dict(find_lacking_faults(own_options(options, self.name), self.system))
         if CRASH_POINTS in self.needs:
             why = "a process can have only one tracer; leave out crash points and watch_files"
             reasons |= dict.fromkeys(("disk-error", "disk-lying-fsync"), why)
@@ -101,33 +104,33 @@ class DockerEnvironment(Environment):
         threads = Threads()
         with ExitStack() as stack:
             stack.callback(threads.close)
-            async with _with_cleanup(threads.settled):
+            async with _with_cleanup(threads.wait_for_calls):
                 client = await threads.run(stack.enter_context, connect())
-                images = Images(client, self.base_image, threads.is_leaving, self.tell)
-                node = await threads.run(build_node_image, client, self.base_image, threads.is_leaving, self.tell)
+                images = ProductImages(client, self.base_image, threads.is_leaving, self.tell)
+                node_image = await threads.run(build_node_image, client, self.base_image, threads.is_leaving, self.tell)
                 image = await threads.run(images.of_product, system, str(own.get("image", "")))
                 upgrade_image = await threads.run(_find_upgrade_image, images, system, own, image)
                 provision = Provision(client, threads, run_id, needs=self.needs)
                 async with _with_cleanup(provision.down):
-                    cluster = await provision.up(system, nodes, options, own, image, upgrade_image, node)
+                    cluster = await provision.up(system, nodes, options, own, image, upgrade_image, node_image)
                     cluster.faulty_port = faulty_port
                     yield cluster
 
 
 def _choose_images(system: System, options: Mapping[str, Any]) -> list[tuple[System, str]]:
-    """The arguments of `Images.of_product` for the first image, and for that of a rolling upgrade if it has one."""
-    first = str(options.get("image", ""))
-    version = str(options.get("upgrade_to", ""))
-    second = str(options.get("upgrade_image", ""))
-    if not version and not second:
-        return [(system, first)]
-    if not second and first in (OFFICIAL, RECIPE):
-        second = first
-    newer = system.at(version) if version else system
-    return [(system, first), (newer, second)]
+    """Pair each version of the product with its value of `--image`: the first, and that of a rolling upgrade if any."""
+    image = str(options.get("image", ""))
+    upgrade_version = str(options.get("upgrade_to", ""))
+    upgrade_image = str(options.get("upgrade_image", ""))
+    if not upgrade_version and not upgrade_image:
+        return [(system, image)]
+    if not upgrade_image and image in (OFFICIAL, RECIPE):
+        upgrade_image = image
+    upgraded_system = system.at(upgrade_version) if upgrade_version else system
+    return [(system, image), (upgraded_system, upgrade_image)]
 
 
-def _find_upgrade_image(images: Images, system: System, options: Mapping[str, Any], first: Image) -> Image:
+def _find_upgrade_image(images: ProductImages, system: System, options: Mapping[str, Any], first: Image) -> Image:
     """The image that a rolling upgrade installs; `first` if the options ask for no other.
 
     Raises:
@@ -136,7 +139,8 @@ def _find_upgrade_image(images: Images, system: System, options: Mapping[str, An
     choices = _choose_images(system, options)
     if len(choices) == 1:
         return first
-    second = images.of_product(*choices[1])
+    upgraded_system, chosen = choices[1]
+    second = images.of_product(upgraded_system, chosen)
     if second.digest == first.digest and not options.get("upgrade_server"):
         raise InfrastructureError(f"{first.name} and {second.name} are the same image, so there is nothing to upgrade.")
     return second
@@ -159,11 +163,11 @@ async def _with_cleanup(undo: Callable[[], Coroutine[Any, Any, None]]) -> AsyncI
     """Run `undo` on exit. If both the block and `undo` fail, raise the first error with a note about the second."""
     try:
         yield
-    except BaseException as first:
+    except BaseException as error:
         try:
             await _run_shielded(undo())
-        except InfrastructureError as second:
-            first.add_note(str(second))
+        except InfrastructureError as cleanup_error:
+            error.add_note(str(cleanup_error))
         raise
     await _run_shielded(undo())
 

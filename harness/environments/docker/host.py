@@ -1,6 +1,8 @@
-"""A container as root on the engine's machine sees it: its pid and its control groups. All calls block.
+"""Reaches containers from outside, as root on the engine's machine, through their pids and control groups.
 
-Limits: the engine must run on this machine, and its processes must be visible here (`Host.is_here`).
+All calls block.
+
+Limits: the engine must run on this machine, and its processes must be visible here (`ContainerOnHost.is_here`).
 """
 
 from __future__ import annotations
@@ -18,13 +20,13 @@ from splitbrain.harness.environments.docker.owner import PROC
 
 TIMEOUT_S: Final = 20.0
 CGROUPS: Final = Path("/sys/fs/cgroup")
-PROGRAMS: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-IN_CONTAINER: Final = {"PATH": PROGRAMS, "LC_ALL": "C"}
+DEFAULT_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+MINIMAL_ENVIRONMENT: Final = {"PATH": DEFAULT_PATH, "LC_ALL": "C"}
 
 
 @dataclass(frozen=True)
-class Host:
-    """This machine's view of one node's container."""
+class ContainerOnHost:
+    """This machine's view of a container: the name of its node, its id, and the pid of its first process."""
 
     node: str
     container: str
@@ -36,9 +38,9 @@ class Host:
         Raises:
             InfrastructureError: The container has no such group.
         """
-        for line in self._groups():
+        for line in self._read_cgroup_lines():
             number, controllers, path = line.split(":", 2)
-            if number == "0" and (CGROUPS / "cgroup.controllers").exists():
+            if number == "0" and has_cgroup_v2():
                 return CGROUPS / path.lstrip("/")
             if controller in controllers.split(","):
                 return CGROUPS / controller / path.lstrip("/")
@@ -46,38 +48,47 @@ class Host:
 
     def cgroups(self) -> list[Path]:
         """The folders of all control groups that a process must join to share the container's limits."""
-        if (CGROUPS / "cgroup.controllers").exists():
+        if has_cgroup_v2():
             return [self.cgroup("")]
         folders = []
-        for line in self._groups():
+        for line in self._read_cgroup_lines():
             _, controllers, path = line.split(":", 2)
-            folder = CGROUPS / (controllers.removeprefix("name=") or "unified") / path.lstrip("/")
+            hierarchy = controllers.removeprefix("name=") or "unified"
+            folder = CGROUPS / hierarchy / path.lstrip("/")
             if folder.is_dir():
                 folders.append(folder)
         return folders
 
     def is_here(self) -> bool:
         """Whether `pid` belongs to this container on this machine."""
-        return any(self.container in line for line in self._groups())
+        return any(self.container in line for line in self._read_cgroup_lines())
 
-    def _groups(self) -> list[str]:
+    def _read_cgroup_lines(self) -> list[str]:
+        """Lines such as "4:memory:/docker/abc" (cgroup v1) or "0::/docker/abc" (v2); none if the process is gone."""
         try:
             return (PROC / str(self.pid) / "cgroup").read_text().splitlines()
         except OSError:
             return []
 
 
-def why_not() -> str | None:
+def has_cgroup_v2() -> bool:
+    """Whether all controllers of this machine are in the unified hierarchy."""
+    return (CGROUPS / "cgroup.controllers").exists()
+
+
+def why_no_host_access() -> str | None:
     """Why this process cannot act on containers from outside; None if it can."""
     machine = find_machine()
     if machine is not None and not machine.is_here:
         return "the harness is not root on the engine's machine; run it as root there, with a rootful engine"
-    return None if os.geteuid() == 0 else "the harness is not root on the engine's machine; run it as root there"
+    if os.geteuid() != 0:
+        return "the harness is not root on the engine's machine; run it as root there"
+    return None
 
 
-def command(node: str, arguments: Sequence[str]) -> str:
+def run_on_host(node: str, arguments: Sequence[str]) -> str:
     """Run a program on this machine and return its output; a failure raises InfrastructureError that names the node."""
     try:
-        return commands.check(arguments, timeout_s=TIMEOUT_S, environment=IN_CONTAINER)
+        return commands.check(arguments, timeout_s=TIMEOUT_S, environment=MINIMAL_ENVIRONMENT)
     except InfrastructureError as error:
         raise InfrastructureError(f"{node}: {error}") from error

@@ -27,7 +27,7 @@ from docker.utils import parse_repository_tag
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker import node_image
-from splitbrain.harness.environments.docker.engine import plain
+from splitbrain.harness.environments.docker.engine import format_error
 from splitbrain.harness.interfaces.progress import Tell, say_nothing
 
 DEFAULT_BASE: Final = "debian:bookworm-slim"
@@ -39,81 +39,86 @@ IMAGE_LABEL: Final = "splitbrain.image"
 LINES_SHOWN: Final = 8
 SILENCE_S: Final = 300
 """How long a build may go without output."""
-GivenUp = Callable[[], bool]
+IsAbandoned = Callable[[], bool]
 """Whether the image is no longer needed."""
 STEP: Final = re.compile(r"Step (\d+/\d+) : (.*)")
 LINE_LENGTH_MAX: Final = 120
 """Maximum length of a progress line, in characters."""
+ERROR_LINE_LENGTH_MAX: Final = 300
 
 
-def build_node_image(client: DockerClient, base_image: str | None, given_up: GivenUp, tell: Tell = say_nothing) -> str:
+def build_node_image(
+    client: DockerClient, base_image: str | None, is_abandoned: IsAbandoned, tell: Tell = say_nothing
+) -> str:
     """Build the image of our own containers unless it exists, and return its tag.
 
     Args:
-        client: The engine.
         base_image: The user's choice; None for the default.
-        given_up: Polled to cancel the build.
+        is_abandoned: Polled to cancel the build.
         tell: Receives progress reports.
 
     Raises:
         InfrastructureError: There is no base image, or the build failed.
     """
-    base = find_base(client, base_image, given_up, tell)
-    packed = pack_files({name: node_image.FOLDER / name for name in node_image.FILES})
-    tag = tag_of(client, NODE_IMAGE, base, packed)
+    base = find_base(client, base_image, is_abandoned, tell)
+    context = pack_files({name: node_image.FOLDER / name for name in node_image.FILES})
+    tag = compute_tag(client, NODE_IMAGE, base, context)
     if not is_present(client, tag):
-        build(client, packed, tag, base, BuildProgress(f"building {NODE_IMAGE}", given_up, tell))
+        build(client, context, tag, base, BuildProgress(f"building {NODE_IMAGE}", is_abandoned, tell))
     return tag
 
 
-def tag_of(client: DockerClient, name: str, base: str, packed: bytes) -> str:
+def compute_tag(client: DockerClient, name: str, base: str, context: bytes) -> str:
     """Return "name:digest", where the digest covers all inputs of the build.
 
     Args:
-        client: The engine.
         name: The image's name without a tag.
         base: The base image, which must be present.
-        packed: The build context as a tar.
+        context: The build context as a tar.
     """
-    return f"{name}:{hashlib.sha256(str(client.images.get(base).id).encode() + packed).hexdigest()[:16]}"
+    base_id = str(client.images.get(base).id)
+    digest = hashlib.sha256(base_id.encode() + context).hexdigest()
+    return f"{name}:{digest[:16]}"
 
 
 def is_our_tag(tag: str) -> bool:
-    """Whether `tag_of` made this tag."""
+    """Whether `compute_tag` made this tag."""
     return re.fullmatch(r"splitbrain-.+:[0-9a-f]{16}", tag) is not None
 
 
-def find_base(client: DockerClient, named: str | None, given_up: GivenUp, tell: Tell = say_nothing) -> str:
+def list_base_candidates(chosen: str | None) -> list[str]:
+    """The base images to look for, in order of preference, given the user's choice."""
+    if chosen:
+        return [chosen]
+    return [DEFAULT_BASE, MADE_BASE]
+
+
+def find_base(client: DockerClient, chosen: str | None, is_abandoned: IsAbandoned, tell: Tell = say_nothing) -> str:
     """Return the base image to build on, pulling it if necessary.
 
     Args:
-        client, given_up, tell: As for `build_node_image`.
-        named: The user's choice; None for DEFAULT_BASE or MADE_BASE, whichever is present.
+        chosen: The user's choice; None for DEFAULT_BASE or MADE_BASE, whichever is present.
 
     Raises:
         InfrastructureError: The image is not present and cannot be pulled.
     """
-    for image in [named] if named else [DEFAULT_BASE, MADE_BASE]:
+    for image in list_base_candidates(chosen):
         if is_present(client, image):
             return image
-    wanted = named or DEFAULT_BASE
-    if failed := pull(client, wanted, given_up, tell):
-        remedy = "Correct it, or" if named else f"Make {MADE_BASE} with .ci/base-image, or"
+    wanted = chosen or DEFAULT_BASE
+    if problem := pull(client, wanted, is_abandoned, tell):
+        remedy = "Correct it, or" if chosen else f"Make {MADE_BASE} with .ci/base-image, or"
         raise InfrastructureError(
-            f"The base image {wanted} is not on this machine and cannot be pulled: {failed}."
+            f"The base image {wanted} is not on this machine and cannot be pulled: {problem}."
             f" {remedy} name another with --base-image."
         )
     return wanted
 
 
-def pull(client: DockerClient, image: str, given_up: GivenUp, tell: Tell) -> str:
-    """Pull `image`, and return the error message, or "" on success.
-
-    Args:
-        client, given_up, tell: As for `build_node_image`.
-    """
+def pull(client: DockerClient, image: str, is_abandoned: IsAbandoned, tell: Tell) -> str:
+    """Pull `image`, and return the error message, or "" on success."""
     name, tag = parse_repository_tag(image)
-    progress = BuildProgress(f"pulling {image}", given_up, tell)
+    progress = BuildProgress(f"pulling {image}", is_abandoned, tell)
     return progress.follow(lambda: client.api.pull(name, tag=tag or "latest", stream=True, decode=True))
 
 
@@ -124,16 +129,15 @@ def is_present(client: DockerClient, image: str) -> bool:
     except docker.errors.ImageNotFound:
         return False
     except docker.errors.APIError as error:
-        raise InfrastructureError(f"{image!r} is not a valid image name: {plain(error)}.") from error
+        raise InfrastructureError(f"{image!r} is not a valid image name: {format_error(error)}.") from error
     return True
 
 
-def build(client: DockerClient, packed: bytes, tag: str, base: str, progress: BuildProgress) -> None:
+def build(client: DockerClient, context: bytes, tag: str, base: str, progress: BuildProgress) -> None:
     """Build an image.
 
     Args:
-        client: The engine.
-        packed: The build context as a tar.
+        context: The build context as a tar.
         tag: The new image's name and tag.
         base: The value of the build argument BASE.
         progress: Receives the build's output.
@@ -145,7 +149,7 @@ def build(client: DockerClient, packed: bytes, tag: str, base: str, progress: Bu
 
     def start() -> Iterable[Mapping[str, Any]]:
         return client.api.build(
-            fileobj=io.BytesIO(packed),
+            fileobj=io.BytesIO(context),
             custom_context=True,
             tag=tag,
             buildargs={"BASE": base},
@@ -157,10 +161,10 @@ def build(client: DockerClient, packed: bytes, tag: str, base: str, progress: Bu
             decode=True,
         )
 
-    failed = progress.follow(start)
-    if failed:
-        shown = " / ".join(" ".join(line.split())[:300] for line in [*progress.lines, failed])
-        raise InfrastructureError(f"The image {name} could not be built on {base}: {shown}.")
+    problem = progress.follow(start)
+    if problem:
+        last_lines = [_shorten(line, ERROR_LINE_LENGTH_MAX) for line in [*progress.lines, problem]]
+        raise InfrastructureError(f"The image {name} could not be built on {base}: {' / '.join(last_lines)}.")
 
 
 class BuildProgress:
@@ -170,11 +174,11 @@ class BuildProgress:
         lines: The last lines of the build's output.
     """
 
-    def __init__(self, what: str, given_up: GivenUp, tell: Tell) -> None:
+    def __init__(self, what: str, is_abandoned: IsAbandoned, tell: Tell) -> None:
         self.lines: list[str] = []
         self._what = what
         self._step = what
-        self._given_up = given_up
+        self._is_abandoned = is_abandoned
         self._tell = tell
 
     def follow(self, work: Callable[[], Iterable[Mapping[str, Any]]]) -> str:
@@ -187,25 +191,28 @@ class BuildProgress:
                 if "error" in message:
                     list(messages)  # the SDK releases its socket only at the end of the stream, which follows
                     return " ".join(str(message["error"]).split()).rstrip(".")
-                if self._given_up():
+                if self._is_abandoned():
                     return "it was given up"  # closing the stream makes the engine stop
         except (docker.errors.DockerException, requests.RequestException) as error:
-            return plain(error)
+            return format_error(error)
         return ""
 
     def _report(self, message: Mapping[str, Any]) -> None:
-        new = [line for line in str(message.get("stream", "")).splitlines() if line.strip()]
-        self.lines += new
+        new_lines = [line for line in str(message.get("stream", "")).splitlines() if line.strip()]
+        self.lines += new_lines
         del self.lines[:-LINES_SHOWN]
-        for line in new:
-            if (step := STEP.match(line)) is not None:
-                self._step = f"{self._what}, step {step[1]}: {_shorten(step[2])}"
-                line = ""
-            self._tell(self._step, _shorten(line))
+        for line in new_lines:
+            step = STEP.match(line)
+            if step is None:
+                self._tell(self._step, _shorten(line))
+            else:
+                number, instruction = step.groups()
+                self._step = f"{self._what}, step {number}: {_shorten(instruction)}"
+                self._tell(self._step, "")
         if "status" in message:
             parts = (message.get("id"), message["status"], message.get("progress"))
             self._tell(self._what, _shorten(" ".join(str(part) for part in parts if part)))
 
 
-def _shorten(line: str) -> str:
-    return " ".join(line.split())[:LINE_LENGTH_MAX]
+def _shorten(line: str, max_length: int = LINE_LENGTH_MAX) -> str:
+    return " ".join(line.split())[:max_length]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import tempfile
 from pathlib import Path
@@ -15,35 +16,36 @@ class KeptLog:
     """A log on disk that drops its oldest lines.
 
     Args:
-        most: The number of bytes to keep. The file grows to twice this size before it is trimmed.
+        max_bytes: The number of bytes to keep. The file grows to twice this size before it is trimmed.
     """
 
-    def __init__(self, most: int = LOG_BYTES_MAX) -> None:
+    def __init__(self, max_bytes: int = LOG_BYTES_MAX) -> None:
         self._file = tempfile.TemporaryFile()  # noqa: SIM115 (closed by `close`)
-        self._most = most
-        self._is_cut = False
+        self._max_bytes = max_bytes
+        self._was_trimmed = False
 
     def append(self, piece: bytes) -> None:
         self._file.write(piece)
-        if self._file.tell() > 2 * self._most:
-            self._cut()
+        if self._file.tell() > 2 * self._max_bytes:
+            self._trim()
 
     def write_to(self, path: Path) -> None:
         """Copy the log to a file, starting with a notice if lines were dropped."""
         self._file.seek(0)
         with path.open("wb") as file:
-            file.write(DROPPED if self._is_cut else b"")
+            if self._was_trimmed:
+                file.write(DROPPED)
             shutil.copyfileobj(self._file, file)
 
     def close(self) -> None:
         """Delete the temporary file."""
         self._file.close()
 
-    def _cut(self) -> None:
-        self._file.seek(-self._most, 2)
-        self._file.readline(self._most // 2)  # the rest of a line that was cut in two
+    def _trim(self) -> None:
+        self._file.seek(-self._max_bytes, os.SEEK_END)
+        self._file.readline(self._max_bytes // 2)  # skip the rest of a line that was cut in two
         end = self._file.read()
         self._file.seek(0)
         self._file.truncate()
         self._file.write(end)
-        self._is_cut = True
+        self._was_trimmed = True

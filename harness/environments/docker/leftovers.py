@@ -18,10 +18,10 @@ import docker.errors
 from docker import DockerClient
 
 from splitbrain.harness.environments.docker.containers import OWNER_LABEL, RUN_LABEL, remove_run
-from splitbrain.harness.environments.docker.engine import connect
+from splitbrain.harness.environments.docker.engine import GONE_OR_BUSY, connect
 from splitbrain.harness.environments.docker.images import IMAGE_LABEL, is_our_tag
 from splitbrain.harness.environments.docker.owner import is_alive
-from splitbrain.harness.environments.docker.volume import release
+from splitbrain.harness.environments.docker.volume import thaw_disks
 
 THREADS: Final = 16
 
@@ -51,8 +51,9 @@ def remove_leftovers(
             if is_alive(owner) and not everything:
                 on_skip(run)
             else:
-                release(run)
-                removed += [f"{thing}, of the run {run}" for thing in remove_run(client, run, owner, threads)]
+                thaw_disks(run)
+                resources = remove_run(client, run, owner, threads)
+                removed += [f"{resource}, of the run {run}" for resource in resources]
         if images:
             removed += [f"image {tag}" for tag in _remove_images(client)]
     return removed
@@ -75,7 +76,7 @@ def _remove_images(client: DockerClient) -> Iterator[str]:
             try:
                 client.images.remove(tag)
             except docker.errors.APIError as error:
-                if error.status_code not in (404, 409):
+                if error.status_code not in GONE_OR_BUSY:
                     raise
             else:
                 yield tag

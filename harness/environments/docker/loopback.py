@@ -31,13 +31,13 @@ from splitbrain.harness.base.errors import InfrastructureError
 
 SHARED_HOST: Final = "127.0.0.1"
 SPARE_PORTS: Final = range(20_000, 32_000)
-"""Below those that kernels give to outgoing connections, one of which could else take the port of a dead server."""
+"""These lie below the ephemeral ports, so that no outgoing connection can take the port of a dead server."""
 TRIES: Final = 100
-GET_FLAGS: Final = 0x8913
-SET_FLAGS: Final = 0x8914
+SIOCGIFFLAGS: Final = 0x8913
+SIOCSIFFLAGS: Final = 0x8914
 INTERFACE_FLAGS: Final = struct.Struct("16sH22x")
 """The `ifreq` of netdevice(7)."""
-IS_UP: Final = 1
+IFF_UP: Final = 1
 UNSHARE: Final = ("unshare", "--user", "--map-current-user", "--keep-caps", "--net")
 SET_UP: Final = """
 set -e
@@ -48,7 +48,10 @@ if [ "$#" -gt 1 ]; then
     printf '%s\\n' "$3" >/etc/hosts
 fi
 """
-"""Takes rules, and maybe an address and host names. TCP sizes its packets for lo, but they leave through eth0."""
+"""A shell script that takes rules, and optionally an address and the text of /etc/hosts.
+
+It lowers the MTU of lo, because TCP sizes its packets for lo although they leave through eth0.
+"""
 
 
 @dataclass(frozen=True)
@@ -67,7 +70,7 @@ class Endpoint:
 
 
 def choose_hosts(nodes: Sequence[str]) -> dict[str, str]:
-    """A loopback address for each node; raises InfrastructureError if loopback is down and must stay so."""
+    """Choose a loopback address for each node; raises InfrastructureError if loopback cannot be brought up."""
     _bring_loopback_up()
     subnet = f"127.{1 + secrets.randbelow(254)}.{secrets.randbelow(256)}"
     if not _can_listen(f"{subnet}.1", 0):
@@ -112,7 +115,7 @@ def _can_listen(host: str, port: int) -> bool:
 
 
 def format_set_up(node: str, endpoints: Mapping[str, Endpoint], addresses: Mapping[str, str]) -> list[str]:
-    """The command with which a node begins to translate between `endpoints` and the containers' `addresses`."""
+    """Build the command that makes a node translate between `endpoints` and the containers' `addresses`."""
     command = ["sh", "-c", SET_UP, "set-up", _format_rules(node, endpoints, addresses)]
     host = endpoints[node].host
     if host == SHARED_HOST:
@@ -126,13 +129,8 @@ def _format_rules(node: str, endpoints: Mapping[str, Endpoint], addresses: Mappi
     for peer, endpoint in endpoints.items():
         if peer == node:
             continue
-        matches = [f"-d {endpoint.host}"]
-        if endpoint.host == SHARED_HOST:
-            ports = sorted(set(endpoint.ports.values()))
-            matches = [
-                f"-d {SHARED_HOST} -p {protocol} --dport {port}" for port in ports for protocol in ("tcp", "udp")
-            ]
-        rules += [f"-A OUTPUT {match} -j DNAT --to-destination {addresses[peer]}" for match in matches]
+        for match in _format_matches(endpoint):
+            rules.append(f"-A OUTPUT {match} -j DNAT --to-destination {addresses[peer]}")
         rules.append(f"-A PREROUTING -s {addresses[peer]} -j DNAT --to-destination {endpoints[node].host}")
         rules.append(f"-A INPUT -s {addresses[peer]} -j SNAT --to-source {endpoint.host}")
     # A packet that connection tracking cannot place is not translated. It would be answered with a reset.
@@ -140,25 +138,39 @@ def _format_rules(node: str, endpoints: Mapping[str, Endpoint], addresses: Mappi
     return "\n".join(rules)
 
 
+def _format_matches(endpoint: Endpoint) -> list[str]:
+    """The iptables matches for packets to a peer: by its address, or by its ports if all nodes share one address."""
+    if endpoint.host != SHARED_HOST:
+        return [f"-d {endpoint.host}"]
+    matches = []
+    for port in sorted(set(endpoint.ports.values())):
+        for protocol in ("tcp", "udp"):
+            matches.append(f"-d {SHARED_HOST} -p {protocol} --dport {port}")
+    return matches
+
+
 # ── a loopback that is down, as after `unshare --net` ────────────────────────────────────────────────────────────────
 
 
 def enter_namespace_with_loopback() -> None:
-    """If loopback is down and only root could change that, execute this program again where it may."""
+    """If loopback is down and only root could change that, re-execute this program in a user namespace."""
     try:
         _bring_loopback_up()
     except InfrastructureError:
-        is_offline = [name for _, name in socket.if_nameindex() if _read_flags(name) & IS_UP] == []
-        if is_offline and commands.find_program("unshare") and commands.run([*UNSHARE, "true"]).returncode == 0:
+        # The new namespace has no network. So enter it only if this one has none to lose.
+        is_offline = not any(_read_flags(name) & IFF_UP for _, name in socket.if_nameindex())
+        if not is_offline or not commands.find_program("unshare"):
+            return
+        if commands.run([*UNSHARE, "true"]).returncode == 0:
             os.execvp(UNSHARE[0], [*UNSHARE, sys.executable, *sys.orig_argv[1:]])  # noqa: S606 (this program)
 
 
 def _bring_loopback_up() -> None:
-    if sys.platform != "linux" or _read_flags("lo") & IS_UP:
+    if sys.platform != "linux" or _read_flags("lo") & IFF_UP:
         return
     with socket.socket() as any_socket:
         try:
-            fcntl.ioctl(any_socket, SET_FLAGS, INTERFACE_FLAGS.pack(b"lo", _read_flags("lo") | IS_UP))
+            fcntl.ioctl(any_socket, SIOCSIFFLAGS, INTERFACE_FLAGS.pack(b"lo", _read_flags("lo") | IFF_UP))
         except PermissionError as error:
             raise InfrastructureError(
                 "There is no route to the containers, and loopback is down. Run `ip link set lo up` as root."
@@ -167,5 +179,6 @@ def _bring_loopback_up() -> None:
 
 def _read_flags(interface: str) -> int:
     with socket.socket() as any_socket:
-        answer = fcntl.ioctl(any_socket, GET_FLAGS, INTERFACE_FLAGS.pack(interface.encode(), 0))
-    return int(INTERFACE_FLAGS.unpack(answer)[1])
+        answer = fcntl.ioctl(any_socket, SIOCGIFFLAGS, INTERFACE_FLAGS.pack(interface.encode(), 0))
+    _name, flags = INTERFACE_FLAGS.unpack(answer)
+    return int(flags)

@@ -1,6 +1,6 @@
 """Shapes links with the kernel's `tc netem`, where it is available: the commands for a node's `tc`.
 
-    batch({"10.0.0.2": LinkShape(delay_ms=40, loss=0.1)}, "eth0")
+    format_batch({"10.0.0.2": LinkShape(delay_ms=40, loss=0.1)}, "eth0")
 
         qdisc add dev eth0 root handle 1: htb default 1
         class add dev eth0 parent 1: classid 1:1 htb rate 10gbit
@@ -29,42 +29,49 @@ DEVICE: Final = "eth0"
 DROP_ALL: Final = ("tc", "qdisc", "del", "dev", DEVICE, "root")
 """Fails harmlessly if there is no root qdisc."""
 BATCH: Final = ("tc", "-batch", "-")
-WIDE: Final = "10gbit"
-LIMIT: Final = 10_000
+UNLIMITED_RATE: Final = "10gbit"
+QUEUED_PACKETS_MAX: Final = 10_000
 TRIALS: Final = ("root handle 1: htb default 1", "parent 1: netem delay 1ms")
 
 
-def batch(shapes: Mapping[str, LinkShape], device: str = DEVICE) -> bytes:
+def format_batch(shapes: Mapping[str, LinkShape], device: str = DEVICE) -> bytes:
     """The input of `tc -batch` for these shapes, which are keyed by peer address."""
-    return "".join(f"{line}\n" for line in _lines(shapes, device)).encode()
+    return "".join(f"{line}\n" for line in _format_commands(shapes, device)).encode()
 
 
-def _lines(shapes: Mapping[str, LinkShape], device: str) -> Iterator[str]:
+def _format_commands(shapes: Mapping[str, LinkShape], device: str) -> Iterator[str]:
     if not shapes:
         return
     yield f"qdisc add dev {device} root handle 1: htb default 1"
-    yield f"class add dev {device} parent 1: classid 1:1 htb rate {WIDE}"
-    for number, (address, shape) in enumerate(sorted(shapes.items()), 2):
-        yield f"class add dev {device} parent 1: classid 1:{number:x} htb rate {WIDE}"
-        yield f"qdisc add dev {device} parent 1:{number:x} handle {number:x}: netem {' '.join(words(shape))}"
-        match = f"u32 match ip dst {address}/32"
-        yield f"filter add dev {device} parent 1: protocol ip prio 1 {match} flowid 1:{number:x}"
+    yield f"class add dev {device} parent 1: classid 1:1 htb rate {UNLIMITED_RATE}"
+    # Class 1:1 takes all other traffic. tc reads the numbers of classes as hexadecimal.
+    for number, (address, shape) in enumerate(sorted(shapes.items()), start=2):
+        class_id = f"1:{number:x}"
+        arguments = " ".join(format_arguments(shape))
+        yield f"class add dev {device} parent 1: classid {class_id} htb rate {UNLIMITED_RATE}"
+        yield f"qdisc add dev {device} parent {class_id} handle {number:x}: netem {arguments}"
+        yield f"filter add dev {device} parent 1: protocol ip prio 1 u32 match ip dst {address}/32 flowid {class_id}"
 
 
-def words(shape: LinkShape) -> list[str]:
+def format_arguments(shape: LinkShape) -> list[str]:
     """Convert a shape to netem arguments, omitting fields that are zero."""
-    arguments = ["limit", str(LIMIT)]
+    arguments = ["limit", str(QUEUED_PACKETS_MAX)]
     if shape.delay_ms or shape.jitter_ms:
-        arguments += ["delay", f"{shape.delay_ms:g}ms", *([f"{shape.jitter_ms:g}ms"] if shape.jitter_ms else [])]
+        arguments += ["delay", f"{shape.delay_ms:g}ms"]
+    if shape.jitter_ms:
+        arguments.append(f"{shape.jitter_ms:g}ms")
     for name in ("loss", "duplicate", "corrupt", "reorder"):
         if share := getattr(shape, name):
             arguments += [name, f"{share * 100:g}%"]
-    return arguments + (["rate", f"{shape.rate_kbit:g}kbit"] if shape.rate_kbit else [])
+    if shape.rate_kbit:
+        arguments += ["rate", f"{shape.rate_kbit:g}kbit"]
+    return arguments
 
 
 @cache
-def no_netem() -> str | None:
+def why_no_netem() -> str | None:
     """Try netem on the engine's kernel. Returns the problem and its remedy; None if it works or cannot be tried."""
-    if fails_on_engine(["sh", "-c", " && ".join(f"tc qdisc add dev lo {trial}" for trial in TRIALS)]):
+    script = " && ".join(f"tc qdisc add dev lo {trial}" for trial in TRIALS)
+    if fails_on_engine(["sh", "-c", script]):
         return "the engine's kernel has no netem; load its module sch_netem, or use --links queue"
     return None

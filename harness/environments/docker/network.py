@@ -14,12 +14,12 @@ Limits: a fault reaches the nodes one after another, within about 20 ms. Injecte
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import re
 import secrets
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final, Literal
 
@@ -33,12 +33,12 @@ from splitbrain.harness.environments.docker.rules import (
     SAVE,
     CountsPackets,
     LinkFaults,
-    connection_packets,
+    count_established_packets,
+    count_fault_packets,
     find_blocked,
     find_traffic,
-    packets,
-    rules,
-    rules_ipv6,
+    format_ipv6_rules,
+    format_rules,
 )
 from splitbrain.harness.interfaces.protocols import Cut, LinkShape, Traffic
 
@@ -48,6 +48,7 @@ SEND_PROBE: Final = f'for address do printf %s "$0" >"/dev/udp/$address/{PROBE_P
 """A bash script: /dev/udp needs no other program."""
 CONNECT_S: Final = "0.5"
 SHOW_ADDRESSES: Final = ("ip", "-o", "address", "show", "scope", "global")
+RESTORE_OPTIONS: Final = ("--noflush", "--wait", "5")
 PING_EVERY_S: Final = 0.02
 PING_WAIT_S: Final = 1
 BURST_EVERY_S: Final = 0.002
@@ -68,13 +69,15 @@ class IptablesNet(CountsPackets):
     """
 
     def __init__(self, control: Control, ports: Sequence[int] = (), *, by_netem: bool = False) -> None:
-        self._control, self._ports, self._by_netem = control, tuple(ports), by_netem
+        self._control = control
+        self._ports = tuple(ports)
+        self._by_netem = by_netem
         self.renumbered: dict[tuple[str, int], int] = {}
         self._addresses: dict[str, tuple[str, ...]] = {}
         self._faults = LinkFaults()
         self._shapes: dict[Cut, LinkShape] = {}
         self._clogged: frozenset[Cut] = frozenset()
-        self._shaped: frozenset[Cut] = frozenset()
+        self._netem_links: frozenset[Cut] = frozenset()
 
     async def cut(self, cuts: Iterable[Cut]) -> None:
         """Replace the cuts on every node.
@@ -82,56 +85,63 @@ class IptablesNet(CountsPackets):
         Raises:
             InfrastructureError: A node rejected its rules. The other nodes were updated.
         """
-        await self._enforce(replace(self._faults, cut=frozenset(cuts)))
+        await self._apply_faults(replace(self._faults, cut=frozenset(cuts)))
 
     async def heal(self) -> None:
         await self.cut(())
 
     async def resets(self, cuts: Iterable[Cut]) -> None:
-        await self._enforce(replace(self._faults, reset=frozenset(cuts)))
+        await self._apply_faults(replace(self._faults, reset=frozenset(cuts)))
 
     async def cut_port(self, cuts: Iterable[Cut], port: int, *, reset: bool = False) -> None:
-        ports = frozenset((cut, self._find_port(cut[1], port), reset) for cut in cuts)
-        await self._enforce(replace(self._faults, ports=ports))
+        ports = set()
+        for source, destination in cuts:
+            ports.add(((source, destination), self._find_port(destination, port), reset))
+        await self._apply_faults(replace(self._faults, ports=frozenset(ports)))
 
     def shapes(self) -> frozenset[str]:
         return SHAPES
 
     async def shape(self, links: Mapping[Cut, LinkShape]) -> None:
         shapes = {cut: shape for cut, shape in links.items() if shape != UNSHAPED}
-        await (self._apply_netem(shapes) if self._by_netem else self._queue(shapes, self._clogged))
+        if self._by_netem:
+            await self._apply_netem(shapes)
+        else:
+            await self._apply_queue_faults(shapes, self._clogged)
 
     async def clog(self, links: Iterable[Cut]) -> None:
-        await self._queue(self._shapes, frozenset(links))
+        await self._apply_queue_faults(self._shapes, frozenset(links))
 
     async def reaches(self, source: str, destination: str) -> bool:
         """Whether anything from the source arrives: a datagram at any address, or a connection to the product."""
         addresses = (await self._find_addresses())[destination]
         probe = secrets.token_hex(8)
-        await self._control.check(source, send_probe(probe, addresses), repeatable=True)
+        heard_file = f"{HEARD_FOLDER}/{probe}"
+        await self._control.check(source, ["bash", "-c", SEND_PROBE, probe, *addresses], repeatable=True)
         for pause_s in LISTEN_S:
             await asyncio.sleep(pause_s)
-            result = await self._control.run(destination, ["test", "-e", f"{HEARD_FOLDER}/{probe}"], repeatable=True)
+            result = await self._control.run(destination, ["test", "-e", heard_file], repeatable=True)
             if result.status == 0:
-                await self._control.run(destination, ["rm", "--force", f"{HEARD_FOLDER}/{probe}"], repeatable=True)
+                await self._control.run(destination, ["rm", "--force", heard_file], repeatable=True)
                 return True
+
+        # No datagram arrived. Check that no connection gets through either.
         ports = [self._find_port(destination, port) for port in self._ports]
-        answers = await self._connect(source, [(address, port) for address in addresses for port in ports])
+        answers = await self._try_connections(source, list(itertools.product(addresses, ports)))
         return "open" in answers
 
     async def round_trip_ms(self, source: str, destination: str, count: int) -> list[float | None]:
-        """Ping; None for each ping that was not answered within PING_WAIT_S.
-
-        -U makes ping use its own clock, because the kernel timestamps packets before they enter the queue.
-        """
-        return parse_round_trips(await self._ping(source, destination, count, PING_EVERY_S), count)
+        """Ping; None for each ping that was not answered within PING_WAIT_S."""
+        output = await self._ping(source, destination, count, PING_EVERY_S)
+        return parse_round_trips(output, count)
 
     async def echoes(self, source: str, destination: str, count: int, over_ms: float = 0.0) -> list[int]:
         every_s = max(BURST_EVERY_S, round(over_ms / 1e3 / count, 3))
-        return answered(await self._ping(source, destination, count, every_s))
+        return parse_reply_numbers(await self._ping(source, destination, count, every_s))
 
     async def _ping(self, source: str, destination: str, count: int, every_s: float) -> str:
         address = self._control.addresses[destination]
+        # -U makes ping use its own clock, because the kernel timestamps packets before they enter the queue.
         command = ["ping", "-n", "-U", "-c", str(count), "-i", str(every_s), "-W", str(PING_WAIT_S), address]
         result = await self._control.run(source, command, repeatable=True)
         if result.status not in (0, 1):  # 1: some were not answered
@@ -141,142 +151,164 @@ class IptablesNet(CountsPackets):
     async def connects(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
         """Try TCP connections from inside the source to every address of the destination."""
         addresses = (await self._find_addresses())[destination]
-        answers = await self._connect(source, [(address, self._find_port(destination, port)) for address in addresses])
-        return "open" if "open" in answers else "refused" if "refused" in answers else "silent"
+        actual_port = self._find_port(destination, port)
+        answers = await self._try_connections(source, [(address, actual_port) for address in addresses])
+        if "open" in answers:
+            return "open"
+        if "refused" in answers:
+            return "refused"
+        return "silent"
 
     def _find_port(self, node: str, port: int) -> int:
         return self.renumbered.get((node, port), port)
 
-    async def _connect(self, source: str, targets: Sequence[tuple[str, int]]) -> list[str]:
+    async def _try_connections(self, source: str, targets: Sequence[tuple[str, int]]) -> list[str]:
+        """Connect from `source` to each (address, port), and return "open", "refused" or "silent" for each."""
         if not targets:
             return []
-        arguments = [word for host, port in targets for word in (host, str(port))]
-        return (await self._control.check(source, [*CONNECT, CONNECT_S, *arguments], repeatable=True)).split()
+        command = [*CONNECT, CONNECT_S]
+        for address, port in targets:
+            command += [address, str(port)]
+        output = await self._control.check(source, command, repeatable=True)
+        return output.split()
 
     async def _find_addresses(self) -> dict[str, tuple[str, ...]]:
         """Every address at which the nodes can reach each other, including IPv6. The result is cached."""
         if not self._addresses:
             nodes = self._control.nodes
-            outputs = await asyncio.gather(
-                *(self._control.check(node, SHOW_ADDRESSES, repeatable=True) for node in nodes)
-            )
-            by_node = dict(zip(nodes, map(find_addresses, outputs), strict=True))
+            outputs = await self._check_on_all(nodes, SHOW_ADDRESSES)
+            by_node = {node: parse_ip_addresses(output) for node, output in zip(nodes, outputs, strict=True)}
             counts = Counter(address for addresses in by_node.values() for address in addresses)
             for node, addresses in by_node.items():
                 # An address that several nodes have, such as that of a bridge, is private to each.
                 unique = [address for address in addresses if counts[address] == 1]
-                self._addresses[node] = tuple(dict.fromkeys([self._control.addresses[node], *unique]))
+                main_address = self._control.addresses[node]
+                self._addresses[node] = tuple(dict.fromkeys([main_address, *unique]))
         return self._addresses
+
+    async def _check_on_all(self, nodes: Iterable[str], command: Sequence[str]) -> list[str]:
+        """Run an idempotent command on these nodes concurrently, and return their outputs in order."""
+        return await asyncio.gather(*(self._control.check(node, command, repeatable=True) for node in nodes))
 
     async def count_encounters(self, nodes: Sequence[str]) -> int:
         """The number of packets that matched one of our rules on any node."""
-        queries = (self._control.check(node, SAVE, repeatable=True) for node in self._control.nodes)
-        return sum(map(packets, await asyncio.gather(*queries)))
+        outputs = await self._check_on_all(self._control.nodes, SAVE)
+        return sum(map(count_fault_packets, outputs))
 
     async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Cut]:
         nodes = sorted(destinations)
-        outputs = await asyncio.gather(*(self._control.check(node, SAVE, repeatable=True) for node in nodes))
+        outputs = await self._check_on_all(nodes, SAVE)
         cuts = set()
         for node, saved in zip(nodes, outputs, strict=True):
             blocked = find_blocked(saved)
-            cuts |= {(source, node) for source, address in self._control.addresses.items() if address in blocked}
+            for source, address in self._control.addresses.items():
+                if address in blocked:
+                    cuts.add((source, node))
         return frozenset(cuts)
 
     async def count_traffic(self) -> Mapping[Cut, Traffic]:
         if not self._faults.is_counted:
-            await self._enforce(replace(self._faults, is_counted=True))
+            await self._apply_faults(replace(self._faults, is_counted=True))
         addresses = await self._find_addresses()
         links = {}
 
         async def read(node: str) -> None:
-            with suppress(InfrastructureError):
-                counted = find_traffic(await self._control.check(node, SAVE))
-                for source, own in addresses.items():
-                    if parts := [counted[address] for address in own if address in counted]:
-                        links[source, node] = Traffic(
-                            packets=sum(part.packets for part in parts), bytes=sum(part.bytes for part in parts)
-                        )
+            try:
+                saved = await self._control.check(node, SAVE)
+            except InfrastructureError:
+                return  # leave out the links to a node that does not answer
+            traffic_by_address = find_traffic(saved)
+            for source, source_addresses in addresses.items():
+                parts = [traffic_by_address[address] for address in source_addresses if address in traffic_by_address]
+                if parts:
+                    links[source, node] = Traffic(
+                        packets=sum(part.packets for part in parts),
+                        bytes=sum(part.bytes for part in parts),
+                    )
 
         await self._control.everywhere(self._control.nodes, read)
         return links
 
     async def count_connection_packets(self) -> int:
-        queries = (self._control.check(node, SAVE, repeatable=True) for node in self._control.nodes)
-        return sum(map(connection_packets, await asyncio.gather(*queries)))
+        outputs = await self._check_on_all(self._control.nodes, SAVE)
+        return sum(map(count_established_packets, outputs))
 
     async def _apply_netem(self, shapes: dict[Cut, LinkShape]) -> None:
         """Replace the netem shapes on all affected senders."""
-        concerned = sorted({source for source, _ in {*shapes, *self._shaped}})
-        for node in concerned:
-            peers = {self._control.addresses[cut[1]]: shape for cut, shape in shapes.items() if cut[0] == node}
+        senders = sorted({source for source, _ in {*shapes, *self._netem_links}})
+        for node in senders:
+            peers = {}
+            for (source, destination), shape in shapes.items():
+                if source == node:
+                    peers[self._control.addresses[destination]] = shape
             await self._control.run(node, netem.DROP_ALL, repeatable=True)
-            await self._control.check(node, netem.BATCH, stdin=netem.batch(peers))
-        self._shaped = frozenset(shapes)
+            await self._control.check(node, netem.BATCH, stdin=netem.format_batch(peers))
+        self._netem_links = frozenset(shapes)
 
-    async def _queue(self, shapes: dict[Cut, LinkShape], clogged: frozenset[Cut]) -> None:
+    async def _apply_queue_faults(self, shapes: dict[Cut, LinkShape], clogged: frozenset[Cut]) -> None:
         """Configure the queue daemons first, and only then route packets to them."""
         queued = frozenset(shapes) | clogged
         faults = replace(self._faults, queued=queued)
-        self._check(faults)
-        concerned = {destination for _, destination in queued | self._faults.queued}
-        links = {
-            node: encode_queue_settings(
-                {self._control.addresses[cut[0]]: (shapes.get(cut), cut in clogged) for cut in queued if cut[1] == node}
-            )
-            for node in concerned
-        }
-        await self._control.everywhere(
-            sorted(concerned),
-            lambda node: self._control.check(node, TELL_LINKS, stdin=links[node], repeatable=True),
-        )
+        self._require_known_nodes(faults)
+
+        # A node that loses its last queued link gets empty settings, which release its packets.
+        receivers = sorted({destination for _, destination in queued | self._faults.queued})
+        settings: dict[str, dict[str, dict[str, Any]]] = {node: {} for node in receivers}
+        for link in queued:
+            source, destination = link
+            address = self._control.addresses[source]
+            settings[destination][address] = _build_queue_settings(shapes.get(link, UNSHAPED), link in clogged)
+
+        async def configure(node: str) -> None:
+            request = json.dumps({"seed": len(settings[node]), "links": settings[node]}, sort_keys=True)
+            await self._control.check(node, TELL_LINKS, stdin=request.encode(), repeatable=True)
+
+        await self._control.everywhere(receivers, configure)
         self._shapes = shapes
         self._clogged = clogged
-        await self._enforce(faults)
+        await self._apply_faults(faults)
 
-    async def _enforce(self, faults: LinkFaults) -> None:
-        self._check(faults)
+    async def _apply_faults(self, faults: LinkFaults) -> None:
+        self._require_known_nodes(faults)
         self._faults = faults
-        await self._control.everywhere(self._control.nodes, self._filter)
+        await self._control.everywhere(self._control.nodes, self._write_rules)
 
-    async def _filter(self, node: str) -> None:
+    async def _write_rules(self, node: str) -> None:
         """Write the active faults to one node's packet filter."""
-        addresses = await self._find_addresses()
-        ipv4 = {name: [address for address in own if ":" not in address] for name, own in addresses.items()}
-        ipv6 = {name: [address for address in own if ":" in address] for name, own in addresses.items()}
-        restore = ["iptables-restore", "--noflush", "--wait", "5"]
-        await self._control.check(node, restore, stdin=rules(self._faults, node, ipv4), repeatable=True)
-        if any(ipv6.values()):
-            restore[0] = "ip6tables-restore"
-            await self._control.check(node, restore, stdin=rules_ipv6(self._faults, node, ipv6), repeatable=True)
+        ipv4 = {}
+        ipv6 = {}
+        for name, addresses in (await self._find_addresses()).items():
+            ipv4[name] = [address for address in addresses if ":" not in address]
+            ipv6[name] = [address for address in addresses if ":" in address]
 
-    def _check(self, faults: LinkFaults) -> None:
+        rules = format_rules(self._faults, node, ipv4)
+        await self._control.check(node, ["iptables-restore", *RESTORE_OPTIONS], stdin=rules, repeatable=True)
+        if any(ipv6.values()):
+            rules = format_ipv6_rules(self._faults, node, ipv6)
+            await self._control.check(node, ["ip6tables-restore", *RESTORE_OPTIONS], stdin=rules, repeatable=True)
+
+    def _require_known_nodes(self, faults: LinkFaults) -> None:
         known = set(self._control.nodes)
         for source, destination in sorted(faults.links()):
             if not {source, destination} <= known:
                 raise InfrastructureError(f"The link {source}→{destination} cannot be cut: there are no such nodes.")
 
 
-def send_probe(probe: str, addresses: Sequence[str]) -> list[str]:
-    """The command that sends a probe to a node's listener, at each of its addresses."""
-    return ["bash", "-c", SEND_PROBE, probe, *addresses]
-
-
-def find_addresses(shown: str) -> list[str]:
+def parse_ip_addresses(output: str) -> list[str]:
     """The addresses that other machines can use, from what `ip` printed.
 
-    >>> find_addresses("2: eth0    inet 10.0.0.2/24 brd 10.0.0.255 scope global eth0")
+    >>> parse_ip_addresses("2: eth0    inet 10.0.0.2/24 brd 10.0.0.255 scope global eth0")
     ['10.0.0.2']
     """
-    return re.findall(r"inet6? ([0-9a-f.:]+)(?:/\d+)? .*scope global", shown)
+    return re.findall(r"inet6? ([0-9a-f.:]+)(?:/\d+)? .*scope global", output)
 
 
-def encode_queue_settings(links: Mapping[str, tuple[LinkShape | None, bool]]) -> bytes:
-    """The input of link_queue.py: for each address, the link's shape and whether it is clogged."""
-    settings: dict[str, dict[str, Any]] = {}
-    for address, (shape, hold) in links.items():
-        fields = msgspec.structs.asdict(shape or UNSHAPED)
-        settings[address] = {name: value for name, value in fields.items() if value} | ({"hold": True} if hold else {})
-    return json.dumps({"seed": len(settings), "links": settings}, sort_keys=True).encode()
+def _build_queue_settings(shape: LinkShape, is_clogged: bool) -> dict[str, Any]:
+    """One link's settings for link_queue.py, such as {"delay_ms": 20, "hold": True}."""
+    settings = {name: value for name, value in msgspec.structs.asdict(shape).items() if value}
+    if is_clogged:
+        settings["hold"] = True
+    return settings
 
 
 def parse_round_trips(output: str, count: int) -> list[float | None]:
@@ -286,6 +318,6 @@ def parse_round_trips(output: str, count: int) -> list[float | None]:
     return [times.get(number) for number in range(1, count + 1)]
 
 
-def answered(output: str) -> list[int]:
+def parse_reply_numbers(output: str) -> list[int]:
     """Parse ping's output into the sequence numbers of the replies, in order of arrival."""
     return [int(number) for number in re.findall(r"bytes from .* icmp_seq=(\d+) ", output)]

@@ -22,18 +22,18 @@ from splitbrain.harness.base.errors import InfrastructureError, RemoteError, Set
 from splitbrain.harness.environments.docker.containers import (
     NodeContainer,
     ProductContainerSpec,
-    make_server,
+    make_product_container,
     read_file,
 )
 from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.environments.docker.engine import FAILURES, plain
-from splitbrain.harness.environments.docker.host import Host
+from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGINE_ERRORS, format_error
+from splitbrain.harness.environments.docker.host import ContainerOnHost
 from splitbrain.harness.environments.docker.kept_log import KeptLog
 from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_CALLS, TRACER_STATE
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import DATA, Volume
-from splitbrain.harness.environments.supervised import Action, Exit, Files, SupervisedNode
+from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.harness.history.servers import LAST_LINES
 from splitbrain.harness.interfaces.product_protocol import Start
 from splitbrain.harness.interfaces.protocols import ProcessState
@@ -45,7 +45,7 @@ FILES: Final = "/splitbrain"
 STOP_S: Final = 5
 TRIAL_S: Final = 60
 PAUSE_TRIES: Final = 20
-ENTER_S: Final = 0.005
+EXEC_POLL_S: Final = 0.005
 FIND_PROCESSES: Final = """
 for group in $(grep -ls "$1" /proc/[0-9]*/cgroup); do
     folder=${group%/cgroup}
@@ -108,29 +108,33 @@ class DockerNode(SupervisedNode):
 
     watch_s = 1.0
 
-    def __init__(self, context: RunContext, made: NodeContainer, volume: Volume | None, endpoint: Endpoint) -> None:
+    def __init__(self, context: RunContext, helper: NodeContainer, volume: Volume | None, endpoint: Endpoint) -> None:
         product = context.product
         super().__init__(
             product,
             context.options,
-            name=made.node,
+            name=helper.node,
             host=endpoint.host,
             ports=endpoint.ports,
             data=context.data,
             files=FILES,
         )
         self.containers = {program: ProgramContainer(KeptLog()) for program in product.programs}
-        self.host_folders = () if volume is None else (volume.place,)
         self.owner = "0:0"
-        self.folder = DATA_FOLDER if volume is None else f"{DATA_FOLDER}/{DATA}"
-        self._volume = f"splitbrain-{context.run_id}-{made.node}" if volume is None else str(volume.folder / DATA)
+        if volume is None:
+            self.folder = DATA_FOLDER
+            self._volume = f"splitbrain-{context.run_id}-{helper.node}"
+        else:
+            self.folder = f"{DATA_FOLDER}/{DATA}"
+            self._volume = str(volume.folder / DATA)
+            self.host_folders = (volume.parent_folder,)
         self._context = context
-        self._made = made
+        self._helper = helper
         self._client = context.client
         self._control = context.control
         self._on_thread = context.threads.run
         self._files: Files = {}
-        self._entering = asyncio.Lock()
+        self._exec_lock = asyncio.Lock()
         """Held while an exec starts: the engine cannot resume a container that was paused at that moment."""
 
     # ── for faults and logs ──────────────────────────────────────────────────────────────────────────────────────────
@@ -145,14 +149,15 @@ class DockerNode(SupervisedNode):
         if await self._read_state(program) != "stopped":
             await self._call_engine(program, "limit", lambda api, container: api.update_container(container, **limits))
 
-    async def cpu_limit(self, program: str) -> dict[str, int]:
+    async def read_cpu_limit(self, program: str) -> dict[str, int]:
         """Ask the engine for a program's `cpu_quota` and `cpu_period`, in microseconds; {} if it is stopped."""
         if await self._read_state(program) == "stopped":
             return {}
-        settings = (await self._inspect(program))["HostConfig"]
+        details = await self._inspect(program)
+        settings = details["HostConfig"]
         return {"cpu_quota": int(settings["CpuQuota"]), "cpu_period": int(settings["CpuPeriod"])}
 
-    async def usage(self, program: str) -> Mapping[str, Any]:
+    async def read_usage(self, program: str) -> Mapping[str, Any]:
         """The engine's statistics for a program's container; {} if it is stopped."""
         if await self._read_state(program) == "stopped":
             return {}
@@ -162,8 +167,8 @@ class DockerNode(SupervisedNode):
     async def processes(self, program: str = "") -> list[int]:
         """The pids of the programs' processes, as seen in the helper container."""
         pids: list[int] = []
-        for each in self.select(program):
-            container = self.containers[each.name].id
+        for selected in self.select(program):
+            container = self.containers[selected.name].id
             if container is not None:
                 command = ["sh", "-c", FIND_PROCESSES, "processes", container]
                 output = await self._control.check(self.name, command, repeatable=True)
@@ -179,18 +184,19 @@ class DockerNode(SupervisedNode):
             return None
 
     @property
-    def host_of_node(self) -> Host:
+    def helper_on_host(self) -> ContainerOnHost:
         """The helper container, as seen from the engine's machine."""
-        return Host(self.name, self._made.container, self._made.pid)
+        return ContainerOnHost(node=self.name, container=self._helper.container, pid=self._helper.pid)
 
-    async def hosts_of_programs(self) -> list[Host]:
+    async def find_programs_on_host(self) -> list[ContainerOnHost]:
         """The containers of the programs that are not stopped, as seen from the engine's machine."""
-        hosts = []
+        containers = []
         for program in self.containers:
             if await self._read_state(program) != "stopped":
                 details = await self._inspect(program)
-                hosts.append(Host(self.name, details["Id"], int(details["State"]["Pid"])))
-        return hosts
+                pid = int(details["State"]["Pid"])
+                containers.append(ContainerOnHost(node=self.name, container=details["Id"], pid=pid))
+        return containers
 
     def log_tail(self) -> str:
         """The last line that the first program has logged. Blocks."""
@@ -230,7 +236,9 @@ class DockerNode(SupervisedNode):
 
     async def _launch(self, program: str, start: Start) -> None:
         await self._on_thread(self._replace_container, program, start)
-        if self._context.is_traced and (pids := await self.processes(program)):
+        if not self._context.is_traced:
+            return
+        if pids := await self.processes(program):
             attach = [*FILE_CALLS, "attach", TRACER_STATE, self.data, NUMBERS, *map(str, pids)]
             await self._control.check(self.name, attach)
 
@@ -241,7 +249,7 @@ class DockerNode(SupervisedNode):
             await self._call_engine(program, action, lambda api, container: api.stop(container, timeout=STOP_S))
         elif action == "pause":
             await self._freeze(program)
-        elif await self._read_state(program) == "paused":
+        elif action == "resume" and await self._read_state(program) == "paused":
             await self._call_engine(program, action, lambda api, container: api.unpause(container))
 
     async def _read_state(self, program: str) -> ProcessState:
@@ -253,16 +261,16 @@ class DockerNode(SupervisedNode):
             return "paused"
         return "running" if await self.processes(program) else "stopped"
 
-    async def _find_exit(self, program: str) -> Exit | None:
+    async def _find_exit(self, program: str) -> ProgramExit | None:
         details = await self._inspect(program)
         if not details or details["State"]["Running"]:
             return None
         try:
             log = await self._on_thread(self._read_log, details["Id"], LAST_LINES)
-        except FAILURES as error:
-            log = f"its log cannot be read: {plain(error)}"
+        except ENGINE_ERRORS as error:
+            log = f"its log cannot be read: {format_error(error)}"
         state = details["State"]
-        return Exit(code=int(state["ExitCode"]), log=log, out_of_memory=bool(state.get("OOMKilled")))
+        return ProgramExit(code=int(state["ExitCode"]), log=log, out_of_memory=bool(state.get("OOMKilled")))
 
     async def _write_to_log(self, program: str, line: str) -> None:
         self.containers[program].notes += f"{line}\n".encode()
@@ -279,16 +287,21 @@ class DockerNode(SupervisedNode):
         container.id = self._create_container(program, start, start.command, is_lasting=True)
         try:
             self._client.api.start(container.id)
-        except FAILURES as error:
+        except ENGINE_ERRORS as error:
             title = self.programs[program].title
-            raise SetupError(f"{self.name}: {title} cannot be started: {plain(error)}.") from error
+            raise SetupError(f"{self.name}: {title} cannot be started: {format_error(error)}.") from error
 
     def _create_container(
         self, program: str, start: Start, command: Sequence[str], *, is_lasting: bool = False, image: str = ""
     ) -> str:
-        """Make a container for a program, or for one command in its surroundings. `image` replaces the node's."""
-        server = ProductContainerSpec(
-            node=self._made,
+        """Create a container with a program's settings, and return its id.
+
+        Args:
+            is_lasting: Whether it runs the program itself, and not a one-off command.
+            image: Replaces the node's image.
+        """
+        spec = ProductContainerSpec(
+            node=self._helper,
             image=image or self._context.image,
             mounts={self.data: self._volume},
             command=command,
@@ -297,9 +310,11 @@ class DockerNode(SupervisedNode):
             program=program if is_lasting else "",
         )
         try:
-            return make_server(self._client, self._context.run_id, server, self._files, FILES)
-        except FAILURES as error:
-            raise InfrastructureError(f"{self.name}: cannot create the server's container: {plain(error)}.") from error
+            return make_product_container(self._client, self._context.run_id, spec, self._files, FILES)
+        except ENGINE_ERRORS as error:
+            raise InfrastructureError(
+                f"{self.name}: cannot create the server's container: {format_error(error)}."
+            ) from error
 
     def _run_once(self, program: str, start: Start, command: Sequence[str], timeout_s: float, image: str = "") -> str:
         """Run one command to completion in a container of its own."""
@@ -309,8 +324,8 @@ class DockerNode(SupervisedNode):
             api.start(container)
             status = int(api.wait(container, timeout=int(timeout_s))["StatusCode"])
             output = str(api.logs(container).decode(errors="replace"))
-        except FAILURES as error:
-            raise self._cannot_run(command, error) from error
+        except ENGINE_ERRORS as error:
+            raise self._make_cannot_run_error(command, error) from error
         finally:
             api.remove_container(container, force=True, v=True)
         if status != 0:
@@ -321,6 +336,7 @@ class DockerNode(SupervisedNode):
         return str(self._client.api.logs(container, tail=lines).decode(errors="replace"))
 
     def _keep_log(self, container: ProgramContainer) -> None:
+        """Append the output of the current container, and then the harness's notes, to the program's log."""
         if container.id is not None:
             for piece in self._client.api.logs(container.id, stream=True, follow=False):
                 container.log.append(piece)
@@ -332,6 +348,7 @@ class DockerNode(SupervisedNode):
         name, _, group = user.partition(":")
         if name.isdecimal():
             return f"{name}:{group or name}"
+        # This container is never started: it only gives access to the image's files.
         container = self._create_container(self.system.programs[0], Start(["none"]), ["none"])
         try:
             lines = read_file(self._client, container, "/etc/passwd").decode(errors="replace").splitlines()
@@ -339,9 +356,11 @@ class DockerNode(SupervisedNode):
             lines = []
         finally:
             self._client.api.remove_container(container, force=True, v=True)
-        for fields in (line.split(":") for line in lines):
+        for line in lines:
+            fields = line.split(":")  # postgres:x:999:999::/var/lib/postgresql:/bin/bash
             if fields[0] == name:
-                return f"{fields[2]}:{fields[3]}"
+                uid, gid = fields[2:4]
+                return f"{uid}:{gid}"
         raise SetupError(f"{self.name}: the image {self._context.image} has no user {name!r}.")
 
     # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -353,18 +372,20 @@ class DockerNode(SupervisedNode):
             return {}
         try:
             return await self._on_thread(self._client.api.inspect_container, container)
-        except FAILURES as error:
+        except ENGINE_ERRORS as error:
             if container != self.containers[program].id:  # a restart has just replaced it
                 return await self._inspect(program)
-            raise InfrastructureError(f"{self.name}: the engine could not inspect it: {plain(error)}.") from error
+            raise InfrastructureError(
+                f"{self.name}: the engine could not inspect it: {format_error(error)}."
+            ) from error
 
     async def _freeze(self, program: str) -> None:
-        """The kernel fails to freeze a control group while one of its processes waits for the disk, so this retries."""
+        """Pause a container. Retries, because the kernel cannot freeze it while a process waits for the disk."""
         for tries_left in reversed(range(PAUSE_TRIES)):
             if await self._read_state(program) != "running":
                 return
             try:
-                async with self._entering:
+                async with self._exec_lock:
                     await self._call_engine(program, "pause", lambda api, container: api.pause(container))
             except InfrastructureError as error:
                 if "freeze" not in str(error) or not tries_left:
@@ -379,24 +400,29 @@ class DockerNode(SupervisedNode):
             output = api.exec_start(exec_id).decode(errors="replace")
             return int(api.exec_inspect(exec_id)["ExitCode"] or 0), output
 
+        async def has_started(exec_id: str) -> bool:
+            details = await self._on_thread(api.exec_inspect, exec_id)
+            return bool(details["Pid"])
+
         try:
             async with asyncio.timeout(timeout_s):
-                async with self._entering:
-                    exec_id = (await self._on_thread(create))["Id"]
+                async with self._exec_lock:
+                    created = await self._on_thread(create)
+                    exec_id = created["Id"]
                     running = asyncio.ensure_future(self._on_thread(execute, exec_id))
-                    while not running.done() and not (await self._on_thread(api.exec_inspect, exec_id))["Pid"]:  # noqa: ASYNC110 (polls the engine)
-                        await asyncio.sleep(ENTER_S)
+                    while not running.done() and not await has_started(exec_id):  # noqa: ASYNC110 (polls the engine)
+                        await asyncio.sleep(EXEC_POLL_S)
                 status, output = await running
         except TimeoutError as error:
             raise RemoteError(self.name, " ".join(command), None) from error
-        except FAILURES as error:
-            raise self._cannot_run(command, error) from error
+        except ENGINE_ERRORS as error:
+            raise self._make_cannot_run_error(command, error) from error
         if status != 0:
             raise RemoteError(self.name, " ".join(command), status, output)
         return output
 
-    def _cannot_run(self, command: Sequence[str], error: Exception) -> InfrastructureError:
-        return InfrastructureError(f"{self.name}: `{' '.join(command)}` could not be run: {plain(error)}.")
+    def _make_cannot_run_error(self, command: Sequence[str], error: Exception) -> InfrastructureError:
+        return InfrastructureError(f"{self.name}: `{' '.join(command)}` could not be run: {format_error(error)}.")
 
     async def _call_engine(self, program: str, what: str, ask: Callable[[Any, str], Any]) -> None:
         """Apply an engine call to a program's container. It is not an error if the container has exited."""
@@ -406,5 +432,7 @@ class DockerNode(SupervisedNode):
         try:
             await self._on_thread(ask, self._client.api, container)
         except docker.errors.APIError as error:
-            if error.status_code not in (304, 409):
-                raise InfrastructureError(f"{self.name}: the engine could not {what} it: {plain(error)}.") from error
+            if error.status_code not in ALREADY_IN_STATE:
+                raise InfrastructureError(
+                    f"{self.name}: the engine could not {what} it: {format_error(error)}."
+                ) from error

@@ -13,9 +13,12 @@ import os
 from pathlib import Path
 
 PROC = Path("/proc")
+DEAD_STATES = ("Z", "X", "x")
+START_TIME_FIELD = 19
+"""Field 22 of /proc/PID/stat, counted from 0 after the command's name."""
 
 
-def this_process() -> str:
+def identify_this_process() -> str:
     """The label value that identifies this process."""
     return f"{_read_pid_scope()}/{os.getpid()}/{_read_start_time(os.getpid())}"
 
@@ -40,9 +43,11 @@ def _read_pid_scope() -> str:
 
 
 def _read_start_time(pid: int) -> str:
-    """Field 22 of /proc/PID/stat; "" for a missing or zombie process."""
+    """When a process started, in clock ticks since boot; "" for a missing or zombie process."""
     try:
         fields = (PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()
     except OSError:
         return ""
-    return "" if fields[0] in ("Z", "X", "x") else fields[19]
+    if fields[0] in DEAD_STATES:
+        return ""
+    return fields[START_TIME_FIELD]

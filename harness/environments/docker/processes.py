@@ -1,4 +1,4 @@
-"""Limits of processor and memory, which the engine applies to the container of each program."""
+"""CPU and memory limits, which the engine applies to the container of each program."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from splitbrain.harness.environments.supervised import NodeProcesses
 
 PERIOD_US: Final = 100_000
 PERIOD_US_MAX: Final = 1_000_000
+NO_QUOTA: Final = -1
 MEBIBYTE: Final = 1 << 20
 MEMORY_MIB_MIN: Final = 6.0
 """The engine refuses a lower limit, so a container counts as using at least this much."""
@@ -28,19 +29,22 @@ class DockerProcesses(NodeProcesses):
     _nodes: Mapping[str, DockerNode]
 
     async def limit_cpu(self, node: str, share: float) -> None:
-        programs = self._programs_of(node)
+        programs = self._list_programs(node)
         # The kernel refuses a quota below 1 ms. So a smaller share gets a longer period, and not a smaller quota.
         period_us = min(PERIOD_US * len(programs), PERIOD_US_MAX)
-        quota_us = int(share / len(programs) * period_us) if share else -1
+        quota_us = NO_QUOTA
+        if share:
+            quota_us = int(share / len(programs) * period_us)
         for program in programs:
             await self._nodes[node].limit(program, cpu_period=period_us, cpu_quota=quota_us)
 
     async def limit_memory(self, node: str, mebibytes: int) -> None:
-        programs = self._programs_of(node)
-        limits = dict.fromkeys(programs, mebibytes * MEBIBYTE or NO_LIMIT_BYTES)
+        programs = self._list_programs(node)
+        limit_bytes = mebibytes * MEBIBYTE if mebibytes else NO_LIMIT_BYTES
+        limits = dict.fromkeys(programs, limit_bytes)
         if mebibytes and len(programs) > 1:
             # Each program keeps what it uses, and gets an equal part of the rest.
-            used = [read["memory_used_mib"] for read in await self._read_all(node)]
+            used = [reading["memory_used_mib"] for reading in await self._read_all(node)]
             spare = (mebibytes - sum(used)) / len(programs)
             for program, used_mib in zip(programs, used, strict=True):
                 limits[program] = round((used_mib + spare) * MEBIBYTE)
@@ -49,23 +53,24 @@ class DockerProcesses(NodeProcesses):
 
     async def limits(self, node: str) -> Mapping[str, float]:
         total = Counter[str]()
-        for read in await self._read_all(node):
-            total.update(read)
+        for reading in await self._read_all(node):
+            total.update(reading)
         return dict(total)
 
     async def _read_all(self, node: str) -> list[dict[str, float]]:
         """The engine takes about a second for the statistics of a container, so ask for all at once."""
-        return await asyncio.gather(*(self._read(node, program) for program in self._programs_of(node)))
+        return await asyncio.gather(*(self._read(node, program) for program in self._list_programs(node)))
 
-    def _programs_of(self, node: str) -> list[str]:
+    def _list_programs(self, node: str) -> list[str]:
         return [program.name for program in self._nodes[node].select(self._program)]
 
     async def _read(self, node: str, program: str) -> dict[str, float]:
         server = self._nodes[node]
-        limits = {**server.containers[program].limits, "cpu_quota": 0, **await server.cpu_limit(program)}
-        read = read_limits(limits, await server.usage(program))
-        read["memory_used_mib"] = max(read["memory_used_mib"], MEMORY_MIB_MIN)
-        return read
+        limits = {**server.containers[program].limits, "cpu_quota": 0}
+        limits |= await server.read_cpu_limit(program)  # the quota counts only if the engine confirms it
+        reading = read_limits(limits, await server.read_usage(program))
+        reading["memory_used_mib"] = max(reading["memory_used_mib"], MEMORY_MIB_MIN)
+        return reading
 
 
 def read_limits(limits: Mapping[str, int], usage: Mapping[str, Any]) -> dict[str, float]:
@@ -77,11 +82,14 @@ def read_limits(limits: Mapping[str, int], usage: Mapping[str, Any]) -> dict[str
     {'cpu_share': 0.2, 'memory_mib': 64.0, 'memory_used_mib': 32.0, 'throttled_ms': 5.0}
     """
     memory = usage.get("memory_stats", {})
-    throttled = usage.get("cpu_stats", {}).get("throttling_data", {}).get("throttled_time", 0)
-    limited = limits.get("mem_limit", NO_LIMIT_BYTES) < NO_LIMIT_BYTES
+    throttled_ns = usage.get("cpu_stats", {}).get("throttling_data", {}).get("throttled_time", 0)
+    quota_us = max(0, limits.get("cpu_quota", 0))  # NO_QUOTA is negative
+    period_us = limits.get("cpu_period") or PERIOD_US
+    has_memory_limit = limits.get("mem_limit", NO_LIMIT_BYTES) < NO_LIMIT_BYTES
+    limit_bytes = memory.get("limit", 0) if has_memory_limit else 0
     return {
-        "cpu_share": max(0, limits.get("cpu_quota", 0)) / (limits.get("cpu_period") or PERIOD_US),
-        "memory_mib": memory.get("limit", 0) / MEBIBYTE if limited else 0.0,
+        "cpu_share": quota_us / period_us,
+        "memory_mib": limit_bytes / MEBIBYTE,
         "memory_used_mib": memory.get("usage", 0) / MEBIBYTE,
-        "throttled_ms": throttled / 1e6,
+        "throttled_ms": throttled_ns / 1e6,
     }

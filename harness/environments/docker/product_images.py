@@ -23,12 +23,12 @@ from splitbrain.harness.base.errors import InfrastructureError, find_meant
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.images import (
     BuildProgress,
-    GivenUp,
+    IsAbandoned,
     build,
+    compute_tag,
     find_base,
     is_present,
     pull,
-    tag_of,
 )
 from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE, Image
 from splitbrain.harness.interfaces.progress import Tell
@@ -45,19 +45,19 @@ IMAGE_NAME: Final = re.compile(
 
 
 @dataclass
-class Images:
+class ProductImages:
     """Finds, pulls or builds product images.
 
     Attributes:
         client: The engine.
         base: The Debian that local images are built on; None means the usual one.
-        given_up: Whether the image is no longer needed.
+        is_abandoned: Whether the image is no longer needed.
         tell: Receives progress reports.
     """
 
     client: DockerClient
     base: str | None
-    given_up: GivenUp
+    is_abandoned: IsAbandoned
     tell: Tell
 
     def of_product(self, product: System, chosen: str = "") -> Image:
@@ -73,54 +73,60 @@ class Images:
         if reason := why_no_image(product, chosen):
             raise InfrastructureError(f"{reason}.")
         if chosen not in ("", OFFICIAL, RECIPE):
-            if problem := self._obtain(chosen):
-                sentence = f"The image {chosen} is not on this machine and cannot be pulled: {problem}."
-                if meant := find_meant(chosen, (OFFICIAL, RECIPE)):
-                    sentence += f" Did you mean {meant!r}?"
-                raise InfrastructureError(sentence)
-            return self._inspect(chosen)
+            return self._obtain_named(chosen)
+
         recipe = product.recipe()
         official = product.image.format(version=product.version)
         if recipe is not None and (chosen == RECIPE or not official):
-            return self._from_recipe(product, recipe)
+            return self._build_unless_present(product, recipe)
         if not official:
             raise InfrastructureError(
                 f"{product.name} has no image: name one with --image, or run what is installed with --on local."
             )
-        problem = self._obtain(official)
+        problem = self._pull_unless_present(official)
         if not problem:
             return self._inspect(official)
-        if chosen == OFFICIAL or recipe is None or self.given_up():
+        if chosen == OFFICIAL or recipe is None or self.is_abandoned():
             raise InfrastructureError(_describe_missing(product, official, problem))
+
+        # Fall back to the recipe.
         reason = f"{official} cannot be pulled: {problem}"
         # Only the first warning of each template is shown, and an upgrade has two images.
         LOG.warning("%s", f"Testing our own build of {product.name} {product.version}, because {reason}.")
         try:
-            return replace(self._from_recipe(product, recipe), fall_back=reason)
+            return replace(self._build_unless_present(product, recipe), fall_back=reason)
         except InfrastructureError as error:
             error.add_note(f"We tried to build it because {reason}.")
             raise
 
-    def _obtain(self, name: str) -> str:
-        """Pull an image unless it is present. Returns the error message, or "" on success."""
+    def _obtain_named(self, name: str) -> Image:
+        if problem := self._pull_unless_present(name):
+            sentence = f"The image {name} is not on this machine and cannot be pulled: {problem}."
+            if meant := find_meant(name, (OFFICIAL, RECIPE)):
+                sentence += f" Did you mean {meant!r}?"
+            raise InfrastructureError(sentence)
+        return self._inspect(name)
+
+    def _pull_unless_present(self, name: str) -> str:
+        """Returns the error message, or "" on success."""
         if is_present(self.client, name):
             return ""
-        return pull(self.client, name, self.given_up, self.tell)
+        return pull(self.client, name, self.is_abandoned, self.tell)
 
-    def _from_recipe(self, product: System, recipe: Recipe) -> Image:
-        tag = self._tag(product, recipe)
+    def _build_unless_present(self, product: System, recipe: Recipe) -> Image:
+        tag = self._compute_tag(product, recipe)
         if not is_present(self.client, tag):
             self._build(recipe, tag)
         return self._inspect(tag)
 
-    def _tag(self, product: System, recipe: Recipe) -> str:
+    def _compute_tag(self, product: System, recipe: Recipe) -> str:
         """The tag of the local image, with a digest of its inputs."""
-        base = find_base(self.client, self.base, self.given_up, self.tell)
-        packed = pack_files({**recipe.files, "Dockerfile": recipe.dockerfile.encode()})
-        return tag_of(self.client, f"splitbrain-{product.name}", base, packed)
+        base = find_base(self.client, self.base, self.is_abandoned, self.tell)
+        context = pack_files({**recipe.files, "Dockerfile": recipe.dockerfile.encode()})
+        return compute_tag(self.client, f"splitbrain-{product.name}", base, context)
 
     def _build(self, recipe: Recipe, tag: str) -> None:
-        base = find_base(self.client, self.base, self.given_up, self.tell)
+        base = find_base(self.client, self.base, self.is_abandoned, self.tell)
         name = tag.partition(":")[0]
         with tempfile.TemporaryDirectory(prefix="splitbrain-build-") as temporary:
             folder = Path(temporary) / "context"
@@ -129,14 +135,15 @@ class Images:
                 self.tell(f"fetching {name}", "")
                 recipe.fetch(folder, self.client.version()["Arch"])
             fetched = {path.relative_to(folder).as_posix(): path for path in folder.rglob("*") if path.is_file()}
-            context = {**recipe.files, **fetched, "Dockerfile": recipe.dockerfile.encode()}
-            build(
-                self.client, pack_files(context), tag, base, BuildProgress(f"building {name}", self.given_up, self.tell)
-            )
+            context = pack_files({**recipe.files, **fetched, "Dockerfile": recipe.dockerfile.encode()})
+            progress = BuildProgress(f"building {name}", self.is_abandoned, self.tell)
+            build(self.client, context, tag, base, progress)
 
     def _inspect(self, name: str) -> Image:
         details = self.client.images.get(name).attrs
-        return Image(name, next(iter(details.get("RepoDigests") or ()), str(details["Id"])))
+        digests = details.get("RepoDigests")  # an image that was built here has none
+        digest = digests[0] if digests else str(details["Id"])
+        return Image(name=name, digest=digest)
 
 
 def why_no_image(product: System, chosen: str) -> str:
@@ -153,16 +160,16 @@ def why_no_image(product: System, chosen: str) -> str:
 
 
 def describe_image(product: System, chosen: str) -> str:
-    """Say which image `Images.of_product` will take, without asking an engine or a registry."""
+    """Say which image `ProductImages.of_product` will take, without asking an engine or a registry."""
     if chosen not in ("", OFFICIAL, RECIPE):
         return chosen
     official = product.image.format(version=product.version)
-    own = f"our own build of {product.name} {product.version}".rstrip()
+    own_build = f"our own build of {product.name} {product.version}".rstrip()
     has_recipe = product.recipe() is not None
     if has_recipe and (chosen == RECIPE or not official):
-        return own
+        return own_build
     if has_recipe and chosen != OFFICIAL:
-        return f"{official}, or {own} if that cannot be pulled"
+        return f"{official}, or {own_build} if that cannot be pulled"
     if official:
         return f"{official}, which must be on this machine or in a registry"
     return "none; name one with --image"

@@ -27,17 +27,17 @@ from splitbrain.harness.environments.docker.containers import (
 )
 from splitbrain.harness.environments.docker.control import Control, Remote
 from splitbrain.harness.environments.docker.disks import DockerDisks
-from splitbrain.harness.environments.docker.engine import FAILURES, plain
-from splitbrain.harness.environments.docker.host import Host
+from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
+from splitbrain.harness.environments.docker.host import ContainerOnHost
 from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node import DockerNode, RunContext
 from splitbrain.harness.environments.docker.node_image import CAPTURE, FILE_CALLS, LOG_FOLDER, TRACER_STATE
-from splitbrain.harness.environments.docker.owner import this_process
-from splitbrain.harness.environments.docker.paths import ThreadedRemote, enter, execute
+from splitbrain.harness.environments.docker.owner import identify_this_process
 from splitbrain.harness.environments.docker.processes import DockerProcesses
+from splitbrain.harness.environments.docker.remotes import ThreadedRemote, run_with_exec, run_with_nsenter
 from splitbrain.harness.environments.docker.threads import Threads
-from splitbrain.harness.environments.docker.volume import Volume, plan_volumes, release
+from splitbrain.harness.environments.docker.volume import Volume, plan_volumes, thaw_disks
 from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.ssh import connection as ssh
 from splitbrain.harness.environments.supervised import start_nodes
@@ -63,9 +63,9 @@ class Provision:
         self._control: Control | None = None
         self._containers: dict[str, str] = {}
         self._nodes: dict[str, DockerNode] = {}
-        self._access = NodeAccess(client, threads)
+        self._node_access = NodeAccess(client, threads)
         self._endpoints: dict[str, Endpoint] = {}
-        self._disks = ExitStack()
+        self._disk_cleanup = ExitStack()
         self._supervision = AsyncExitStack()
 
     async def up(
@@ -73,7 +73,7 @@ class Provision:
         product: System,
         nodes: Sequence[str],
         options: Mapping[str, Any],
-        own: Mapping[str, Any],
+        own_options: Mapping[str, Any],
         image: Image,
         upgrade_image: Image,
         node_image: str,
@@ -84,15 +84,22 @@ class Provision:
             product: The product under test.
             nodes: The node names.
             options: The product's options.
-            own: The environment's options.
+            own_options: The environment's options.
             image, node_image: The images of the product's containers and of ours.
             upgrade_image: What a rolling upgrade installs; `image` if there is none.
         """
-        disks = await self._make_disks(nodes) if own.get("disk") == "loop" else {}
+        # Create our own containers, and connect to them.
+        disks: dict[str, Volume] = {}
+        if own_options.get("disk") == "loop":
+            disks = await self._make_disks(nodes)
         containers = await self._create_nodes(nodes, node_image, disks)
-        self._endpoints = await self._access.open(containers, product.ports)
-        self._control = control = self._connect(containers, str(own.get("control", "ssh")))
-        test = RunContext(
+        self._endpoints = await self._node_access.open(containers, product.ports)
+        control = self._connect(containers, str(own_options.get("control", "ssh")))
+        self._control = control
+
+        image_names = [image.name, upgrade_image.name]
+        data_folder = await self._threads.run(choose_data_folder, self._client, image_names, product.data)
+        context = RunContext(
             client=self._client,
             threads=self._threads,
             run_id=self._run_id,
@@ -100,24 +107,25 @@ class Provision:
             product=product,
             image=image.name,
             options=options,
-            data=await self._threads.run(
-                choose_data_folder, self._client, [image.name, upgrade_image.name], product.data
-            ),
+            data=data_folder,
             is_traced=self._is_traced,
         )
         for container in containers:
             name = container.node
-            self._nodes[name] = DockerNode(test, container, disks.get(name), self._endpoints[name])
-        clocks = await self._prepare_clocks(control, own, {image.name, upgrade_image.name})
-        if own.get("capture"):
-            start = ["sh", "-c", START_CAPTURE, "capture", *CAPTURE]
-            await control.everywhere(nodes, lambda node: control.check(node, start))
-        net = IptablesNet(control, tuple(product.ports.values()), by_netem=own.get("links") == "netem")
-        for name, endpoint in self._endpoints.items():
-            net.renumbered |= {(name, product.ports[port]): number for port, number in endpoint.ports.items()}
-        faults = net, DockerProcesses(self._nodes), clocks, DockerDisks(control, self._nodes, disks, self._threads)
+            self._nodes[name] = DockerNode(context, container, disks.get(name), self._endpoints[name])
+
+        # Clocks and the capture must be ready before the first server starts.
+        clocks = await self._prepare_clocks(control, own_options, set(image_names))
+        if own_options.get("capture"):
+            start_capture = ["sh", "-c", START_CAPTURE, "capture", *CAPTURE]
+            await control.everywhere(nodes, lambda node: control.check(node, start_capture))
+        net = self._make_net(control, product, by_netem=own_options.get("links") == "netem")
+
         members = await self._supervision.enter_async_context(start_nodes(list(self._nodes.values())))
-        cluster = DockerCluster(self._nodes, members, image, faults, self._read_logs)
+        cluster = DockerCluster(self._nodes, members, image, net, self._read_logs)
+        cluster.processes = DockerProcesses(self._nodes)
+        cluster.clocks = clocks
+        cluster.disks = DockerDisks(control, self._nodes, disks, self._threads)
         cluster.upgrade_image = upgrade_image
         if self._is_traced:
             cluster.files = TracedFiles(self._ask_tracer)
@@ -126,10 +134,10 @@ class Provision:
     async def try_node(self, node_image: str) -> bool:
         """Make one node without a product, and log in to it as a run does. Returns whether that took a tunnel."""
         containers = await self._create_nodes(["n1"], node_image, {})
-        self._endpoints = await self._access.open(containers, {})
+        self._endpoints = await self._node_access.open(containers, {})
         self._control = self._connect(containers, "ssh")
         await self._control.check("n1", ["true"], repeatable=True)
-        return bool(self._access.tunnels)
+        return bool(self._node_access.tunnels)
 
     async def down(self) -> None:
         """Close connections, wait for running calls, and remove everything that carries the run's label.
@@ -140,70 +148,85 @@ class Provision:
         await self._supervision.aclose()
         if self._control is not None:
             self._control.close()
-        await self._threads.run(release, self._run_id)
-        await self._threads.settled()
-        failed_tunnel = self._access.find_failure()
-        await self._threads.run(self._access.close)
+        await self._threads.run(thaw_disks, self._run_id)
+        await self._threads.wait_for_calls()
+        failed_tunnel = self._node_access.find_failure()
+        await self._threads.run(self._node_access.close)
         for node in self._nodes.values():
             node.close()
+        owner = identify_this_process()
         try:
-            await self._threads.run(remove_run, self._client, self._run_id, this_process(), self._threads.pool)
-        except FAILURES as error:
+            await self._threads.run(remove_run, self._client, self._run_id, owner, self._threads.pool)
+        except ENGINE_ERRORS as error:
+            reason = format_error(error)
             raise InfrastructureError(
-                f"What the run {self._run_id} made could not be removed: {plain(error)}. Try `splitbrain cleanup`."
+                f"What the run {self._run_id} made could not be removed: {reason}. Try `splitbrain cleanup`."
             ) from error
         finally:
-            await self._threads.run(self._disks.close)
+            await self._threads.run(self._disk_cleanup.close)
         if failed_tunnel:
             raise InfrastructureError(failed_tunnel)
 
-    async def _prepare_clocks(self, control: Control, own: Mapping[str, Any], images: set[str]) -> Clocks:
-        if uses_faketime(own, await self._threads.run(find_architecture)):
+    def _make_net(self, control: Control, product: System, *, by_netem: bool) -> IptablesNet:
+        net = IptablesNet(control, tuple(product.ports.values()), by_netem=by_netem)
+        for node, endpoint in self._endpoints.items():
+            for port_name, number in endpoint.ports.items():
+                net.renumbered[node, product.ports[port_name]] = number
+        return net
+
+    async def _prepare_clocks(self, control: Control, own_options: Mapping[str, Any], images: set[str]) -> Clocks:
+        architecture = await self._threads.run(find_architecture)
+        if uses_faketime(own_options, architecture):
             faketime = DockerFaketimeClocks(control, self._nodes)
             if self._needs_clocks:
                 await faketime.preload(images)
             return faketime
         clocks = DockerClocks(control)
-        if own.get("clocks") == "all":
+        if own_options.get("clocks") == "all":
             await clocks.include_monotonic_clocks()
         return clocks
 
     async def _make_disks(self, nodes: Sequence[str]) -> dict[str, Volume]:
         """A disk for each node, mounted on this machine."""
-        ledger = self._disks.enter_context(Ledger(self._run_id))
+        ledger = self._disk_cleanup.enter_context(Ledger(self._run_id))
         disks = plan_volumes(ledger, nodes)
         await asyncio.gather(*(self._threads.run(disk.make) for disk in disks.values()))
         return disks
 
     async def _create_nodes(self, nodes: Sequence[str], image: str, disks: Mapping[str, Volume]) -> list[NodeContainer]:
         self._key = ssh.generate_key()
-        public = ssh.public_line(self._key, f"splitbrain-{self._run_id}")
+        public_key = ssh.format_public_key(self._key, f"splitbrain-{self._run_id}")
         network = await self._threads.run(make_network, self._client, self._run_id)
 
         def make(node: str) -> NodeContainer:
             folder = str(disks[node].folder) if node in disks else ""
-            return make_node(self._client, self._run_id, node, image, network, public, folder)
+            return make_node(self._client, self._run_id, node, image, network, public_key, folder)
 
         containers = list(await asyncio.gather(*(self._threads.run(make, node) for node in nodes)))
         self._containers = {container.node: container.container for container in containers}
         return containers
 
-    def _connect(self, containers: Sequence[NodeContainer], path: str) -> Control:
-        """Connect to each node in the way that `--control` selects."""
-        connect = {"ssh": self._by_ssh, "exec": self._by_exec, "nsenter": self._by_nsenter}[path]
+    def _connect(self, containers: Sequence[NodeContainer], method: str) -> Control:
+        """Connect to each node with the method that `--control` selects."""
+        methods = {"ssh": self._connect_by_ssh, "exec": self._connect_by_exec, "nsenter": self._connect_by_nsenter}
+        connect = methods[method]
+        remotes = {container.node: connect(container) for container in containers}
         addresses = {container.node: container.address for container in containers}
-        return Control({container.node: connect(container) for container in containers}, addresses, self._why_ended)
+        return Control(remotes, addresses, self._why_ended)
 
-    def _by_ssh(self, node: NodeContainer) -> Remote:
+    def _connect_by_ssh(self, node: NodeContainer) -> Remote:
         endpoint = self._endpoints[node.node]
-        login = ssh.RunKey((endpoint.host, endpoint.ssh_port), "root", self._key, node.host_key)
+        address = (endpoint.host, endpoint.ssh_port)
+        login = ssh.RunKey(address=address, user="root", key=self._key, host_key=node.host_key)
         return ssh.SshConnection(node.node, login, threads=self._threads.pool)
 
-    def _by_exec(self, node: NodeContainer) -> Remote:
-        return ThreadedRemote(node.node, partial(execute, self._client, node.node, node.container), self._threads.pool)
+    def _connect_by_exec(self, node: NodeContainer) -> Remote:
+        run = partial(run_with_exec, self._client, node.node, node.container)
+        return ThreadedRemote(node.node, run, self._threads.pool)
 
-    def _by_nsenter(self, node: NodeContainer) -> Remote:
-        return ThreadedRemote(node.node, partial(enter, Host(node.node, node.container, node.pid)), self._threads.pool)
+    def _connect_by_nsenter(self, node: NodeContainer) -> Remote:
+        container = ContainerOnHost(node=node.node, container=node.container, pid=node.pid)
+        return ThreadedRemote(node.node, partial(run_with_nsenter, container), self._threads.pool)
 
     async def _ask_tracer(self, node: str, verb: str, question: bytes) -> str:
         assert self._control is not None
@@ -212,11 +235,11 @@ class Provision:
     async def _why_ended(self, node: str) -> str | None:
         try:
             return await self._threads.run(why_ended, self._client, self._containers[node])
-        except FAILURES:
+        except ENGINE_ERRORS:
             return None  # the engine is unavailable too, so keep the connection's error
 
     def _read_logs(self, node: str) -> IO[bytes]:
         try:
             return read_archive(self._client, self._containers[node], LOG_FOLDER)
-        except FAILURES as error:
-            raise InfrastructureError(f"{plain(error)}.") from error
+        except ENGINE_ERRORS as error:
+            raise InfrastructureError(f"{format_error(error)}.") from error

@@ -19,7 +19,7 @@ import struct
 import sys
 from collections.abc import Callable, Iterator
 from enum import IntEnum
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 HEADER: Final = struct.Struct("!BQI")
 """A frame's kind, the number of its connection, and the length of its payload."""
@@ -33,7 +33,7 @@ SOCK_DIAG_BY_FAMILY: Final = 20
 DUMP_REQUEST: Final = 0x301
 NLMSG_ERROR: Final = 2
 NLMSG_DONE: Final = 3
-LISTENING: Final = 1 << 10
+LISTENING_STATE_MASK: Final = 1 << 10
 NETLINK_HEADER: Final = struct.Struct("=IHHII")
 DIAG_REQUEST: Final = struct.Struct("=BBxxI48x")
 DIAG_ANSWER: Final = struct.Struct("!4xH2x16s")
@@ -43,7 +43,7 @@ DIAG_ANSWER: Final = struct.Struct("!4xH2x16s")
 class FrameKind(IntEnum):
     """What a frame says."""
 
-    HELLO = 0  # to the node, first: what the node sent earlier could be lost in the buffer of an HTTP library
+    HELLO = 0  # to the node, which is silent until then: earlier output could be lost in an HTTP library's buffer
     PORTS = 1  # from the node: its open ports, as a JSON list
     OPEN = 2  # to the node: connect to this port, in decimal digits
     DATA = 3
@@ -51,6 +51,14 @@ class FrameKind(IntEnum):
     RESET = 5
     PAUSE = 6
     RESUME = 7
+
+
+class Frame(NamedTuple):
+    """One message between the two ends. `number` identifies the connection; it is 0 for HELLO and PORTS."""
+
+    kind: FrameKind
+    number: int
+    payload: bytes
 
 
 class Relay:
@@ -80,8 +88,8 @@ class Relay:
         self._connecting.add(task)
         task.add_done_callback(self._connecting.discard)
 
-    async def receive(self, frames: asyncio.StreamReader) -> tuple[FrameKind, int, bytes]:
-        """Hand frames to their connections until one is for the caller; return its kind, number and payload.
+    async def receive(self, frames: asyncio.StreamReader) -> Frame:
+        """Pass frames to their connections until a HELLO, PORTS or OPEN frame arrives, and return that one.
 
         Raises:
             EOFError: The other end is gone.
@@ -90,7 +98,7 @@ class Relay:
             kind, number, length = HEADER.unpack(await frames.readexactly(HEADER.size))
             payload = await frames.readexactly(length)
             if kind in (FrameKind.HELLO, FrameKind.PORTS, FrameKind.OPEN):
-                return FrameKind(kind), number, payload
+                return Frame(kind=FrameKind(kind), number=number, payload=payload)
             if number in self.halves:  # else both ends have closed it at once
                 self.halves[number].apply(FrameKind(kind), payload)
 
@@ -109,7 +117,7 @@ class ConnectionHalf(asyncio.Protocol):
         self._relay = relay
         self._number = number
         self._transport: asyncio.Transport | None = None
-        self._early: list[tuple[FrameKind, bytes]] = []
+        self._early_frames: list[tuple[FrameKind, bytes]] = []
         self._open_directions = 2
         self._has_read_all = False
 
@@ -121,18 +129,18 @@ class ConnectionHalf(asyncio.Protocol):
             self.connection_lost(error)
             return
         self._transport = transport
-        if self._early:
+        if self._early_frames:
             self._relay.send(FrameKind.RESUME, self._number)
-        for kind, payload in self._early:
+        for kind, payload in self._early_frames:
             self.apply(kind, payload)
-        self._early = []
+        self._early_frames = []
 
     def apply(self, kind: FrameKind, payload: bytes) -> None:
-        """Do to this half what has happened to the other."""
+        """Apply a frame from the other half, or keep it for later if this half is still connecting."""
         if self._transport is None:
-            if not self._early:
+            if not self._early_frames:
                 self._relay.send(FrameKind.PAUSE, self._number)  # a paused server may not accept for a long time
-            self._early.append((kind, payload))
+            self._early_frames.append((kind, payload))
         elif kind is FrameKind.RESET:
             self._relay.halves.pop(self._number, None)
             with contextlib.suppress(OSError):  # it is closed already
@@ -169,7 +177,8 @@ class ConnectionHalf(asyncio.Protocol):
         self._relay.send(FrameKind.RESUME, self._number)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        if self._relay.halves.pop(self._number, None) is not None and exc is not None:
+        was_open = self._relay.halves.pop(self._number, None) is not None
+        if was_open and exc is not None:
             self._relay.send(FrameKind.RESET, self._number)
 
     def _end_direction(self) -> None:
@@ -195,7 +204,7 @@ def find_open_ports(host: str) -> list[int]:
 
 def _list_listeners(family: int) -> Iterator[tuple[int, bytes]]:
     """Ask the kernel for the port and the packed address of each listening socket."""
-    request = DIAG_REQUEST.pack(family, socket.IPPROTO_TCP, LISTENING)
+    request = DIAG_REQUEST.pack(family, socket.IPPROTO_TCP, LISTENING_STATE_MASK)
     header = NETLINK_HEADER.pack(NETLINK_HEADER.size + len(request), SOCK_DIAG_BY_FAMILY, DUMP_REQUEST, 0, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
         kernel.send(header + request)
@@ -223,19 +232,19 @@ async def _report_ports(relay: Relay, host: str) -> None:
 
 async def _connect_on_request(relay: Relay, frames: asyncio.StreamReader, host: str) -> None:
     while True:
-        _, number, port = await relay.receive(frames)
-        relay.add(number, host=host, port=int(port))
+        frame = await relay.receive(frames)
+        relay.add(frame.number, host=host, port=int(frame.payload))
 
 
 async def serve(host: str) -> None:
-    """Be a node's end of a tunnel on stdin and stdout; raises EOFError when stdin ends."""
+    """Run a node's end of a tunnel on stdin and stdout; raises EOFError when stdin ends."""
     loop = asyncio.get_running_loop()
     frames = asyncio.StreamReader()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(frames), sys.stdin)
     # Writing never blocks. Otherwise each end could wait for the other to read.
     output, _ = await loop.connect_write_pipe(asyncio.Protocol, sys.stdout)
     relay = Relay(output.write)
-    await relay.receive(frames)
+    await relay.receive(frames)  # wait for HELLO
     await asyncio.gather(_report_ports(relay, host), _connect_on_request(relay, frames, host))
 
 

@@ -23,7 +23,7 @@ from splitbrain.harness.environments.docker.node_image import CHAIN, QUEUE
 from splitbrain.harness.interfaces.protocols import Cut, Traffic
 
 SAVE: Final = ("iptables-save", "--counters")
-"""Prints what `packets` reads."""
+"""Prints all rules, each with its counters in front: "[packets:bytes] -A CHAIN ..."."""
 
 
 @dataclass(frozen=True)
@@ -56,13 +56,15 @@ class CountsPackets:
     no_encounter = "no packet from server to server met it (they may use other ports or addresses)"
 
 
-def packets(saved: str) -> int:
+def count_fault_packets(saved: str) -> int:
     """Sum the packet counters of our faults' rules in the output of SAVE.
 
-    >>> packets("[12:720] -A SPLITBRAIN -s 172.18.0.2/32 -j DROP")
+    >>> count_fault_packets("[12:720] -A SPLITBRAIN -s 172.18.0.2/32 -j DROP")
     12
     """
-    return sum(map(int, re.findall(rf"^\[(\d+):\d+\] -A {CHAIN} (?!.* -j RETURN$)", saved, re.MULTILINE)))
+    # A RETURN rule belongs to no fault: it only counts the traffic that passes.
+    counters = re.findall(rf"^\[(\d+):\d+\] -A {CHAIN} (?!.* -j RETURN$)", saved, re.MULTILINE)
+    return sum(map(int, counters))
 
 
 def find_blocked(saved: str) -> set[str]:
@@ -86,16 +88,18 @@ def find_traffic(saved: str) -> dict[str, Traffic]:
     return {address: Traffic(packets=int(count), bytes=int(size)) for count, size, address in counters}
 
 
-def connection_packets(saved: str) -> int:
+def count_established_packets(saved: str) -> int:
     """Sum the counters of the rules that drop or queue packets of established connections.
 
-    >>> connection_packets("[3:180] -A SPLITBRAIN -s 172.18.0.2/32 -p tcp -m tcp ! --tcp-flags SYN,ACK SYN -j DROP")
+    >>> saved = "[3:180] -A SPLITBRAIN -s 172.18.0.2/32 -p tcp -m tcp ! --tcp-flags SYN,ACK SYN -j DROP"
+    >>> count_established_packets(saved)
     3
     """
-    return sum(map(int, re.findall(rf"^\[(\d+):\d+\] -A {CHAIN} .* ! --tcp-flags ", saved, re.MULTILINE)))
+    counters = re.findall(rf"^\[(\d+):\d+\] -A {CHAIN} .* ! --tcp-flags ", saved, re.MULTILINE)
+    return sum(map(int, counters))
 
 
-def rules(faults: LinkFaults, node: str, addresses: Mapping[str, Sequence[str]]) -> bytes:
+def format_rules(faults: LinkFaults, node: str, addresses: Mapping[str, Sequence[str]]) -> bytes:
     """Input of iptables-restore for one node: both of its chains as a whole.
 
     Args:
@@ -103,22 +107,23 @@ def rules(faults: LinkFaults, node: str, addresses: Mapping[str, Sequence[str]])
         node: The receiving node.
         addresses: All IPv4 addresses of each node.
     """
-    queue = f"NFQUEUE --queue-num {QUEUE} --queue-bypass"
-    links = [source for source, destination in sorted(faults.queued) if destination == node]
-    queued = []
-    for source in links:
-        for address in addresses[source]:
-            queued.append(f"-s {address} -p tcp ! --syn -j {queue}")  # only for its counter, as with a cut
-            queued.append(f"-s {address} -j {queue}")
-    chain = list(_blocking_rules(faults, node, addresses))
+    filter_rules = list(_generate_blocking_rules(faults, node, addresses))
     if faults.is_counted:
-        chain += [f"-s {address} -j RETURN" for peer in addresses if peer != node for address in addresses[peer]]
-    return _format_table("filter", chain) + _format_table("raw", queued)
+        for peer, peer_addresses in addresses.items():
+            if peer != node:
+                filter_rules += [f"-s {address} -j RETURN" for address in peer_addresses]
+
+    queue = f"NFQUEUE --queue-num {QUEUE} --queue-bypass"
+    queue_rules = []
+    for address in _list_sources(faults.queued, node, addresses):
+        queue_rules.append(f"-s {address} -p tcp ! --syn -j {queue}")  # only for its counter, as with a cut
+        queue_rules.append(f"-s {address} -j {queue}")
+    return _format_table("filter", filter_rules) + _format_table("raw", queue_rules)
 
 
-def rules_ipv6(faults: LinkFaults, node: str, addresses: Mapping[str, Sequence[str]]) -> bytes:
-    """Like `rules` for these `faults` and this `node`, but with IPv6 `addresses` and without queue rules."""
-    return _format_table("filter", _blocking_rules(faults, node, addresses))
+def format_ipv6_rules(faults: LinkFaults, node: str, addresses: Mapping[str, Sequence[str]]) -> bytes:
+    """Like `format_rules`, but with IPv6 `addresses` and without queue rules."""
+    return _format_table("filter", _generate_blocking_rules(faults, node, addresses))
 
 
 def _format_table(name: str, chain: Iterable[str]) -> bytes:
@@ -126,16 +131,23 @@ def _format_table(name: str, chain: Iterable[str]) -> bytes:
     return "\n".join([f"*{name}", f":{CHAIN} - [0:0]", *lines, "COMMIT", ""]).encode()
 
 
-def _blocking_rules(faults: LinkFaults, node: str, addresses: Mapping[str, Sequence[str]]) -> Iterator[str]:
-    for source, destination in sorted(faults.cut):
-        for address in addresses[source] if destination == node else ():
-            yield f"-s {address} -p tcp ! --syn -j DROP"  # only for its counter: no probe matches it
-            yield f"-s {address} -j DROP"
-    for source, destination in sorted(faults.reset):
-        for address in addresses[source] if destination == node else ():
-            yield f"-s {address} -p tcp -j REJECT --reject-with tcp-reset"
-            yield f"-s {address} -j DROP"
-    for (source, destination), port, reset in sorted(faults.ports):
-        for address in addresses[source] if destination == node else ():
-            answer = "REJECT --reject-with tcp-reset" if reset else "DROP"
-            yield f"-s {address} -p tcp --dport {port} -j {answer}"
+def _generate_blocking_rules(faults: LinkFaults, node: str, addresses: Mapping[str, Sequence[str]]) -> Iterator[str]:
+    for address in _list_sources(faults.cut, node, addresses):
+        yield f"-s {address} -p tcp ! --syn -j DROP"  # only for its counter: no probe matches it
+        yield f"-s {address} -j DROP"
+    for address in _list_sources(faults.reset, node, addresses):
+        yield f"-s {address} -p tcp -j REJECT --reject-with tcp-reset"
+        yield f"-s {address} -j DROP"
+    for link, port, resets in sorted(faults.ports):
+        target = "REJECT --reject-with tcp-reset" if resets else "DROP"
+        for address in _list_sources([link], node, addresses):
+            yield f"-s {address} -p tcp --dport {port} -j {target}"
+
+
+def _list_sources(links: Iterable[Cut], node: str, addresses: Mapping[str, Sequence[str]]) -> list[str]:
+    """The source addresses of those links that end at `node`."""
+    sources: list[str] = []
+    for source, destination in sorted(links):
+        if destination == node:
+            sources += addresses[source]
+    return sources

@@ -8,16 +8,16 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, TypeVar
 
-from splitbrain.harness.environments.docker.engine import calls_at_once
+from splitbrain.harness.environments.docker.engine import find_concurrency_limit
 
 T = TypeVar("T")
 
 
 class Threads:
-    """A thread pool whose calls survive the cancellation of their caller; `settled` waits for them."""
+    """A thread pool whose calls survive the cancellation of their caller; `wait_for_calls` waits for them."""
 
     def __init__(self) -> None:
-        self.pool = ThreadPoolExecutor(calls_at_once(), thread_name_prefix="docker")
+        self.pool = ThreadPoolExecutor(find_concurrency_limit(), thread_name_prefix="docker")
         self._running: set[asyncio.Future[Any]] = set()
         self._leaving = False
 
@@ -32,7 +32,7 @@ class Threads:
         """Whether the results of running calls are no longer needed; long calls check this."""
         return self._leaving
 
-    async def settled(self) -> None:
+    async def wait_for_calls(self) -> None:
         """Wait until all calls have finished, ignoring their errors."""
         self._leaving = True
         while self._running:

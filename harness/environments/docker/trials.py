@@ -1,6 +1,6 @@
 """Tries something on the engine's kernel, which need not be this machine's, in a short-lived container of our image.
 
-Limits: nothing is tried before a run has built that image, which takes minutes.
+Limits: nothing is tried until a run has built that image, because building it takes minutes.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ from splitbrain.harness.environments.docker.images import NODE_IMAGE
 def find_node_image(client: DockerClient) -> str | None:
     """The id of our newest image for nodes, whatever its base; None if there is none."""
     images = client.api.images(name=NODE_IMAGE)
-    return str(max(images, key=lambda image: image["Created"])["Id"]) if images else None
+    if not images:
+        return None
+    newest = max(images, key=lambda image: image["Created"])
+    return str(newest["Id"])
 
 
 def fails_on_engine(command: Sequence[str]) -> bool:

@@ -1,4 +1,4 @@
-"""Makes the TCP ports of a container ports of this machine's loopback, through nothing but the engine's API.
+"""Forwards the TCP ports of a container to this machine's loopback, using only the engine's API.
 
     with open_tunnel(client, "n1", container, "172.18.0.2", Forwarding("127.8.15.1", {22: 20022})):
         ...  # 127.8.15.1:20022 is the container's 172.18.0.2:22
@@ -6,8 +6,8 @@
 The other end is `relay.py`, which runs in the container as an exec. All connections share its stdin and stdout.
 
 A port listens here only while it does in the container. So a dead server refuses connections, and its client records
-`fail`, as with a route. The news takes `relay.POLL_S` and the way through the engine. A client that connects meanwhile
-is accepted and then reset, as if it had come just before the server died.
+`fail`, as with a route. This end learns of a closed port after `relay.POLL_S` plus the engine's latency. A client
+that connects meanwhile is accepted and then reset, as if it had come just before the server died.
 
 Limits: no UDP. A paused server accepts any number of connections, not only as many as its backlog holds.
 """
@@ -31,10 +31,10 @@ from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker import relay
-from splitbrain.harness.environments.docker.engine import FAILURES, TIMEOUT_S, plain
+from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, TIMEOUT_S, format_error
 from splitbrain.harness.environments.docker.node_image import PYTHON
-from splitbrain.harness.environments.docker.paths import start_exec
 from splitbrain.harness.environments.docker.relay import FrameKind, Relay
+from splitbrain.harness.environments.docker.remotes import start_exec
 
 ENGINE_HEADER: Final = struct.Struct("!BxxxI")
 """The engine puts this before each piece of an exec's output: 1 for stdout or 2 for stderr, and the length."""
@@ -66,7 +66,6 @@ def open_tunnel(
     """Open a tunnel for the block. Blocks until the container has said which ports are open.
 
     Args:
-        client: The engine.
         node: The node's name, for messages.
         container: The id of a container of our image.
         target: The address at which the servers listen, as seen in the container.
@@ -86,7 +85,7 @@ class Tunnel:
     """This machine's end of a tunnel, as a context manager. It has its own thread, since clients may block the run's.
 
     Args:
-        connection: To `relay.py`, as `start_exec` yields it.
+        connection: The connection to `relay.py`, as `start_exec` yields it.
 
     Attributes:
         failure: Why the tunnel has ended early, as a sentence; "" while it works.
@@ -98,9 +97,9 @@ class Tunnel:
         self._connection = connection
         self._forwarding = forwarding
         self._relay = Relay(self._write)
-        self._numbers = itertools.count(1)
+        self._connection_numbers = itertools.count(1)
         self._listeners: dict[int, socket.socket] = {}
-        self._unavailable: set[int] = set()
+        self._unavailable_ports: set[int] = set()
         self._received = bytearray()
         self._errors = b""
         self._has_answered = threading.Event()
@@ -137,13 +136,13 @@ class Tunnel:
         self._relay.send(FrameKind.HELLO)
         try:
             while True:
-                _, _, ports = await self._relay.receive(self._frames)
-                self._listen_at(set(json.loads(ports)))
+                frame = await self._relay.receive(self._frames)  # the node sends us only PORTS frames
+                self._listen_at(set(json.loads(frame.payload)))
                 self._has_answered.set()
         except EOFError:
             pass
         except (OSError, ValueError) as error:
-            self._fail(plain(error))
+            self._fail(format_error(error))
         finally:
             self._loop.remove_reader(descriptor)
             self._listen_at(set())
@@ -158,19 +157,20 @@ class Tunnel:
             return
         try:
             self._connection.sendall(frame)
-        except (OSError, *FAILURES) as error:
-            self._fail(plain(error))
+        except (OSError, *ENGINE_ERRORS) as error:
+            self._fail(format_error(error))
 
     def _read(self) -> None:
         """Take what the engine has sent, and separate the relay's frames from its error messages."""
         try:
             data = self._connection.recv(CHUNK_BYTES)
-        except (OSError, *FAILURES) as error:
-            self._fail(plain(error))
+        except (OSError, *ENGINE_ERRORS) as error:
+            self._fail(format_error(error))
             return
         if not data:
             lines = self._errors.decode(errors="replace").strip().splitlines()
-            self._fail(lines[-1] if lines else "the engine has closed it")
+            reason = lines[-1] if lines else "the engine has closed it"
+            self._fail(reason)
         self._received += data
         while len(self._received) >= ENGINE_HEADER.size:
             stream, length = ENGINE_HEADER.unpack_from(self._received)
@@ -185,19 +185,19 @@ class Tunnel:
                 self._errors = (self._errors + piece)[-ERROR_BYTES_MAX:]
 
     def _listen_at(self, open_ports: set[int]) -> None:
-        """Listen for exactly these ports of the container, as far as they are forwarded."""
+        """Listen for those of the container's open ports that are forwarded, and close all other listeners."""
         for port in self._listeners.keys() - open_ports:
             listener = self._listeners.pop(port)
             self._loop.remove_reader(listener)
             listener.close()
-        for port in open_ports - self._listeners.keys() - self._unavailable:
+        for port in open_ports - self._listeners.keys() - self._unavailable_ports:
             if port in self._forwarding.ports:
                 self._listen(port, self._forwarding.ports[port])
             elif self._forwarding.has_others:
                 try:
                     self._listen(port, port)
                 except OSError as error:
-                    self._unavailable.add(port)
+                    self._unavailable_ports.add(port)
                     LOG.warning("%s: this machine does not reach its port %d: %s", self._node, port, error.strerror)
 
     def _listen(self, port: int, port_here: int) -> None:
@@ -212,10 +212,10 @@ class Tunnel:
         except (BlockingIOError, ConnectionError):  # the client has given up
             return
         except OSError as error:  # such as too many open files, for which the server must not be blamed
-            self._fail(plain(error))
+            self._fail(format_error(error))
             return
         with suppress(OSError):
             accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        number = next(self._numbers)
+        number = next(self._connection_numbers)
         self._relay.send(FrameKind.OPEN, number, str(port).encode())
         self._relay.add(number, sock=accepted)

@@ -4,14 +4,14 @@
     /var/tmp/splitbrain-<run>-<token>/n1/disk        where it is mounted; the server's data is in its folder `data`
 
 The folder `n1` is a shared mount. The node's container has it with the propagation "slave", so it sees the file system
-come and go; the product's container, which is new at every start, mounts the folder `data` as it is then. The ledger
-unmounts what a killed harness leaves.
+come and go. The product's container is new at every start, and mounts the folder `data` as it is at that time. The
+ledger unmounts what a killed harness leaves behind.
 
 Power loss uses ext4's shutdown ioctl without flushing the journal: nothing more reaches the disk, and unsynced data is
 lost. The next mount replays the journal, as after a real power loss.
 
 Another mount namespace may hold a copy of the mount. The dead file system then lives on, and would be mounted again in
-place of a new one. So it keeps the old image file, and the node goes on with a copy.
+place of a new one. In that case we leave it the old image file, and the node continues with a copy.
 
 Limits: needs Linux, ext4, and root on the engine's machine. A file that is open for writing prevents a read-only
 remount. In that case we trigger a file system error, which makes the disk read-only until its next mount.
@@ -31,9 +31,9 @@ from typing import Final
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.clock import sleep_s
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.host import CGROUPS, Host, command
+from splitbrain.harness.environments.docker.host import ContainerOnHost, has_cgroup_v2, run_on_host
 from splitbrain.harness.environments.docker.node_image.disk_tool import find_written_size
-from splitbrain.harness.environments.ledger import Ledger, mounted_below
+from splitbrain.harness.environments.ledger import Ledger, list_mounts_below
 
 SIZE_BYTES: Final = 256 << 20
 DISK: Final = "disk"
@@ -42,13 +42,15 @@ DATA: Final = f"{DISK}/data"
 FILLER: Final = "filler"
 TOUCHED: Final = "touched"
 BLOCK_BYTES: Final = 4096
-SHUTDOWN: Final = 0x8004587D
-WITHOUT_LOG: Final = 2
-FREEZE: Final = 0xC0045877
-THAW: Final = 0xC0045878
-BUSY_S: Final = (0.0, 0.02, 0.05, 0.1, 0.2, 0.4, 0.8)
+# The names of these ioctl constants are the kernel's.
+EXT4_IOC_SHUTDOWN: Final = 0x8004587D
+EXT4_GOING_FLAGS_NOLOGFLUSH: Final = 2
+FIFREEZE: Final = 0xC0045877
+FITHAW: Final = 0xC0045878
+BUSY_PAUSES_S: Final = (0.0, 0.02, 0.05, 0.1, 0.2, 0.4, 0.8)
+"""Pauses before each attempt to unmount or remount a file system that is busy."""
 COMPARED_BYTES_MAX: Final = 64 << 20
-OPTIONS: Final = "loop,errors=remount-ro,noauto_da_alloc,nobarrier"
+MOUNT_OPTIONS: Final = "loop,errors=remount-ro,noauto_da_alloc,nobarrier"
 """Without noauto_da_alloc, ext4 makes up for a missing fsync before a rename. Barriers would sync the image file."""
 
 
@@ -72,7 +74,6 @@ class Volume:
     """One node's disk. All methods block.
 
     Args:
-        node: The node's name.
         folder: An existing folder for all disks of the run.
         size_bytes: The size of the file system.
     """
@@ -82,10 +83,10 @@ class Volume:
         self.image = folder / f"{node}.image"
         self.folder = folder / node
         self._size = size_bytes
-        self._top = self.folder / DISK
+        self._mount_point = self.folder / DISK
 
     @property
-    def place(self) -> Path:
+    def parent_folder(self) -> Path:
         """The folder in which all runs keep their disks. An image is sparse, so it grows as it is written."""
         return self.image.parent.parent
 
@@ -100,10 +101,10 @@ class Volume:
         self._run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "lazy_journal_init=1", str(self.image))
         self._run("mount", "--bind", str(self.folder), str(self.folder))
         self._run("mount", "--make-shared", str(self.folder))
-        self._top.mkdir()
+        self._mount_point.mkdir()
         self.mount()
         (self.folder / DATA).mkdir()
-        self._run("sync", "--file-system", str(self._top))
+        self._run("sync", "--file-system", str(self._mount_point))
 
     def mount(self) -> None:
         """Mount the file system. Unmounting it frees the loop device automatically."""
@@ -111,79 +112,84 @@ class Volume:
             copy = self.image.with_suffix(".copy")
             self._run("cp", "--sparse=always", str(self.image), str(copy))
             copy.replace(self.image)
-        self._run("mount", "-t", "ext4", "-o", OPTIONS, str(self.image), str(self._top))
+        self._run("mount", "-t", "ext4", "-o", MOUNT_OPTIONS, str(self.image), str(self._mount_point))
 
     def unmount(self) -> None:
         """Unmount the file system, retrying briefly while it is busy."""
-        for pause_s in BUSY_S:
+        for pause_s in BUSY_PAUSES_S:
             sleep_s(pause_s)
             try:
-                self._run("umount", str(self._top))
+                self._run("umount", str(self._mount_point))
                 return
             except InfrastructureError as error:
-                if "busy" not in str(error) or pause_s == BUSY_S[-1]:
+                if "busy" not in str(error) or pause_s == BUSY_PAUSES_S[-1]:
                     raise
 
     def lose_power(self) -> int:
         """Drop what was not synced; the server must be gone. Returns the bytes that were lost."""
         before = self._read_files()
-        self._ioctl(SHUTDOWN, struct.pack("=I", WITHOUT_LOG))
+        self._ioctl(EXT4_IOC_SHUTDOWN, struct.pack("=I", EXT4_GOING_FLAGS_NOLOGFLUSH))
         self.unmount()
         self.mount()
-        return lost_bytes(before, self._read_files())
+        return count_lost_bytes(before, self._read_files())
 
     def fill(self) -> None:
         """Allocate all free space to a filler file."""
-        with (self._top / FILLER).open("ab") as file:
-            piece = self._size
-            while piece >= BLOCK_BYTES:
+        with (self._mount_point / FILLER).open("ab") as file:
+            # Halve the piece whenever it no longer fits, until not even one block does.
+            piece_bytes = self._size
+            while piece_bytes >= BLOCK_BYTES:
                 try:
-                    os.posix_fallocate(file.fileno(), file.tell(), piece)
+                    os.posix_fallocate(file.fileno(), file.tell(), piece_bytes)
                     file.seek(0, os.SEEK_END)
                 except OSError as error:
                     if error.errno != errno.ENOSPC:
                         raise
-                    piece //= 2
+                    piece_bytes //= 2
 
     def empty(self) -> None:
         """Undo `fill`."""
-        (self._top / FILLER).unlink(missing_ok=True)
+        (self._mount_point / FILLER).unlink(missing_ok=True)
 
     def make_read_only(self) -> None:
         """Reject all writes, including those to open files."""
-        for pause_s in BUSY_S[:4]:
+        for pause_s in BUSY_PAUSES_S[:4]:
             sleep_s(pause_s)
             with contextlib.suppress(InfrastructureError):
-                self._run("mount", "-o", "remount,ro", str(self._top))
+                self._run("mount", "-o", "remount,ro", str(self._mount_point))
                 return
+        # A file is open for writing. Because of errors=remount-ro, an error makes the disk read-only anyway.
         (Path("/sys/fs/ext4") / self.device() / "trigger_fs_error").write_text("splitbrain")
 
     def make_writable(self) -> bool:
         """Accept writes again. Returns False if that needs a new mount."""
         try:
-            self._run("mount", "-o", "remount,rw", str(self._top))
-            (self._top / TOUCHED).touch()  # after a file system error, the remount succeeds but writes still fail
+            self._run("mount", "-o", "remount,rw", str(self._mount_point))
+            (
+                self._mount_point / TOUCHED
+            ).touch()  # after a file system error, the remount succeeds but writes still fail
         except (InfrastructureError, OSError):
             return False
         return True
 
     def freeze(self) -> None:
         """Block all writes."""
-        self._ioctl(FREEZE)
+        self._ioctl(FIFREEZE)
 
     def thaw(self) -> None:
         """Undo `freeze`; idempotent."""
         try:
-            self._ioctl(THAW)
+            self._ioctl(FITHAW)
         except OSError as error:
             if error.errno != errno.EINVAL:  # it was not frozen
                 raise
 
-    def throttle(self, server: Host, bytes_per_s: int) -> None:
+    def throttle(self, server: ContainerOnHost, bytes_per_s: int) -> None:
         """Limit the write bandwidth of the server's container; 0 lifts the limit."""
         device = (Path("/sys/block") / self.device() / "dev").read_text().strip()
-        if (CGROUPS / "cgroup.controllers").exists():
-            (server.cgroup("io") / "io.max").write_text(f"{device} wbps={bytes_per_s or 'max'}")
+        if has_cgroup_v2():
+            limit = server.cgroup("io") / "io.max"
+            limit.write_text(f"{device} wbps={bytes_per_s or 'max'}")
         else:
             limit = server.cgroup("blkio") / "blkio.throttle.write_bps_device"
             limit.write_text(f"{device} {bytes_per_s}")
@@ -203,10 +209,10 @@ class Volume:
         return None
 
     def _run(self, *arguments: str) -> None:
-        command(self.node, arguments)
+        run_on_host(self.node, arguments)
 
     def _ioctl(self, request: int, argument: bytes = bytes(4)) -> None:
-        descriptor = os.open(self._top, os.O_RDONLY | os.O_DIRECTORY)
+        descriptor = os.open(self._mount_point, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.ioctl(descriptor, request, argument)
         finally:
@@ -215,35 +221,43 @@ class Volume:
     def _read_files(self) -> dict[str, bytes]:
         """Read all data files, up to COMPARED_BYTES_MAX in total, without the zeros that are only reserved."""
         top = self.folder / DATA
-        left = COMPARED_BYTES_MAX
+        bytes_left = COMPARED_BYTES_MAX
         files = {}
         for path in sorted(top.rglob("*")):
             if path.is_file() and not path.is_symlink():
                 with path.open("rb") as file:
-                    files[path.relative_to(top).as_posix()] = content = file.read(min(left, find_written_size(path)))
-                left -= len(content)
+                    content = file.read(min(bytes_left, find_written_size(path)))
+                files[path.relative_to(top).as_posix()] = content
+                bytes_left -= len(content)
         return files
 
 
-def release(run_id: str) -> None:
+def thaw_disks(run_id: str) -> None:
     """Thaw a run's frozen disks, because a process that waits for one cannot be killed."""
-    for mount in map(Path, mounted_below("/")):
-        if mount.name == DISK and mount.parents[1].name.startswith(f"splitbrain-{run_id}-"):
-            with contextlib.suppress(PermissionError):  # another user's
-                Volume(mount.parent.name, mount.parents[1]).thaw()
+    for mount in map(Path, list_mounts_below("/")):
+        if mount.name != DISK:
+            continue
+        node_folder = mount.parent
+        run_folder = node_folder.parent
+        if run_folder.name.startswith(f"splitbrain-{run_id}-"):
+            with contextlib.suppress(PermissionError):  # it belongs to another user
+                Volume(node_folder.name, run_folder).thaw()
 
 
-def lost_bytes(before: Mapping[str, bytes], after: Mapping[str, bytes]) -> int:
+def count_lost_bytes(before: Mapping[str, bytes], after: Mapping[str, bytes]) -> int:
     """Count the lost bytes: in each file, everything from the first difference on.
 
-    >>> lost_bytes({"log": b"abcd", "new": b"xy"}, {"log": b"ab"})
+    >>> count_lost_bytes({"log": b"abcd", "new": b"xy"}, {"log": b"ab"})
     4
     """
-    return sum(len(content) - same_bytes(content, after.get(name, b"")) for name, content in before.items())
+    lost = 0
+    for name, content in before.items():
+        lost += len(content) - _measure_common_prefix(content, after.get(name, b""))
+    return lost
 
 
-def same_bytes(first: bytes, second: bytes) -> int:
-    """The length of the common prefix."""
+def _measure_common_prefix(first: bytes, second: bytes) -> int:
+    """Compare whole blocks first, because comparing megabytes one byte at a time is slow."""
     size = min(len(first), len(second))
     for start in range(0, size, BLOCK_BYTES):
         block = slice(start, min(start + BLOCK_BYTES, size))

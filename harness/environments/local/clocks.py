@@ -16,7 +16,7 @@ from typing import Any, Final
 from splitbrain.harness.base import clock, commands
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.clock_methods import (
-    CLOCKS,
+    CLOCK_FAULTS,
     describe_unreachable,
     find_lacking_clocks,
     uses_faketime,
@@ -29,13 +29,13 @@ LIBFAKETIME_FOLDERS: Final = ("usr/lib*/faketime", "usr/lib/*/faketime", "usr/lo
 """Where distributions and `make install` put it, as globs below the root."""
 
 
-def find_lacking(options: Mapping[str, Any], system: System | None) -> dict[str, str]:
+def find_lacking_local_clocks(options: Mapping[str, Any], system: System | None) -> dict[str, str]:
     """By kind, the clock faults that don't work on this machine, each with "problem; remedy"."""
     reasons = {}
     if commands.find_program("gcc") is None:
-        reasons = dict.fromkeys(CLOCKS, "there is no 'gcc' on this machine; install gcc")
+        reasons = dict.fromkeys(CLOCK_FAULTS, "there is no 'gcc' on this machine; install gcc")
     elif uses_faketime(options, platform.machine()) and find_libfaketime() is None:
-        reasons = dict.fromkeys(CLOCKS, "libfaketime is not on this machine; install libfaketime")
+        reasons = dict.fromkeys(CLOCK_FAULTS, "libfaketime is not on this machine; install libfaketime")
     return reasons | find_lacking_clocks(options, platform.machine(), system)
 
 

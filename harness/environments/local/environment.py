@@ -22,7 +22,7 @@ from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, uses_faketime
-from splitbrain.harness.environments.docker.availability import ON_QUEUE, no_queue
+from splitbrain.harness.environments.docker.availability import QUEUE_FAULTS, why_no_queue
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.volume import Volume, plan_volumes
 from splitbrain.harness.environments.ledger import Ledger
@@ -30,10 +30,15 @@ from splitbrain.harness.environments.local.clocks import (
     LocalClocks,
     LocalFaketimeClocks,
     compile_clock_functions,
-    find_lacking,
+    find_lacking_local_clocks,
 )
 from splitbrain.harness.environments.local.disks import SIZE_BYTES, LocalDisks, why_no_disks
-from splitbrain.harness.environments.local.namespaces import Hosts, control_of, enter_user_namespace, missing
+from splitbrain.harness.environments.local.namespaces import (
+    NodeNamespaces,
+    enter_user_namespace,
+    make_control,
+    why_no_namespaces,
+)
 from splitbrain.harness.environments.local.node import LocalNode, require_installed
 from splitbrain.harness.environments.server import read_tail
 from splitbrain.harness.environments.supervised import NodeProcesses, SupervisedCluster, start_nodes
@@ -53,7 +58,7 @@ class LocalEnvironment(Environment):
     options = (CLOCK_METHOD,)
 
     def __init__(self) -> None:
-        self.no_net = missing()
+        self.no_net = why_no_namespaces()
         """Why links cannot be cut here; "" where they can."""
 
     @property
@@ -69,7 +74,7 @@ class LocalEnvironment(Environment):
         reasons = dict(self._lacking_links())
         if reason := why_no_tracing():
             reasons[CRASH_POINTS] = reason
-        reasons |= find_lacking(options, self.system)
+        reasons |= find_lacking_local_clocks(options, self.system)
         if reason := why_no_disks():
             reasons["power"] = reason
         return reasons
@@ -81,8 +86,8 @@ class LocalEnvironment(Environment):
                 (kind for kind, fault in general_faults().items() if "net" in fault.needs), self.no_net
             )
         no_ping = "" if commands.find_program("ping") else "there is no 'ping' on this machine; install iputils-ping"
-        reason = no_queue() or no_ping
-        return dict.fromkeys(ON_QUEUE, reason) if reason else {}
+        reason = why_no_queue() or no_ping
+        return dict.fromkeys(QUEUE_FAULTS, reason) if reason else {}
 
     def enter_namespace(self) -> None:
         """Become root of a namespace, if that is possible and needed."""
@@ -108,12 +113,12 @@ class LocalEnvironment(Environment):
             hosts = None
             net = None
             if not self.no_net:
-                hosts = Hosts(run_id, nodes, folder)
+                hosts = NodeNamespaces(run_id, nodes, folder)
                 stack.callback(hosts.down)
                 await asyncio.to_thread(hosts.up, ledger)
                 hosts.listen()
                 threads = stack.enter_context(ThreadPoolExecutor(thread_name_prefix="namespaces"))
-                net = IptablesNet(control_of(hosts, threads), tuple(system.ports.values()))
+                net = IptablesNet(make_control(hosts, threads), tuple(system.ports.values()))
             volumes = plan_volumes(ledger, nodes, SIZE_BYTES) if "disks" in self.needs else {}
             for volume in volumes.values():
                 volume.make()  # not on a thread, which could mount the disk after the clean-up
@@ -169,7 +174,7 @@ def _build_nodes(
     names: Sequence[str],
     options: Mapping[str, Any],
     folder: Path,
-    hosts: Hosts | None,
+    hosts: NodeNamespaces | None,
     volumes: Mapping[str, Volume],
     *,
     is_traced: bool,

@@ -28,9 +28,9 @@ from splitbrain.harness.base.workers import end_with
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
 from splitbrain.harness.environments.docker.node_image import FOLDER as NODE_FOLDER
-from splitbrain.harness.environments.docker.paths import ThreadedRemote
+from splitbrain.harness.environments.docker.remotes import ThreadedRemote
 from splitbrain.harness.environments.ledger import Ledger
-from splitbrain.harness.environments.ssh.connection import Completed
+from splitbrain.harness.environments.ssh.connection import CompletedCommand
 
 CHAINS: Final = {"filter": "INPUT", "raw": "PREROUTING"}
 """Tables of the packet filter that have our chain, and where it is called from."""
@@ -46,7 +46,7 @@ PREPARE: Final = 'mount -t tmpfs none /run && mkdir /run/netns && ip link set lo
 """`ip netns` and `iptables` write below /run, which belongs to the real root."""
 
 
-def missing() -> str:
+def why_no_namespaces() -> str:
     """Why network namespaces are unavailable; "" if they are available."""
     if os.geteuid() != 0 and _is_restricted_by_apparmor():
         return f"AppArmor restricts user namespaces; allow them with `sudo sysctl -w {APPARMOR_SETTING}=0`"
@@ -82,7 +82,7 @@ def enter_user_namespace() -> None:
     os.execvpe(words[0], words, {**os.environ, "XDG_STATE_HOME": state, "PATH": path})  # noqa: S606 (this program)
 
 
-class Hosts:
+class NodeNamespaces:
     """The network namespaces of one run. `up` creates them, and the ledger removes them.
 
     Attributes:
@@ -178,19 +178,19 @@ class Hosts:
             commands.check(self.inside(node, ["iptables", "-w", "5", "-t", table, "-I", called_from, "-j", CHAIN]))
 
 
-def control_of(hosts: Hosts, threads: Executor) -> Control:
+def make_control(hosts: NodeNamespaces, threads: Executor) -> Control:
     """Build a `Control` that runs commands in each node's namespace, for `IptablesNet`.
 
     Paths of the node image are rewritten to their local equivalents.
     """
 
-    def call(node: str, arguments: Sequence[str], stdin: bytes, timeout_s: float) -> Completed:
+    def call(node: str, arguments: Sequence[str], stdin: bytes, timeout_s: float) -> CompletedCommand:
         paths = {"/opt/splitbrain/node": str(NODE_FOLDER), "/run/splitbrain": str(hosts.heard(node).parent)}
         command = list(arguments)
         for old, new in paths.items():
             command = [word.replace(old, new) for word in command]
         result = commands.run(hosts.inside(node, command), stdin=stdin, timeout_s=timeout_s)
-        return Completed(
+        return CompletedCommand(
             result.returncode, result.stdout.decode(errors="replace"), result.stderr.decode(errors="replace")
         )
 

@@ -26,8 +26,13 @@ from splitbrain.harness.environments import server
 from splitbrain.harness.environments.archive import write_files
 from splitbrain.harness.environments.docker.node_image import file_calls
 from splitbrain.harness.environments.docker.volume import DATA, Volume
-from splitbrain.harness.environments.installed import build_command, describe_missing, list_executables, search_path_of
-from splitbrain.harness.environments.supervised import Action, Exit, Files, SupervisedNode
+from splitbrain.harness.environments.installed import (
+    build_command,
+    describe_missing,
+    expand_search_path,
+    list_executables,
+)
+from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.harness.interfaces.product_protocol import Start
 from splitbrain.harness.interfaces.protocols import ProcessState
 from splitbrain.harness.interfaces.system import System
@@ -36,7 +41,7 @@ from splitbrain.harness.plan.script import NUMBERS
 
 def require_installed(system: System, executables: Sequence[str]) -> None:
     """Raise SetupError if this machine lacks one of the executables."""
-    if missing := server.find_missing(executables, search_path_of(system)):
+    if missing := server.find_missing(executables, expand_search_path(system)):
         raise SetupError(describe_missing(system, missing, "this machine"))
 
 
@@ -74,7 +79,7 @@ class LocalNode(SupervisedNode):
         super().__init__(system, options, name=name, host=host, ports=ports, data=str(data), files=str(files))
         self.host_folders = [folder.parent.parent]
         if volume is not None:
-            self.host_folders.append(volume.place)
+            self.host_folders.append(volume.parent_folder)
         self.logs = {program: folder / f"{program}.log" for program in system.programs}
         self.keepers: dict[str, subprocess.Popen[bytes]] = {}
         self.paused: set[str] = set()
@@ -104,7 +109,7 @@ class LocalNode(SupervisedNode):
         pids: list[int] = []
         for name, keeper in list(self.keepers.items()):
             if program in ("", name) and keeper.returncode is None:
-                pids += server.descendants(keeper.pid)
+                pids += server.find_descendants(keeper.pid)
         return pids
 
     def ask_tracer(self, verb: str, question: bytes) -> str:
@@ -158,7 +163,7 @@ class LocalNode(SupervisedNode):
             keeper = self._spawn(start, start.command, log, is_traced=self._is_traced)
         self.paused.discard(program)
         try:
-            while server.state(keeper.pid) == "stopped" and keeper.poll() is None:  # noqa: ASYNC110 - polls /proc
+            while server.read_state(keeper.pid) == "stopped" and keeper.poll() is None:  # noqa: ASYNC110 - polls /proc
                 await asyncio.sleep(server.PAUSE_S)
         finally:
             self.keepers[program] = keeper  # only now, because a keeper without children counts as ended
@@ -184,11 +189,11 @@ class LocalNode(SupervisedNode):
         keeper = self.keepers.get(program)
         if keeper is not None and keeper.poll() is None:
             pids = [pid for pid in self._last_seen.get(program, ()) if server.is_descendant(pid, keeper.pid)]
-            server.send(pids, signal.SIGKILL)
+            server.send_signal(pids, signal.SIGKILL)
 
     async def _act(self, program: str, action: Action) -> None:
         try:
-            await asyncio.to_thread(server.act, self.keepers[program].pid, action)
+            await asyncio.to_thread(server.apply_action, self.keepers[program].pid, action)
         except TimeoutError as error:
             raise InfrastructureError(f"{self.name}: {error}.") from error
 
@@ -196,22 +201,22 @@ class LocalNode(SupervisedNode):
         keeper = self.keepers.get(program)
         if keeper is None or keeper.poll() is not None:
             return "stopped"
-        family = server.descendants(keeper.pid)
+        family = server.find_descendants(keeper.pid)
         self._last_seen[program] = family
-        state = server.state_of(family)
+        state = server.summarize_state(family)
         if state == "stopped":
             await asyncio.to_thread(keeper.wait)  # it ends a moment after the last process of its program
         if state == "paused" and self._is_traced and program not in self.paused:
             return "running"  # a traced process looks stopped during a call
         return state
 
-    async def _find_exit(self, program: str) -> Exit | None:
+    async def _find_exit(self, program: str) -> ProgramExit | None:
         code = self.keepers[program].poll()
         if code is None:
             return None
         if code < 0:  # the keeper itself was killed, so nothing supervises its program any more
             await asyncio.to_thread(server.kill_orphans, self.logs[program])
-        return Exit(code=code, log=server.read_tail(self.logs[program]))
+        return ProgramExit(code=code, log=server.read_tail(self.logs[program]))
 
     async def _write_to_log(self, program: str, line: str) -> None:
         try:
@@ -248,7 +253,7 @@ class LocalNode(SupervisedNode):
 def _end(keeper: subprocess.Popen[bytes]) -> None:
     """Kill whatever a keeper runs, and reap it. A keeper that has only just started may not have a child yet."""
     while keeper.poll() is None:
-        server.strike(keeper.pid, signal.SIGKILL)
+        server.signal_all(keeper.pid, signal.SIGKILL)
         try:
             keeper.wait(server.PAUSE_S)
         except subprocess.TimeoutExpired:

@@ -25,7 +25,7 @@ from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
 from typing import Final
 
-from splitbrain.harness.environments.disk import checked_path
+from splitbrain.harness.environments.disk import validate_path
 from splitbrain.harness.environments.simulation.file import PIECE_SURVIVES, SimFile, draw_lost_count
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.harness.randomness.streams import Random
@@ -77,7 +77,7 @@ class SimDisk:
 
     def rename(self, old: str, new: str) -> None:
         file = self._find(old)
-        if checked_path(new) == old:
+        if validate_path(new) == old:
             return
         replaced = self._names.get(new)
         if replaced is not None:
@@ -178,13 +178,13 @@ class SimDisk:
         self._pending_names = []
 
     def _find(self, path: str) -> SimFile:
-        file = self._names.get(checked_path(path))
+        file = self._names.get(validate_path(path))
         if file is None:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
         return file
 
     def _find_or_create(self, path: str) -> SimFile:
-        if checked_path(path) not in self._names:
+        if validate_path(path) not in self._names:
             file = SimFile()
             self._names[path] = file
             self._pending_names.append(((path, file),))

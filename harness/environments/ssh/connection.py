@@ -50,13 +50,13 @@ GRACE_S: Final = 0.5
 """How long after a command's deadline its connection is dropped, if paramiko has not timed out by itself."""
 KEEP_ALIVE_S: Final = 5
 OUTPUT_BYTES_MAX: Final = 4 << 20
-_CHUNK: Final = 65536
+CHUNK_BYTES: Final = 65536
 # Without a handler, paramiko prints connection errors to the terminal. Our exceptions report them instead.
 logging.getLogger("paramiko").addHandler(logging.NullHandler())
 
 
 @dataclass(frozen=True)
-class Completed:
+class CompletedCommand:
     """A finished command: its exit status, stdout and stderr."""
 
     status: int
@@ -71,7 +71,7 @@ def generate_key() -> paramiko.PKey:
     return paramiko.Ed25519Key(file_obj=io.StringIO(text.decode()))
 
 
-def public_line(key: paramiko.PKey, comment: str) -> str:
+def format_public_key(key: paramiko.PKey, comment: str) -> str:
     """The public half, as a line for `authorized_keys`."""
     return f"{key.get_name()} {key.get_base64()} {comment}"
 
@@ -137,7 +137,7 @@ class SshConnection:
         self._connecting = threading.Lock()
         self._closed = False
 
-    async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> Completed:
+    async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> CompletedCommand:
         """Run a command and wait for its end, whatever its exit status.
 
         Raises:
@@ -178,10 +178,10 @@ class SshConnection:
 
     # ── on a thread ──────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _run(self, command: str, stdin: bytes, deadline_ns: int) -> Completed:
+    def _run(self, command: str, stdin: bytes, deadline_ns: int) -> CompletedCommand:
         channel = self._open_channel(command, deadline_ns)
         try:
-            channel.settimeout(_left_s(deadline_ns))
+            channel.settimeout(_seconds_until(deadline_ns))
             if stdin:
                 channel.exec_command(command)
                 channel.sendall(stdin)
@@ -190,7 +190,7 @@ class SshConnection:
                 channel.exec_command(f"{command} </dev/null")
             output = _read(channel.recv)
             errors = _read(channel.recv_stderr)
-            if not channel.status_event.wait(_left_s(deadline_ns)):
+            if not channel.status_event.wait(_seconds_until(deadline_ns)):
                 raise RemoteError(self.node, shorten(command), None, errors or output)
             status = channel.recv_exit_status()
         except TimeoutError as error:
@@ -202,7 +202,7 @@ class SshConnection:
                 channel.close()
         if status < 0:
             raise self._connection_lost_error(command)
-        return Completed(status, output, errors)
+        return CompletedCommand(status, output, errors)
 
     def _connection_lost_error(self, command: str) -> RemoteError:
         return RemoteError(self.node, shorten(command), None, "the SSH connection was lost meanwhile")
@@ -211,13 +211,13 @@ class SshConnection:
         """Open a channel, reconnecting if necessary. Retrying is safe, because nothing was sent yet."""
         reason = "the connection is closed"
         for pause_s in BACKOFF_S:
-            if self._closed or _left_s(deadline_ns) < pause_s:
+            if self._closed or _seconds_until(deadline_ns) < pause_s:
                 break
             sleep_s(pause_s)
             transport = None
             try:
                 transport = self._ensure_connected(deadline_ns)
-                return transport.open_session(timeout=max(0.01, _left_s(deadline_ns)))
+                return transport.open_session(timeout=max(0.01, _seconds_until(deadline_ns)))
             except paramiko.ChannelException as error:
                 reason = f"sshd refused another channel ({error})"
             except (paramiko.SSHException, OSError, EOFError) as error:
@@ -230,7 +230,7 @@ class SshConnection:
         with self._connecting:
             transport = self._transport  # `drop` may clear the attribute at any moment, without the lock
             if transport is None or not transport.is_active():
-                transport = self._transport = self._connect(min(CONNECT_S, max(0.01, _left_s(deadline_ns))))
+                transport = self._transport = self._connect(min(CONNECT_S, max(0.01, _seconds_until(deadline_ns))))
             if self._closed:
                 transport.close()
             return transport
@@ -270,13 +270,13 @@ def shorten(command: str, most: int = 120) -> str:
     return command if len(command) <= most else command[: most - 1] + "…"
 
 
-def _left_s(deadline_ns: int) -> float:
+def _seconds_until(deadline_ns: int) -> float:
     return max(0.0, (deadline_ns - monotonic_ns()) / 1e9)
 
 
 def _read(receive: Callable[[int], bytes]) -> str:
     """Read a stream to its end, discarding everything beyond OUTPUT_BYTES_MAX."""
     kept = bytearray()
-    while data := receive(_CHUNK):
+    while data := receive(CHUNK_BYTES):
         kept += data[: max(0, OUTPUT_BYTES_MAX - len(kept))]
     return kept.decode(errors="replace")

@@ -53,7 +53,7 @@ class SshEnvironment(Environment):
     def refused(self, options: Mapping[str, Any]) -> str | None:
         """The problem with the list of machines or the SSH configuration; None if there is none."""
         try:
-            machines, access = machines_of(options), access_of(options)
+            machines, access = list_machines(options), build_ssh_settings(options)
             for machine in machines:
                 _ = access.host_keys, access.login(machine).address
         except UsageError as error:
@@ -61,7 +61,7 @@ class SshEnvironment(Environment):
         return None if machines else "no machines; name them with --machines or --machines-file"
 
     def count(self, options: Mapping[str, Any]) -> int:
-        return len(machines_of(options))
+        return len(list_machines(options))
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         return {}
@@ -76,13 +76,13 @@ class SshEnvironment(Environment):
             UsageError: The list of machines or the SSH configuration is invalid.
             InfrastructureError: A machine could not be set up.
         """
-        machines = machines_of(options)
+        machines = list_machines(options)
         if len(machines) < len(nodes):
             raise PlanError(
                 f"There are {len(machines)} machines for {len(nodes)} nodes; add machines, or lower --nodes."
             )
         fleet = dict(zip(nodes, machines, strict=False))
-        return self._cluster(system, fleet, access_of(options), options, run_id)
+        return self._cluster(system, fleet, build_ssh_settings(options), options, run_id)
 
     @asynccontextmanager
     async def _cluster(
@@ -102,13 +102,13 @@ class SshEnvironment(Environment):
                 await asyncio.shield(fleet.down())
 
 
-def machines_of(options: Mapping[str, Any]) -> tuple[SshMachine, ...]:
+def list_machines(options: Mapping[str, Any]) -> tuple[SshMachine, ...]:
     """Parse --machines and --machines-file; raises UsageError if either is invalid."""
     named = tuple(parse_machine(text.strip()) for text in _split_list(options, "machines"))
     return named + (read_machines(Path(options["machines_file"])) if options.get("machines_file") else ())
 
 
-def access_of(options: Mapping[str, Any]) -> SshSettings:
+def build_ssh_settings(options: Mapping[str, Any]) -> SshSettings:
     """Collect the login options; raises UsageError if the jump host is invalid."""
     return SshSettings(
         keys=tuple(Path(name).expanduser() for name in _split_list(options, "ssh_key")),

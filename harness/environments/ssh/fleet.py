@@ -20,7 +20,7 @@ from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
 from splitbrain.harness.environments.ssh.connection import SshConnection
 from splitbrain.harness.environments.ssh.installation import MACHINE_SCRIPT, pack_helpers
 from splitbrain.harness.environments.ssh.login import SshSettings
-from splitbrain.harness.environments.ssh.machines import SshMachine, named
+from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name
 from splitbrain.harness.environments.ssh.node import SshNode
 from splitbrain.harness.environments.supervised import SupervisedCluster, start_nodes
 from splitbrain.harness.interfaces.system import System
@@ -145,7 +145,7 @@ def clean_machines(machines: Sequence[SshMachine], access: SshSettings) -> list[
 
     async def clean() -> list[str]:
         with ThreadPoolExecutor(len(machines), thread_name_prefix="ssh-clean") as threads:
-            fleet = Fleet(named(machines), access, threads)
+            fleet = Fleet(key_by_name(machines), access, threads)
             results = await asyncio.gather(*(fleet.clean(node) for node in fleet.nodes), return_exceptions=True)
             for remote in fleet.remotes.values():
                 remote.close()

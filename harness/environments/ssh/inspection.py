@@ -11,7 +11,7 @@ from typing import Final
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import SshSettings
-from splitbrain.harness.environments.ssh.machines import SshMachine, named
+from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name
 
 LOOK_S: Final = 15.0
 PROGRAMS: Final = ("python3", "iptables", "iptables-restore", "tar", "setsid", "bash", "pkill", "ping")
@@ -45,7 +45,7 @@ def inspect_machines(machines: Sequence[SshMachine], access: SshSettings) -> lis
 
     async def look() -> list[MachineStatus]:
         with ThreadPoolExecutor(len(machines), thread_name_prefix="ssh-look") as threads:
-            fleet = Fleet(named(machines), access, threads)
+            fleet = Fleet(key_by_name(machines), access, threads)
             try:
                 return list(await asyncio.gather(*(_inspect(fleet, name) for name in fleet.nodes)))
             finally:

@@ -39,7 +39,7 @@ def parse_machine(text: str) -> SshMachine:
     return SshMachine(match["six"] or match["host"], port, match["user"] or "")
 
 
-def named(machines: Sequence[SshMachine]) -> dict[str, SshMachine]:
+def key_by_name(machines: Sequence[SshMachine]) -> dict[str, SshMachine]:
     """Key the machines by "host", or by "host:port" if a port was given."""
     return {f"{machine.host}:{machine.port}" if machine.port else machine.host: machine for machine in machines}
 

@@ -14,8 +14,13 @@ from splitbrain.harness.base.errors import InfrastructureError, RemoteError, Set
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.control import Control, Remote
 from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, LOG_FOLDER, PYTHON
-from splitbrain.harness.environments.installed import build_command, describe_missing, list_executables, search_path_of
-from splitbrain.harness.environments.supervised import Action, Exit, Files, SupervisedNode
+from splitbrain.harness.environments.installed import (
+    build_command,
+    describe_missing,
+    expand_search_path,
+    list_executables,
+)
+from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.harness.interfaces.product_protocol import Start
 from splitbrain.harness.interfaces.protocols import ProcessState
 from splitbrain.harness.interfaces.system import System
@@ -51,7 +56,7 @@ class SshNode(SupervisedNode):
         """Raise SetupError if the machine lacks one of the executables."""
         if self._installed.issuperset(executables):
             return
-        question = {"executables": list(executables), "search_path": search_path_of(self.system)}
+        question = {"executables": list(executables), "search_path": expand_search_path(self.system)}
         if missing := await self._ask("missing", stdin=json.dumps(question).encode()):
             raise SetupError(describe_missing(self.system, missing, f"{self.name} ({self.host})"))
         self._installed.update(executables)
@@ -103,9 +108,9 @@ class SshNode(SupervisedNode):
             raise InfrastructureError(f"{self.name}: asked for its server's state, it said {answer!r}.")
         return cast("ProcessState", answer)
 
-    async def _find_exit(self, program: str) -> Exit | None:
+    async def _find_exit(self, program: str) -> ProgramExit | None:
         code, _, log = (await self._ask("exit", program)).partition("\n")
-        return Exit(code=int(code), log=log) if code.removeprefix("-").isdecimal() else None
+        return ProgramExit(code=int(code), log=log) if code.removeprefix("-").isdecimal() else None
 
     async def _write_to_log(self, program: str, line: str) -> None:
         await self._ask("note", program, line)

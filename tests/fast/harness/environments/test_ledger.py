@@ -148,13 +148,13 @@ def test_ledgers_are_in_one_place_and_a_test_never_sees_those_of_others(
     tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fallback = tmp_path / "tmp" / f"splitbrain-{os.geteuid()}"
-    assert ledger._candidate_folders() == [ledgers, fallback]
+    assert ledger._list_candidate_folders() == [ledgers, fallback]
     monkeypatch.delenv("XDG_STATE_HOME")
     monkeypatch.setenv("HOME", str(tmp_path))
     home = Path(pwd.getpwuid(os.geteuid()).pw_dir)
-    assert ledger._candidate_folders() == [home / ".local" / "state" / "splitbrain", fallback]
+    assert ledger._list_candidate_folders() == [home / ".local" / "state" / "splitbrain", fallback]
     monkeypatch.setattr("pwd.getpwuid", {}.__getitem__)
-    assert ledger._candidate_folders() == [fallback]
+    assert ledger._list_candidate_folders() == [fallback]
 
 
 def test_no_folder_is_made_where_everybody_could_replace_it(tmp_path: Path) -> None:

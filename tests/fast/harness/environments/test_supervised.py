@@ -12,7 +12,7 @@ import pytest
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.environments.supervised import (
     QUICK_EXITS_MAX,
-    Exit,
+    ProgramExit,
     SupervisedCluster,
     SupervisedNode,
     start_nodes,
@@ -63,7 +63,7 @@ class MemoryNode(SupervisedNode):
         return self.states[program]
 
     async def _find_exit(self, program):
-        return Exit(code=2, log="bad flag\n") if self.states[program] == "stopped" else None
+        return ProgramExit(code=2, log="bad flag\n") if self.states[program] == "stopped" else None
 
 
 async def let_the_harness_look() -> None:

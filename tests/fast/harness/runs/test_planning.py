@@ -206,10 +206,10 @@ class RealOnlySystem(System):
 @pytest.mark.parametrize("on", ["sim", "docker", "ssh"])
 def test_advice_names_what_works_for_this_system_on_this_machine(on, monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
-    monkeypatch.setattr("splitbrain.harness.environments.local.environment.missing", lambda: "")
+    monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_namespaces", lambda: "")
     with pytest.raises(SplitbrainError, match=r"This works here: --on local\.$"):
         require_available(resolve({"on": on}, system=RealOnlySystem()))
-    monkeypatch.setattr("splitbrain.harness.environments.local.environment.missing", lambda: "only root can")
+    monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_namespaces", lambda: "only root can")
     with pytest.raises(SplitbrainError, match=r"This works here: --on local --nemesis kill\.$"):
         require_available(resolve({"on": on}, system=RealOnlySystem()))
 

@@ -13,7 +13,7 @@ import pytest
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments import doctor
-from splitbrain.harness.environments.docker.availability import refused
+from splitbrain.harness.environments.docker.availability import find_option_problem
 from splitbrain.harness.environments.docker.engine import EngineMachine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.images import DEFAULT_BASE, MADE_BASE
@@ -23,7 +23,7 @@ from splitbrain.harness.faults.catalogue import general_faults
 def refused_switches() -> list[str]:
     """The options, other than faults, that this machine does not support."""
     switches = {"--clock-by vdso": {"clock_by": "vdso"}, "--links netem": {"links": "netem"}}
-    return [words for words, switch in switches.items() if refused(switch) is not None]
+    return [words for words, switch in switches.items() if find_option_problem(switch) is not None]
 
 
 def lacking_with_loop() -> dict[str, str]:
@@ -64,7 +64,7 @@ def examine(monkeypatch: pytest.MonkeyPatch, engine: FakeEngine) -> dict[str, do
     node_image = None if engine.way == "no image" else "sha256:2"
     monkeypatch.setattr("splitbrain.harness.environments.docker.trials.find_node_image", lambda _client: node_image)
     monkeypatch.setattr("splitbrain.harness.environments.docker.environment.try_connection", try_connection)
-    monkeypatch.setattr("splitbrain.harness.environments.docker.availability.no_netem", lambda: "no netem; load it")
+    monkeypatch.setattr("splitbrain.harness.environments.docker.availability.why_no_netem", lambda: "no netem; load it")
     monkeypatch.setattr("splitbrain.harness.environments.docker.availability._try_queue_in_container", lambda: None)
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine.connect", connect)
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine._ask_machine", lambda _host: engine.machine)
@@ -163,7 +163,7 @@ def test_an_unavailable_fault_has_a_reason_and_a_remedy(kind: str, monkeypatch: 
     engine = FakeEngine(MADE_BASE)
     engine.machine = EngineMachine(architecture="riscv64", kernel="6.1", is_here=True)
     monkeypatch.setattr(
-        "splitbrain.harness.environments.docker.availability._no_queue_on_engine",
+        "splitbrain.harness.environments.docker.availability._why_no_queue_on_engine",
         lambda: "the kernel cannot; change it",
     )
     finding = examine(monkeypatch, engine)[kind]

@@ -69,41 +69,41 @@ def attend(*command: str) -> subprocess.Popen[bytes]:
 def keeper(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
     with attend(sys.executable, "-c", FORKING_SERVER, str(tmp_path)) as process:
         try:
-            eventually(lambda: all(sizes(tmp_path)) and len(server.descendants(process.pid)) == len(NAMES))
+            eventually(lambda: all(sizes(tmp_path)) and len(server.find_descendants(process.pid)) == len(NAMES))
             yield process
         finally:
-            server.strike(process.pid, signal.SIGKILL)
+            server.signal_all(process.pid, signal.SIGKILL)
 
 
 def test_pause_and_resume_reach_every_process(keeper: subprocess.Popen[bytes], tmp_path: Path) -> None:
-    assert server.state(keeper.pid) == "running"
-    server.strike(keeper.pid, signal.SIGSTOP)
-    assert server.state(keeper.pid) == "paused"
+    assert server.read_state(keeper.pid) == "running"
+    server.signal_all(keeper.pid, signal.SIGSTOP)
+    assert server.read_state(keeper.pid) == "paused"
     before = sizes(tmp_path)
     time.sleep(0.1)
     assert sizes(tmp_path) == before
-    server.strike(keeper.pid, signal.SIGCONT)
+    server.signal_all(keeper.pid, signal.SIGCONT)
     for name, beats in zip(NAMES, before, strict=True):
         eventually(lambda name=name, beats=beats: size(tmp_path, name) > beats)
 
 
 def test_a_server_is_running_if_any_of_its_processes_is(keeper: subprocess.Popen[bytes]) -> None:
-    server.strike(keeper.pid, signal.SIGSTOP)
-    os.kill(next(iter(server.descendants(keeper.pid))), signal.SIGCONT)
-    eventually(lambda: server.state(keeper.pid) == "running")
+    server.signal_all(keeper.pid, signal.SIGSTOP)
+    os.kill(next(iter(server.find_descendants(keeper.pid))), signal.SIGCONT)
+    eventually(lambda: server.read_state(keeper.pid) == "running")
 
 
 @pytest.mark.parametrize("paused", [False, True])
 def test_a_kill_leaves_no_process(paused: bool, keeper: subprocess.Popen[bytes]) -> None:
-    processes = server.descendants(keeper.pid)
+    processes = server.find_descendants(keeper.pid)
     assert len(processes) == len(NAMES)
     assert all(server.is_descendant(pid, keeper.pid) for pid in processes)
     assert not server.is_descendant(os.getpid(), keeper.pid)
     if paused:
-        server.strike(keeper.pid, signal.SIGSTOP)
-    server.strike(keeper.pid, signal.SIGKILL)
-    assert server.state(keeper.pid) == "stopped"
-    assert not any(fields and fields[0] not in server.ENDED for fields in map(server.stat, processes))
+        server.signal_all(keeper.pid, signal.SIGSTOP)
+    server.signal_all(keeper.pid, signal.SIGKILL)
+    assert server.read_state(keeper.pid) == "stopped"
+    assert not any(fields and fields[0] not in server.ENDED for fields in map(server.read_stat, processes))
     assert keeper.wait(120) == 128 + signal.SIGKILL
 
 

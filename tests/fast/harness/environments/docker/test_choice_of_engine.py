@@ -16,7 +16,7 @@ from splitbrain.harness.environments.docker.engine import (
     DEFAULT_SOCKET,
     SESSIONS_MAX,
     _ask_machine,
-    calls_at_once,
+    find_concurrency_limit,
     find_engine,
 )
 
@@ -75,7 +75,7 @@ def test_a_context_with_a_certificate_authority_uses_verified_tls(
 
 def test_a_context_behind_ssh_gets_few_calls_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_CONTEXT", "far")
-    assert calls_at_once() == SESSIONS_MAX
+    assert find_concurrency_limit() == SESSIONS_MAX
 
 
 def test_a_missing_or_damaged_context_is_one_sentence(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.environments.docker.network import IptablesNet, answered, parse_round_trips
-from splitbrain.harness.environments.docker.rules import LinkFaults, rules
+from splitbrain.harness.environments.docker.network import IptablesNet, parse_reply_numbers, parse_round_trips
+from splitbrain.harness.environments.docker.rules import LinkFaults, format_rules
 from splitbrain.harness.environments.ssh.node import SshNode
 from splitbrain.harness.environments.supervised import NodeProcesses
 from splitbrain.harness.interfaces.protocols import LinkShape
@@ -36,14 +36,14 @@ def run(work: Coroutine[Any, Any, Any]) -> Any:
 def test_rules_replace_the_chain_as_a_whole() -> None:
     addresses = {"n1": ["10.0.0.1"], "n2": ["10.0.0.2"], "n3": ["10.0.0.3"]}
     none = b"*filter\n:SPLITBRAIN - [0:0]\nCOMMIT\n*raw\n:SPLITBRAIN - [0:0]\nCOMMIT\n"
-    assert rules(LinkFaults(), "n1", addresses) == none
+    assert format_rules(LinkFaults(), "n1", addresses) == none
     faults = LinkFaults(
         cut=frozenset({("n3", "n1"), ("n2", "n1"), ("n1", "n2")}),
         reset=frozenset({("n2", "n1")}),
         ports=frozenset({(("n3", "n1"), 7000, False), (("n2", "n1"), 7000, True)}),
         queued=frozenset({("n2", "n1"), ("n1", "n3")}),
     )
-    assert rules(faults, "n1", addresses).decode().split("\n")[2:-2] == [
+    assert format_rules(faults, "n1", addresses).decode().split("\n")[2:-2] == [
         "-A SPLITBRAIN -s 10.0.0.2 -p tcp ! --syn -j DROP",
         "-A SPLITBRAIN -s 10.0.0.2 -j DROP",
         "-A SPLITBRAIN -s 10.0.0.3 -p tcp ! --syn -j DROP",
@@ -98,7 +98,7 @@ def test_of_a_ping_that_is_answered_twice_the_first_answer_counts_and_both_are_t
     said = "64 bytes from 10.0.0.2: icmp_seq={} ttl=64 time={} ms{}\n"
     output = said.format(2, 9, "") + said.format(1, 7, "") + said.format(1, 8, " (DUP!)")
     assert parse_round_trips(output, 2) == [7.0, 9.0]
-    assert answered(output) == [2, 1, 1]
+    assert parse_reply_numbers(output) == [2, 1, 1]
 
 
 @settings(max_examples=20, deadline=None)

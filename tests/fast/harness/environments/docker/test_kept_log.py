@@ -34,9 +34,9 @@ def node_whose_servers_wrote(*logs: list[bytes]) -> node.DockerNode:
 def test_the_log_of_the_last_server_is_kept_however_much_earlier_ones_wrote(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(node, "KeptLog", lambda: KeptLog(most=80))
+    monkeypatch.setattr(node, "KeptLog", lambda: KeptLog(max_bytes=80))
     with closing(node_whose_servers_wrote([b"chatter\n"] * 100, [b"panic: out of range\n"])) as written:
-        monkeypatch.setattr(node, "make_server", lambda *_: "container")
+        monkeypatch.setattr(node, "make_product_container", lambda *_: "container")
         for _ in range(2):
             written._replace_container("server", Start(["serve"]))
         written.write_logs(tmp_path)

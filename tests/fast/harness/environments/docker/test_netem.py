@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.environments.docker import availability, netem
 from splitbrain.harness.environments.docker.network import IptablesNet
-from splitbrain.harness.environments.ssh.connection import Completed
+from splitbrain.harness.environments.ssh.connection import CompletedCommand
 from splitbrain.harness.interfaces.protocols import LinkShape
 from tests.support.memory_nodes import MemoryNodes
 
@@ -25,11 +25,13 @@ from tests.support.memory_nodes import MemoryNodes
     ],
 )
 def test_a_shape_is_told_in_the_words_of_netem(shape: LinkShape, words: str) -> None:
-    assert " ".join(netem.words(shape)) == f"limit 10000 {words}"
+    assert " ".join(netem.format_arguments(shape)) == f"limit 10000 {words}"
 
 
 def test_each_peer_has_a_class_of_its_own_and_everything_else_is_as_ever() -> None:
-    told = netem.batch({"10.0.0.3": LinkShape(loss=0.5), "10.0.0.2": LinkShape(delay_ms=7)}).decode().splitlines()
+    told = (
+        netem.format_batch({"10.0.0.3": LinkShape(loss=0.5), "10.0.0.2": LinkShape(delay_ms=7)}).decode().splitlines()
+    )
     assert told == [
         "qdisc add dev eth0 root handle 1: htb default 1",
         "class add dev eth0 parent 1: classid 1:1 htb rate 10gbit",
@@ -40,7 +42,7 @@ def test_each_peer_has_a_class_of_its_own_and_everything_else_is_as_ever() -> No
         "qdisc add dev eth0 parent 1:3 handle 3: netem limit 10000 loss 50%",
         "filter add dev eth0 parent 1: protocol ip prio 1 u32 match ip dst 10.0.0.3/32 flowid 1:3",
     ]
-    assert netem.batch({}) == b""
+    assert netem.format_batch({}) == b""
 
 
 def test_only_senders_are_told_and_those_before_are_set_right(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -49,32 +51,34 @@ def test_only_senders_are_told_and_those_before_are_set_right(monkeypatch: pytes
 
     async def heard(node: str, words: Any, *, stdin: bytes = b"", **_: Any) -> Any:
         told.append((node, " ".join(words), stdin))
-        return Completed(0, "", "")
+        return CompletedCommand(0, "", "")
 
     monkeypatch.setattr(control, "run", heard)
     monkeypatch.setattr(control, "check", heard)
     net = IptablesNet(control, by_netem=True)
     asyncio.run(net.shape({("n1", "n2"): LinkShape(loss=0.5), ("n1", "n3"): LinkShape()}))
     assert [(node, words) for node, words, _ in told] == [("n1", "tc qdisc del dev eth0 root"), ("n1", "tc -batch -")]
-    assert told[1][2] == netem.batch({"10.0.0.2": LinkShape(loss=0.5)})
+    assert told[1][2] == netem.format_batch({"10.0.0.2": LinkShape(loss=0.5)})
     told.clear()
     asyncio.run(net.shape({("n3", "n1"): LinkShape(delay_ms=9)}))
     assert [(node, stdin) for node, words, stdin in told if words == "tc -batch -"] == [
         ("n1", b""),
-        ("n3", netem.batch({"10.0.0.1": LinkShape(delay_ms=9)})),
+        ("n3", netem.format_batch({"10.0.0.1": LinkShape(delay_ms=9)})),
     ]
 
 
 def test_netem_is_refused_where_the_kernel_lacks_it_and_the_queue_is_not(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(availability, "no_netem", lambda: "this kernel has no netem; use another")
-    assert availability.refused({"links": "netem"}) == "--links netem: this kernel has no netem; use another"
-    assert availability.refused({"links": "queue"}) is None
-    monkeypatch.setattr(availability, "no_netem", lambda: None)
-    assert availability.refused({"links": "netem"}) is None
+    monkeypatch.setattr(availability, "why_no_netem", lambda: "this kernel has no netem; use another")
+    assert (
+        availability.find_option_problem({"links": "netem"}) == "--links netem: this kernel has no netem; use another"
+    )
+    assert availability.find_option_problem({"links": "queue"}) is None
+    monkeypatch.setattr(availability, "why_no_netem", lambda: None)
+    assert availability.find_option_problem({"links": "netem"}) is None
 
 
 def test_with_netem_only_what_is_clogged_needs_the_queue(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(availability, "no_queue", lambda: "no queue; load it")
-    assert {"latency", "clog"} <= set(availability.lacking({"links": "queue"}))
-    assert "latency" not in availability.lacking({"links": "netem"})
-    assert "clog" in availability.lacking({"links": "netem"})
+    monkeypatch.setattr(availability, "why_no_queue", lambda: "no queue; load it")
+    assert {"latency", "clog"} <= set(availability.find_lacking_faults({"links": "queue"}))
+    assert "latency" not in availability.find_lacking_faults({"links": "netem"})
+    assert "clog" in availability.find_lacking_faults({"links": "netem"})

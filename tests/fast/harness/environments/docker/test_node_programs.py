@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.host import Host
+from splitbrain.harness.environments.docker.host import ContainerOnHost
 from splitbrain.harness.environments.docker.node_image import capture, disk_tool, process_clocks, sync_faults
 from splitbrain.harness.environments.docker.node_image.link_queue import Links, attribute, attributes
-from splitbrain.harness.environments.docker.volume import lost_bytes
+from splitbrain.harness.environments.docker.volume import count_lost_bytes
 
 MS = 1_000_000
 PEER = "10.0.0.2"
@@ -248,7 +248,7 @@ def test_a_file_is_cut_by_so_many_bytes_and_not_below_none(tmp_path: Path) -> No
     ],
 )
 def test_what_a_loss_of_power_took_is_counted(before: dict[str, bytes], after: dict[str, bytes], lost: int) -> None:
-    assert lost_bytes(before, after) == lost
+    assert count_lost_bytes(before, after) == lost
 
 
 # ── connections and packets ──────────────────────────────────────────────────────────────────────────────────────────
@@ -288,13 +288,13 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_a_process_number_counts_only_for_the_container_that_it_belongs_to(machine: Path) -> None:
-    assert Host("n1", "abc", 7).is_here()
-    assert not Host("n1", "other", 7).is_here()
-    assert not Host("n1", "abc", 8).is_here()
+    assert ContainerOnHost("n1", "abc", 7).is_here()
+    assert not ContainerOnHost("n1", "other", 7).is_here()
+    assert not ContainerOnHost("n1", "abc", 8).is_here()
 
 
 def test_control_groups_are_found_in_both_versions(machine: Path) -> None:
-    host = Host("n1", "abc", 7)
+    host = ContainerOnHost("n1", "abc", 7)
     groups = machine / "cgroup"
     assert host.cgroup("memory") == groups / "memory/docker/abc"
     assert host.cgroups() == [groups / name / "docker/abc" for name in ("memory", "systemd", "unified")]

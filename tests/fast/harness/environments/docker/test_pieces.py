@@ -19,10 +19,10 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments.docker import images, leftovers, node_image, owner
 from splitbrain.harness.environments.docker.cluster import LOG_BYTES_MAX, DockerCluster, unpack_logs
-from splitbrain.harness.environments.docker.engine import connect, plain
+from splitbrain.harness.environments.docker.engine import connect, format_error
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.node_image import probe_listener
-from splitbrain.harness.environments.docker.product_images import Images
+from splitbrain.harness.environments.docker.product_images import ProductImages
 from splitbrain.harness.products import Recipe, System
 
 # ── images ───────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -175,7 +175,7 @@ def test_an_image_that_is_there_is_not_talked_about() -> None:
 
 def of_product(engine: Shelf, wanted: System, chosen: str = "") -> str:
     """The image that a product gets, without its digest."""
-    found = Images(engine, None, lambda: False, lambda _step, _line: None).of_product(wanted, chosen)
+    found = ProductImages(engine, None, lambda: False, lambda _step, _line: None).of_product(wanted, chosen)
     return found.name.rpartition("-")[0] if found.name.startswith("splitbrain-") else found.name
 
 
@@ -195,7 +195,7 @@ def test_a_fall_back_is_announced_with_its_reason_and_is_not_remembered(caplog: 
     engine = Builder()
     for _ in range(2):
         caplog.clear()
-        image = Images(engine, None, lambda: False, lambda _step, _line: None).of_product(product(v1=RECIPE))
+        image = ProductImages(engine, None, lambda: False, lambda _step, _line: None).of_product(product(v1=RECIPE))
         assert image.fall_back.startswith("registry/store:1 cannot be pulled: ")
         assert caplog.messages == [f"Testing our own build of some-store 1, because {image.fall_back}."]
     engine.registry = {"registry/store:1"}
@@ -310,7 +310,7 @@ def test_images_are_removed_children_first_and_those_in_use_or_of_a_user_are_lef
 
 
 def test_a_number_given_out_again_is_another_process() -> None:
-    assert not owner.is_alive(owner.this_process() + "0")
+    assert not owner.is_alive(owner.identify_this_process() + "0")
 
 
 @pytest.mark.parametrize("named", ["", "x", "another-machine/7/7", "/7/7"])
@@ -319,10 +319,10 @@ def test_a_process_of_which_nothing_can_be_known_counts_as_alive(named: str) -> 
 
 
 def test_without_proc_everybody_counts_as_alive(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    gone = owner.this_process() + "0"
+    gone = owner.identify_this_process() + "0"
     monkeypatch.setattr(owner, "PROC", tmp_path)
     assert owner.is_alive(gone)
-    assert owner.is_alive(owner.this_process())
+    assert owner.is_alive(owner.identify_this_process())
 
 
 # ── logs ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -377,7 +377,7 @@ def test_a_node_without_logs_is_named_in_a_file(tmp_path: Path) -> None:
         return packed(("packets.pcap", b"some"))
 
     nodes = {"n1": Logs(), "n2": Logs()}
-    asyncio.run(DockerCluster(nodes, None, None, (None, None, None, None), read_logs).collect_logs(tmp_path))
+    asyncio.run(DockerCluster(nodes, None, None, None, read_logs).collect_logs(tmp_path))
     assert (tmp_path / "n1" / "server.log").read_text() == "fine\n"
     assert (tmp_path / "n1" / "packets.pcap").read_text() == "some"
     assert (
@@ -449,10 +449,10 @@ def test_an_engine_that_is_named_wrongly_is_a_sentence_too(monkeypatch: pytest.M
 
 
 def test_an_error_of_the_engine_becomes_one_line_of_bounded_length() -> None:
-    assert plain(docker.errors.APIError("x", explanation="no\n  such\tnetwork.")) == "no such network"
-    assert plain(docker.errors.DockerException("why")) == "why"
-    assert plain(ValueError()) == "ValueError"
-    assert len(plain(ValueError("x" * 5000))) == 500
+    assert format_error(docker.errors.APIError("x", explanation="no\n  such\tnetwork.")) == "no such network"
+    assert format_error(docker.errors.DockerException("why")) == "why"
+    assert format_error(ValueError()) == "ValueError"
+    assert len(format_error(ValueError("x" * 5000))) == 500
 
 
 def test_making_the_environment_asks_no_engine(monkeypatch: pytest.MonkeyPatch) -> None:

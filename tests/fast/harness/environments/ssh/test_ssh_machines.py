@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.environments.ssh.environment import SshEnvironment, access_of, machines_of
-from splitbrain.harness.environments.ssh.machines import SshMachine, named, parse_machine, read_machines
+from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
+from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name, parse_machine, read_machines
 
 
 @pytest.mark.parametrize(
@@ -55,8 +55,8 @@ def test_options_set_the_machines_and_the_login(tmp_path):
         "jump": "bastion:2222",
         "sudo": True,
     }
-    assert [machine.host for machine in machines_of(options)] == ["db1", "db2", "db3"]
-    access = access_of(options | {"ssh_key": "/k1,/k2"})
+    assert [machine.host for machine in list_machines(options)] == ["db1", "db2", "db3"]
+    access = build_ssh_settings(options | {"ssh_key": "/k1,/k2"})
     assert (access.jump, access.sudo, access.strict) == (SshMachine("bastion", 2222), True, True)
     assert access.keys == (Path("/k1"), Path("/k2"))
 
@@ -72,4 +72,4 @@ def test_an_environment_without_machines_or_with_unreadable_files_is_refused_bef
 
 def test_two_machines_at_one_address_are_told_apart_by_their_ports() -> None:
     machines = [parse_machine("root@gate:2201"), parse_machine("root@gate:2202"), parse_machine("gate")]
-    assert list(named(machines)) == ["gate:2201", "gate:2202", "gate"]
+    assert list(key_by_name(machines)) == ["gate:2201", "gate:2202", "gate"]

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.disks import describe
-from splitbrain.harness.environments.docker.host import command
+from splitbrain.harness.environments.docker.disks import describe_probe
+from splitbrain.harness.environments.docker.host import run_on_host
 from splitbrain.harness.environments.docker.node_image import connect, disk_tool
 
 
@@ -37,7 +37,7 @@ def test_a_write_that_does_not_come_back_is_told_as_that(tmp_path: Path) -> None
     assert probed(tmp_path, 30) == "hangs"
     with (tmp_path / disk_tool.PROBE).open("rb"):
         pass
-    assert describe({"answer": "hangs", "ms": 30.0}) == "a test write: hangs"
+    assert describe_probe({"answer": "hangs", "ms": 30.0}) == "a test write: hangs"
 
 
 def test_connections_are_told_apart_by_what_comes_back() -> None:
@@ -51,7 +51,7 @@ def test_connections_are_told_apart_by_what_comes_back() -> None:
 
 def test_a_program_that_fails_or_is_not_there_is_told_with_its_last_words() -> None:
     with pytest.raises(InfrastructureError, match=r"^n1: `ls /nowhere` gave exit status 2: .*No such file"):
-        command("n1", ["ls", "/nowhere"])
+        run_on_host("n1", ["ls", "/nowhere"])
     with pytest.raises(InfrastructureError, match="n1: the program no-such-program is not on this machine"):
-        command("n1", ["no-such-program"])
-    assert command("n1", ["printf", "said"]) == "said"
+        run_on_host("n1", ["no-such-program"])
+    assert run_on_host("n1", ["printf", "said"]) == "said"

@@ -14,11 +14,11 @@ from splitbrain.harness.environments.docker import owner
 
 def test_a_process_is_alive_as_long_as_it_runs() -> None:
     module = "splitbrain.harness.environments.docker.owner"
-    ask = f"from {module} import this_process; print(this_process(), flush=True); input()"
+    ask = f"from {module} import identify_this_process; print(identify_this_process(), flush=True); input()"
     with subprocess.Popen([sys.executable, "-c", ask], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
         assert other.stdout is not None
         named = other.stdout.readline().decode().strip()
-        assert named != owner.this_process()
+        assert named != owner.identify_this_process()
         assert owner.is_alive(named)
         other.kill()
         deadline = time.monotonic() + 20.0
@@ -26,4 +26,4 @@ def test_a_process_is_alive_as_long_as_it_runs() -> None:
             time.sleep(0.01)
         assert not owner.is_alive(named)  # though nobody has collected it yet
     assert not owner.is_alive(named)
-    assert owner.is_alive(owner.this_process())
+    assert owner.is_alive(owner.identify_this_process())

@@ -79,7 +79,7 @@ def test_the_socket_has_tcp_nodelay(connected) -> None:
 
 
 def test_an_exit_status_is_data_for_run_and_an_error_for_check(connected) -> None:
-    assert run(connected().run(["fail", "3"])) == ssh.Completed(3, "", "first\nsecond\nthird\nfourth\n")
+    assert run(connected().run(["fail", "3"])) == ssh.CompletedCommand(3, "", "first\nsecond\nthird\nfourth\n")
     with pytest.raises(RemoteError) as caught:
         run(connected().check(["fail", "3"]))
     assert str(caught.value) == "n1: `fail 3` gave exit status 3: second / third / fourth"
@@ -150,7 +150,7 @@ def test_a_refused_channel_is_asked_for_again_on_the_same_connection(server: Ser
 
 
 def test_no_command_is_sent_to_a_host_with_the_wrong_key(server: Server, connected) -> None:
-    other = ssh.public_line(ssh.generate_key(), "root@other")
+    other = ssh.format_public_key(ssh.generate_key(), "root@other")
     with pytest.raises(InfrastructureError, match=r"^n1: 127\.0\.0\.1:\d+ answers with another SSH host key") as caught:
         run(connected(host_key=other).run(["echo"]))
     assert not isinstance(caught.value, RemoteError)
@@ -177,5 +177,5 @@ def test_a_closed_connection_stays_closed(server: Server, connected) -> None:
 def test_every_key_is_new_and_its_public_line_has_no_secret() -> None:
     first = ssh.generate_key()
     second = ssh.generate_key()
-    assert ssh.public_line(first, "me") != ssh.public_line(second, "me")
-    assert ssh.public_line(first, "me").split() == [first.get_name(), first.get_base64(), "me"]
+    assert ssh.format_public_key(first, "me") != ssh.format_public_key(second, "me")
+    assert ssh.format_public_key(first, "me").split() == [first.get_name(), first.get_base64(), "me"]

@@ -148,11 +148,11 @@ KILLED = """
 import asyncio, os, sys
 from tests.support.counting_system import CountingSystem
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.environments.docker.availability import no_loop
+from splitbrain.harness.environments.docker.availability import why_no_loop_disks
 from splitbrain.harness.interfaces.protocols import LinkShape
 
 async def scenario():
-    loop = no_loop({"disk": "loop"}) is None
+    loop = why_no_loop_disks({"disk": "loop"}) is None
     options = {"disk": "loop" if loop else "image", "capture": True}
     async with DockerEnvironment(None).cluster(CountingSystem(), ("n1", "n2"), options, sys.argv[1]) as cluster:
         await cluster.net.shape({("n1", "n2"): LinkShape(delay_ms=500)})

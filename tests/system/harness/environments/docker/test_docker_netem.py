@@ -23,13 +23,13 @@ def test_tc_understands_every_command() -> None:
         run_id = f"test-netem-{os.getpid()}"
         async with DockerEnvironment(None).cluster(CountingSystem(), ("n1", "n2"), {}, run_id) as cluster:
             control = cluster.net._control  # type: ignore[union-attr]  # it has one on docker
-            commands = netem.batch({control.addresses["n2"]: EVERYTHING})
+            commands = netem.format_batch({control.addresses["n2"]: EVERYTHING})
             done = await control.run("n1", ["tc", "-force", "-batch", "-"], stdin=commands)
             return done.errors, await cluster.net.round_trip_ms("n1", "n2", 9)  # type: ignore[union-attr]  # it has one on docker
 
     errors, trips = asyncio.run(scenario())
     answered = sorted(trip for trip in trips if trip is not None)
-    if netem.no_netem() is None:
+    if netem.why_no_netem() is None:
         assert errors == ""
         assert answered[len(answered) // 2] == pytest.approx(30, abs=10)
     else:

@@ -18,7 +18,7 @@ from splitbrain.harness import cli
 from splitbrain.harness.base import registry as plugins
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.environments.docker.product_images import Images
+from splitbrain.harness.environments.docker.product_images import ProductImages
 from splitbrain.harness.interfaces.product_protocol import Members, Node, Start
 from splitbrain.harness.interfaces.system import System
 from tests.support.containers import engine, eventually
@@ -132,7 +132,7 @@ def test_a_product_is_valid_and_stops_gracefully_in_the_layout_of_its_official_i
     name: str, layout: str, publish: Publish, tmp_path: Path
 ) -> None:
     with connect() as client:
-        recipe = Images(client, None, lambda: False, lambda *_: None).of_product(
+        recipe = ProductImages(client, None, lambda: False, lambda *_: None).of_product(
             plugins.load("systems", name), "recipe"
         )
     image = publish(layout.format(recipe=recipe.name))

@@ -165,9 +165,9 @@ def test_what_a_killed_harness_left_is_found_and_removed() -> None:
         assert len(servers) >= 2 * len(NODES)
         killed.send_signal(signal.SIGKILL)
     deadline = time.monotonic() + 60
-    while any(map(server.stat, servers)) and time.monotonic() < deadline:
+    while any(map(server.read_stat, servers)) and time.monotonic() < deadline:
         time.sleep(0.02)
-    assert not any(map(server.stat, servers)), "a server outlived its harness"
+    assert not any(map(server.read_stat, servers)), "a server outlived its harness"
     removed = list(ledger.remove_leftovers(run_id))
     assert len(removed) == len(NODES) + 3, removed
     assert run_id not in _namespaces()
@@ -196,11 +196,11 @@ def test_a_missing_executable_is_named_and_nothing_is_left(tmp_path: Path, decla
 
 def test_a_server_whose_keeper_is_killed_is_ended_and_not_blamed(up: Up) -> None:
     keepers = {node: next(iter(up.cluster.by_name[node].keepers.values())) for node in ("n1", "n2")}
-    orphans = server.descendants(keepers["n1"].pid)
+    orphans = server.find_descendants(keepers["n1"].pid)
     keepers["n1"].kill()
-    server.strike(keepers["n2"].pid, signal.SIGKILL)
+    server.signal_all(keepers["n2"].pid, signal.SIGKILL)
     for node, keeper in keepers.items():
         keeper.wait(60)
         up.do(up.cluster.notice_exits(node))
     assert [(ending.node, ending.code) for ending in up.cluster.list_exits()] == [("n1", None), ("n2", 137)]
-    assert all(server.stat(pid)[:1] in ([], ["Z"]) for pid in orphans)
+    assert all(server.read_stat(pid)[:1] in ([], ["Z"]) for pid in orphans)

@@ -184,9 +184,9 @@ def test_a_killed_harness_leaves_no_traced_server_and_cleanup_removes_its_disks(
         killed.kill()
     assert len(processes) == 2
     deadline = time.monotonic() + 60
-    while (any(map(server.stat, processes))) and time.monotonic() < deadline:
+    while (any(map(server.read_stat, processes))) and time.monotonic() < deadline:
         time.sleep(0.02)
-    assert not any(map(server.stat, processes))
+    assert not any(map(server.read_stat, processes))
     assert find_remains(run_id)
     list(ledger.remove_leftovers(run_id))
     while find_remains(run_id) and time.monotonic() < deadline:

@@ -18,7 +18,7 @@ import pytest
 
 from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.cli import main
-from splitbrain.harness.environments.ssh.environment import SshEnvironment, access_of, machines_of
+from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
 from splitbrain.harness.environments.ssh.fleet import clean_machines
 from splitbrain.harness.environments.supervised import NodeProcesses
 from splitbrain.harness.products import Start
@@ -138,7 +138,7 @@ def test_a_machine_in_use_is_refused_and_can_be_cleaned(machines: Machines) -> N
     with pytest.raises(InfrastructureError, match=r"n1 \(.*\): in use by the run earlier-run"):
         with_cluster(machines, None)
     options = machines.options
-    assert len(clean_machines(machines_of(options), access_of(options))) == len(NODES)
+    assert len(clean_machines(list_machines(options), build_ssh_settings(options))) == len(NODES)
 
 
 def test_a_folder_of_somebody_else_is_left_alone(machines: Machines) -> None:

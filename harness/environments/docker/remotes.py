@@ -24,25 +24,30 @@ from docker import DockerClient
 from docker.utils.socket import frames_iter
 
 from splitbrain.harness.base.errors import RemoteError
-from splitbrain.harness.environments.docker.engine import FAILURES, plain
-from splitbrain.harness.environments.docker.host import IN_CONTAINER, Host
-from splitbrain.harness.environments.ssh.connection import OUTPUT_BYTES_MAX, Completed, shorten
+from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
+from splitbrain.harness.environments.docker.host import MINIMAL_ENVIRONMENT, ContainerOnHost
+from splitbrain.harness.environments.ssh.connection import OUTPUT_BYTES_MAX, CompletedCommand, shorten
 
-JOIN: Final = 'for group; do shift; [ "$group" = -- ] && break; echo $$ >"$group/cgroup.procs"; done; exec "$@"'
+JOIN_CGROUPS: Final = 'for group; do shift; [ "$group" = -- ] && break; echo $$ >"$group/cgroup.procs"; done; exec "$@"'
 """A shell script that joins the given control groups, then executes the command after --."""
-READ_SO_MANY: Final = 'head -c "$0" | "$@"'
+LIMIT_INPUT: Final = 'head -c "$0" | "$@"'
+"""A shell script that passes only the first $0 bytes of its input to a command."""
 GRACE_S: Final = 1.0
+STDOUT: Final = 1
+STDERR: Final = 2
 
 
 class ThreadedRemote:
     """Implements `control.Remote` with a blocking function of (arguments, stdin, timeout in seconds)."""
 
-    def __init__(self, node: str, call: Callable[[Sequence[str], bytes, float], Completed], threads: Executor) -> None:
+    def __init__(
+        self, node: str, call: Callable[[Sequence[str], bytes, float], CompletedCommand], threads: Executor
+    ) -> None:
         self._node = node
         self._call = call
         self._threads = threads
 
-    async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> Completed:
+    async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> CompletedCommand:
         work = partial(self._call, list(arguments), stdin, timeout_s)
         try:
             async with asyncio.timeout(timeout_s + GRACE_S):
@@ -64,52 +69,48 @@ class ThreadedRemote:
         """Does nothing."""
 
 
-def enter(
-    host: Host, arguments: Sequence[str], stdin: bytes, timeout_s: float, limits_of: Host | None = None
-) -> Completed:
+def run_with_nsenter(
+    host: ContainerOnHost,
+    arguments: Sequence[str],
+    stdin: bytes,
+    timeout_s: float,
+    limits_of: ContainerOnHost | None = None,
+) -> CompletedCommand:
     """Run a command in a container's namespaces.
 
     Args:
-        host: The container.
-        arguments, stdin, timeout_s: As for `Remote.run`.
         limits_of: The container whose control groups the command joins; None means the same one.
     """
     if not host.is_here():
         raise RemoteError(host.node, shorten(shlex.join(arguments)), None, "its container is not on this machine")
     groups = [str(group) for group in (limits_of or host).cgroups()]
-    inside = ["nsenter", "--target", str(host.pid), "--mount", "--uts", "--ipc", "--net", "--pid", "--", *arguments]
-    command = ["sh", "-c", JOIN, "join", *groups, "--", *inside]
+    nsenter = ["nsenter", "--target", str(host.pid), "--mount", "--uts", "--ipc", "--net", "--pid", "--"]
+    command = ["sh", "-c", JOIN_CGROUPS, "join", *groups, "--", *nsenter, *arguments]
     try:
         result = subprocess.run(  # noqa: S603 (a list of arguments, and no shell text from data)
-            command, input=stdin, capture_output=True, timeout=timeout_s, env=IN_CONTAINER, check=False
+            command, input=stdin, capture_output=True, timeout=timeout_s, env=MINIMAL_ENVIRONMENT, check=False
         )
     except subprocess.TimeoutExpired as error:
         raise RemoteError(host.node, shorten(shlex.join(arguments)), None) from error
-    return Completed(result.returncode, _decode(result.stdout), _decode(result.stderr))
+    return CompletedCommand(status=result.returncode, output=_decode(result.stdout), errors=_decode(result.stderr))
 
 
-def execute(
+def run_with_exec(
     client: DockerClient, node: str, container: str, arguments: Sequence[str], stdin: bytes, timeout_s: float
-) -> Completed:
-    """Run a command with Docker's exec.
-
-    Args:
-        client: The engine.
-        node: The node's name, for errors.
-        container: The container's id.
-        arguments, stdin, timeout_s: As for `Remote.run`.
-    """
+) -> CompletedCommand:
+    """Run a command with Docker's exec. `container` is an id; `node` only appears in errors."""
     command = list(arguments)
-    if stdin and client.api.base_url.startswith("https:"):  # TLS cannot end one direction, so the length ends the input
-        command = ["sh", "-c", READ_SO_MANY, str(len(stdin)), *command]
+    if stdin and client.api.base_url.startswith("https:"):
+        # TLS cannot close only one direction, so the command learns from the length where its input ends.
+        command = ["sh", "-c", LIMIT_INPUT, str(len(stdin)), *command]
     try:
         with start_exec(client, container, command, timeout_s, has_input=bool(stdin)) as (exec_id, connection):
             output = _communicate(connection, stdin)
         status = client.api.exec_inspect(exec_id)["ExitCode"]
-    except (*FAILURES, OSError) as error:
-        reason = "" if isinstance(error, TimeoutError) else plain(error)
+    except (*ENGINE_ERRORS, OSError) as error:
+        reason = "" if isinstance(error, TimeoutError) else format_error(error)
         raise RemoteError(node, shorten(shlex.join(arguments)), None, reason) from error
-    return Completed(status, _decode(output[1]), _decode(output[2]))
+    return CompletedCommand(status=status, output=_decode(output[STDOUT]), errors=_decode(output[STDERR]))
 
 
 @contextlib.contextmanager
@@ -131,12 +132,13 @@ def start_exec(
 
 
 def _communicate(connection: socket.socket, stdin: bytes) -> dict[int, bytearray]:
-    """Send all input, and read stdout (key 1) and stderr (key 2) to their end."""
-    output = {1: bytearray(), 2: bytearray()}
+    """Send all input, and read STDOUT and STDERR to their end."""
+    output = {STDOUT: bytearray(), STDERR: bytearray()}
     if stdin:  # concurrently: the command may fill its output buffer before it has read all input
         threading.Thread(target=_send, args=(connection, stdin), daemon=True).start()
     for stream, data in frames_iter(connection, tty=False):  # type: ignore[no-untyped-call]  # the SDK has no types
-        output[stream] += data[: max(0, OUTPUT_BYTES_MAX - len(output[stream]))]
+        room = max(0, OUTPUT_BYTES_MAX - len(output[stream]))
+        output[stream] += data[:room]
     return output
 
 
