@@ -37,10 +37,11 @@ from splitbrain.harness.runs.keep import begin_run, keep, write_reports
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.runs.scenario.language import read_stored_scenario
 from splitbrain.harness.runs.stories import list_finished, story_of
-from splitbrain.harness.shrink.candidates import Wanted, choose_anomalies, find_wanted
-from splitbrain.harness.shrink.experiments import SINGLES_MAX, Count, Experiments, TrialOutcome, describe_control
+from splitbrain.harness.shrink.candidates import WantedAnomalies, choose_anomalies, find_wanted
+from splitbrain.harness.shrink.experiments import SINGLES_MAX, Experiments, TrialCount, TrialOutcome, describe_control
 from splitbrain.harness.shrink.regression import name_test, render_test
-from splitbrain.harness.shrink.shrinker import Shrunk, Size, reseed, run_exactly, shrink_run
+from splitbrain.harness.shrink.search import reseed
+from splitbrain.harness.shrink.shrinker import PlanSize, ShrinkResult, run_exactly, shrink_run
 from splitbrain.harness.shrink.suspects import (
     Excerpt,
     Suspect,
@@ -76,7 +77,7 @@ class Reduced:
     run: Run
     result: Result
     story: Story
-    shrunk: Shrunk | None = None
+    shrunk: ShrinkResult | None = None
     is_interrupted: bool = False
 
     @property
@@ -165,7 +166,7 @@ class _TrialCase(Case[TrialOutcome]):
     """One run of an excerpt."""
 
     excerpt: Excerpt
-    wanted: Wanted
+    wanted: WantedAnomalies
 
     def make(self, bench: Workbench) -> CaseResult[TrialOutcome]:
         finished = bench.execute(resolve(self.plan, base_image=self.base_image))
@@ -173,7 +174,7 @@ class _TrialCase(Case[TrialOutcome]):
         return bench.conclude(finished, trial, is_worth_keeping=trial == "same")
 
 
-def _classify(finished: FinishedRun, wanted: Wanted) -> TrialOutcome:
+def _classify(finished: FinishedRun, wanted: WantedAnomalies) -> TrialOutcome:
     outcome = finished.result.outcome
     if outcome == "violation":
         return "other" if find_wanted(finished, wanted) is None else "same"
@@ -194,7 +195,9 @@ class _Trials(Campaign):
 
     leaves_receipt = False
 
-    def __init__(self, finding: Run, plan: Plan, wanted: Wanted, base_image: str | None, report: Report) -> None:
+    def __init__(
+        self, finding: Run, plan: Plan, wanted: WantedAnomalies, base_image: str | None, report: Report
+    ) -> None:
         self.finding = finding
         self.plan = plan
         self.failing: dict[Excerpt, Run] = {}
@@ -236,7 +239,7 @@ class _Trials(Campaign):
         self._report(f"with {kinds} in {case.plan.time_limit_s:g} s: {count.failures} of {count.runs} runs fail")
 
 
-def _find_witness_s(run: Run, wanted: Wanted) -> tuple[float, float]:
+def _find_witness_s(run: Run, wanted: WantedAnomalies) -> tuple[float, float]:
     """When the witness began and ended. Without operations, such as a crash, it may lie anywhere in the run."""
     result = run.result()
     story = story_of(run, result)
@@ -330,7 +333,7 @@ def shrink_simulated(
     reported: set[str] = set()
 
     def report_size(_step: str, plan: Plan) -> None:
-        size = Size.of(plan).describe()
+        size = PlanSize.of(plan).describe()
         if size not in reported:
             reported.add(size)
             report(f"still fails with {size}")
@@ -354,7 +357,7 @@ def shrink_simulated(
     return Reduced(run=kept.run, result=kept.result, story=kept.story, shrunk=shrunk)
 
 
-def _run_controls(small: FinishedRun, wanted: Wanted, budget_s: float) -> tuple[str, ...]:
+def _run_controls(small: FinishedRun, wanted: WantedAnomalies, budget_s: float) -> tuple[str, ...]:
     """Run a shrunk plan without each of its faults, with its own seed and with others.
 
     No run begins after `budget_s` processor seconds: a search that was cut short may have left a long plan.
@@ -370,7 +373,7 @@ def _run_controls(small: FinishedRun, wanted: Wanted, budget_s: float) -> tuple[
         return tuple(sentences)
     for suspect, name in zip(suspects, _name_faults(suspects, plan), strict=True):
         control = msgspec.structs.replace(plan, faults=tuple(f for f in plan.faults if f is not suspect.planned))
-        count = Count()
+        count = TrialCount()
         for number in range(SIMULATED_CONTROLS):
             if clock.processor_ns() > deadline_ns:
                 break

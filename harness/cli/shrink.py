@@ -34,7 +34,7 @@ from splitbrain.harness.products.choices import COMMANDS, with_commands
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
-from splitbrain.harness.shrink.shrinker import Shrunk, shrink_run
+from splitbrain.harness.shrink.shrinker import ShrinkResult, shrink_run
 
 SEARCH_LIMIT: Final = 60
 """How many runs --bugs makes at most to find the first failure of a bug."""
@@ -120,7 +120,7 @@ def _open_trusted(folder: Path) -> Run:
     return run
 
 
-def _print_listing(reduced: Reduced, shrunk: Shrunk) -> None:
+def _print_listing(reduced: Reduced, shrunk: ShrinkResult) -> None:
     """Print every step of a shrunk simulated run."""
     path = reduced.run.path
     if shrunk.is_minimal:

@@ -1,5 +1,16 @@
-"""Repeats a failing run, and reduces it to what it needs. `harness/campaigns/reduction.py` is the entry.
+"""Repeats a failing run, and reduces it to what the failure needs. The entry point is `harness/campaigns/reduction.py`.
 
-A simulated run is shrunk as an *exact plan*, which lists all its faults and operations (`shrinker.py`). Of a real run,
-*excerpts* with some of its faults are tried (`suspects.py`, `experiments.py`).
+A simulated run repeats exactly. It is shrunk as an *exact plan*, which lists all its faults and operations:
+
+- `shrinker`: the order of the passes; `window_passes` and `replay_passes` hold the fast ones
+- `search`: the smallest failing plan so far, and how many seeds each candidate gets
+- `edits`, `draws`, `deletion`: how a candidate is derived from a plan
+- `candidates`, `failure`: running a candidate, and what its failure tells the shrinker
+- `regression`: the Python test that results
+- `replay`: checks that a stored run repeats
+
+A run on a real cluster does not repeat exactly, so only its faults are reduced, by counting failures:
+
+- `suspects`: short plans, called *excerpts*, with some of the run's faults
+- `experiments`: which excerpt to run next, and which faults the results show to be needed
 """

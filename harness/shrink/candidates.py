@@ -30,11 +30,11 @@ from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
 from splitbrain.reports.story.kinds import find_kind
 from splitbrain.reports.summary import list_findings
 
-Wanted = frozenset[tuple[str, str]]
-"""Guarantee and name of the anomalies that count."""
+WantedAnomalies = frozenset[tuple[str, str]]
+"""The anomalies that count as the same failure, each as (guarantee, name)."""
 
 
-def choose_anomalies(result: Result, name: str | None = None) -> Wanted:
+def choose_anomalies(result: Result, name: str | None = None) -> WantedAnomalies:
     """Return the run's anomalies that are called `name`, or else those of the most serious kind.
 
     Raises:
@@ -44,15 +44,17 @@ def choose_anomalies(result: Result, name: str | None = None) -> Wanted:
     if not anomalies:
         raise UsageError(f"Nothing to shrink: the run is {result.outcome}, and shows no anomaly.")
     if name is None:
-        name = max(anomalies, key=lambda each: find_kind(each.name, each.guarantee, result.verdicts).severity).name
-    wanted = frozenset((each.guarantee, each.name) for each in anomalies if each.name == name)
+        worst = max(anomalies, key=lambda anomaly: find_kind(anomaly.name, anomaly.guarantee, result.verdicts).severity)
+        name = worst.name
+    wanted = frozenset((anomaly.guarantee, anomaly.name) for anomaly in anomalies if anomaly.name == name)
     if not wanted:
-        raise UsageError(f"The run shows no anomaly {name!r}.{nearest(name, {each.name for each in anomalies})}")
+        names = {anomaly.name for anomaly in anomalies}
+        raise UsageError(f"The run shows no anomaly {name!r}.{nearest(name, names)}")
     return wanted
 
 
-def find_wanted(finished: FinishedRun, wanted: Wanted) -> Anomaly | None:
-    """The run's smallest anomaly that counts; None if it has none."""
+def find_wanted(finished: FinishedRun, wanted: WantedAnomalies) -> Anomaly | None:
+    """Return the smallest wanted anomaly of a run, or None if it has none."""
     for anomaly in finished.anomalies():
         if (anomaly.guarantee, anomaly.name) in wanted:
             return anomaly
@@ -64,13 +66,12 @@ class CandidateRunner:
 
     Args:
         test: The run that is shrunk. Workers look up its system and workload by name.
-        wanted: The anomalies that count.
         slowness: Processor seconds of a run on this machine, in multiples of `cost_s`. A candidate that takes far
             longer is ended.
         width: How many plans to run at the same time. With 1, they run in this process.
     """
 
-    def __init__(self, test: Test, wanted: Wanted, slowness: float, width: int = 1) -> None:
+    def __init__(self, test: Test, wanted: WantedAnomalies, slowness: float, width: int = 1) -> None:
         self.width = width
         self._test = test
         self._wanted = wanted
@@ -88,14 +89,21 @@ class CandidateRunner:
     def __call__(self, plans: Sequence[Plan]) -> list[FailingRun | None]:
         """Run the plans. Returns how each fails, or None."""
         if self.width == 1:
-            return [_run_candidate(plan, self._wanted, self._slowness, self._test)[0] for plan in plans]
+            results = [_run_candidate(plan, self._wanted, self._slowness, self._test) for plan in plans]
+            return [failure for failure, _ in results]
         try:
             return self._run_in_workers(plans)
         except BrokenProcessPool:
-            # A candidate got stuck, and its worker has ended itself. That is another bug than the one that is wanted.
+            # A candidate got stuck, and its worker has ended itself. That is not the failure that is being shrunk.
             self._cleanup.close()
             self._pool = None
-            return [None] if len(plans) == 1 else [self([plan])[0] for plan in plans]
+            if len(plans) == 1:
+                return [None]
+            # It is unknown which candidate it was, so run them one by one.
+            failures = []
+            for plan in plans:
+                failures += self([plan])
+            return failures
 
     def _run_in_workers(self, plans: Sequence[Plan]) -> list[FailingRun | None]:
         if self._pool is None:
@@ -106,17 +114,20 @@ class CandidateRunner:
         return [failure for failure, _ in results]
 
     def now_ns(self) -> int:
-        """Processor time of this process, and of each worker on average."""
+        """Return the processor time of this process, plus the average of the workers."""
         return clock.processor_ns() + self._spent_ns
 
 
 def _run_candidate(
-    plan: Plan, wanted: Wanted, slowness: float, original: Test | None = None
+    plan: Plan, wanted: WantedAnomalies, slowness: float, original: Test | None = None
 ) -> tuple[FailingRun | None, int]:
     """Return how the plan fails, and the processor nanoseconds that it took."""
     began_ns = clock.processor_ns()
     try:
-        test = resolve(plan) if original is None else resolve(plan, system=original.system, workload=original.workload)
+        if original is None:
+            test = resolve(plan)
+        else:
+            test = resolve(plan, system=original.system, workload=original.workload)
     except PlanError:  # an edit went too far, and `splitbrain run` would refuse its plan
         return None, 0
     with scratch_folder() as folder:

@@ -34,13 +34,14 @@ def _delete_blocks(items: list[T], still_fails: Callable[[list[T]], bool]) -> tu
     end = len(items)
     trials = 0
     size = max(1, len(items) // 2)
+    # `items[end:]` were each tried alone in this pass, and are needed. The next block to try ends at `end`.
     while end > 0:
         size = min(size, end)
         trials += 1
-        without = items[: end - size] + items[end:]
-        if still_fails(without):
-            items = without
-            end = end - size
+        candidate = items[: end - size] + items[end:]
+        if still_fails(candidate):
+            items = candidate
+            end -= size
             size *= 2
         elif size > 1:
             size //= 2

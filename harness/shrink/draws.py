@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.moments import (
@@ -24,7 +24,8 @@ from splitbrain.harness.randomness.moments import (
     with_skip,
 )
 
-replace = msgspec.structs.replace
+RememberedDraw = tuple[str, tuple[int, int], int]
+"""(stream, moment, value). A moment is (virtual time in nanoseconds, number of earlier draws at that time)."""
 DRAW_SETTINGS: Final = ("draws", "remembered", "skips")
 """The settings of `Plan.world` that control random draws."""
 
@@ -46,30 +47,34 @@ def with_memory(plan: Plan, memory: str) -> Plan:
     return replace(plan, world={**plan.world, "draws": "by-moment", "remembered": memory})
 
 
-def streams(plan: Plan) -> list[str]:
+def list_streams(plan: Plan) -> list[str]:
     """List the random streams that have remembered draws."""
-    return list(_memory(plan))
+    return list(_read_memory(plan))
 
 
 def with_streams(plan: Plan, kept: Sequence[str]) -> Plan:
     """Keep only the remembered draws of these streams."""
-    return with_memory(plan, format_memory({name: drawn for name, drawn in _memory(plan).items() if name in kept}))
-
-
-def draws(plan: Plan) -> list[tuple[str, tuple[int, int], int]]:
-    """List the remembered draws as (stream, moment, number)."""
-    return [(name, at, number) for name, drawn in _memory(plan).items() for at, number in drawn.items()]
-
-
-def with_draws(plan: Plan, kept: Sequence[tuple[str, tuple[int, int], int]]) -> Plan:
-    """Keep only these remembered draws."""
-    memory: dict[str, dict[tuple[int, int], int]] = {}
-    for name, at, number in kept:
-        memory.setdefault(name, {})[at] = number
+    memory = {stream: values for stream, values in _read_memory(plan).items() if stream in kept}
     return with_memory(plan, format_memory(memory))
 
 
-def _memory(plan: Plan) -> Memory:
+def list_draws(plan: Plan) -> list[RememberedDraw]:
+    """List the remembered draws of all streams."""
+    remembered = []
+    for stream, values in _read_memory(plan).items():
+        remembered += [(stream, moment, value) for moment, value in values.items()]
+    return remembered
+
+
+def with_draws(plan: Plan, kept: Sequence[RememberedDraw]) -> Plan:
+    """Keep only these remembered draws."""
+    memory: dict[str, dict[tuple[int, int], int]] = {}
+    for stream, moment, value in kept:
+        memory.setdefault(stream, {})[moment] = value
+    return with_memory(plan, format_memory(memory))
+
+
+def _read_memory(plan: Plan) -> Memory:
     return parse_memory(str(plan.world.get("remembered", "")))
 
 

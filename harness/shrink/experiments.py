@@ -17,17 +17,18 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import comb
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 from splitbrain.harness.shrink.suspects import Excerpt, Suspect, cut_around
 
 TrialOutcome = Literal["same", "other", "none", "unknown"]
-"""Which violation a run showed. "unknown": it could not be made or judged."""
-RUNS: Final = 10
+"""Whether a run showed the same anomaly, only another one, or none. "unknown": it could not be made or judged."""
+RUNS_MAX: Final = 10
 """The most runs of one excerpt."""
-FAILURES: Final = 5
-"""After this many, an excerpt is confirmed."""
+CONFIRMING_FAILURES: Final = 5
+"""An excerpt that has failed this often needs no more runs."""
 CONTROLS_MIN: Final = 4
+"""The fewest runs without a fault before that fault counts as settled."""
 SINGLES_MAX: Final = 4
 """Up to this many faults are removed one by one."""
 RARE_RUNS: Final = 6
@@ -40,7 +41,7 @@ UNKNOWN_MAX: Final = 3
 
 
 @dataclass
-class Count:
+class TrialCount:
     """The runs of one plan.
 
     Attributes:
@@ -64,19 +65,22 @@ class Count:
         return self.runs >= RARE_RUNS and self.failures < RARE_SHARE * self.runs
 
 
-def is_needed(with_fault: Count, without: Count) -> bool:
+def is_needed(with_fault: TrialCount, without: TrialCount) -> bool:
     """Whether only runs with a fault failed, and the difference is significant (Fisher's exact test, one-sided).
 
-    >>> is_needed(Count(runs=5, failures=3), Count(runs=8)), is_needed(Count(runs=5, failures=3), Count(runs=2))
+    >>> with_fault = TrialCount(runs=5, failures=3)
+    >>> is_needed(with_fault, without=TrialCount(runs=8)), is_needed(with_fault, without=TrialCount(runs=2))
     (True, False)
     """
     if without.failures:
         return False
+    # If the fault made no difference, the failures could have fallen on any of the runs. The p-value is the share of
+    # those arrangements in which they all fall on runs with the fault.
     failures = with_fault.failures
     return comb(with_fault.runs, failures) <= SIGNIFICANCE * comb(with_fault.runs + without.runs, failures)
 
 
-def describe_control(fault: str, without: Count, *, is_certain: bool) -> str:
+def describe_control(fault: str, without: TrialCount, *, is_certain: bool) -> str:
     """Say what the runs without a fault showed. `fault` is a phrase such as "a kill of the leader"."""
     if not without.runs:
         return f"May need {fault}; no run was made without it."
@@ -85,7 +89,15 @@ def describe_control(fault: str, without: Count, *, is_certain: bool) -> str:
     counts = f"0 of {without.runs} runs fail without it"
     if without.others:
         counts = f"without it, 0 of {without.runs} runs show this anomaly, and {without.others} show another"
-    return f"{'Needs' if is_certain else 'May need'} {fault}; {counts}."
+    claim = "Needs" if is_certain else "May need"
+    return f"{claim} {fault}; {counts}."
+
+
+class _Turn(NamedTuple):
+    """An excerpt that deserves another run. The one with the lowest `priority` runs next."""
+
+    priority: float
+    excerpt: Excerpt
 
 
 class Experiments:
@@ -100,7 +112,7 @@ class Experiments:
     """
 
     def __init__(self, guesses: Sequence[Excerpt], last_s: float) -> None:
-        self.counts: defaultdict[Excerpt, Count] = defaultdict(Count)
+        self.counts: defaultdict[Excerpt, TrialCount] = defaultdict(TrialCount)
         self._guesses = guesses
         self._last_s = last_s
         self._unknown_in_a_row = 0
@@ -113,7 +125,8 @@ class Experiments:
             count = self.counts[excerpt]
             return count.is_rare, len(excerpt.faults), -count.failures
 
-        return min((excerpt for excerpt, count in self.counts.items() if count.failures), key=rank, default=None)
+        failing = [excerpt for excerpt, count in self.counts.items() if count.failures]
+        return min(failing, key=rank, default=None)
 
     def begin_next(self) -> Excerpt | None:
         """Return the excerpt to run now; None if more runs would add little."""
@@ -125,7 +138,7 @@ class Experiments:
             turns += self._list_guesses()
         if not turns:
             return None
-        _, excerpt = min(turns, key=lambda turn: turn[0])
+        excerpt = min(turns, key=lambda turn: turn.priority).excerpt
         self.counts[excerpt].running += 1
         return excerpt
 
@@ -138,36 +151,38 @@ class Experiments:
             return
         self._unknown_in_a_row = 0
         count.runs += 1
-        count.failures += trial == "same"
-        count.others += trial == "other"
+        if trial == "same":
+            count.failures += 1
+        elif trial == "other":
+            count.others += 1
 
     def find_needed(self) -> list[Suspect]:
-        """The faults of the best excerpt that the controls show to be needed."""
+        """Return the faults of the best excerpt that the controls show to be needed."""
         best = self.best
         if best is None:
             return []
         return [fault for fault in best.faults if is_needed(self.counts[best], self.counts[best.without(fault)])]
 
-    def _list_guesses(self) -> list[tuple[float, Excerpt]]:
-        """The guesses that deserve another run, each with a number: the lowest has the next turn."""
+    def _list_guesses(self) -> list[_Turn]:
         turns = []
         for position, guess in enumerate(self._guesses):
             count = self.counts[guess]
-            if count.begun < RUNS and not count.is_rare:
-                turns.append(((count.begun + 1) * (1 + position / 2), guess))
+            if count.begun < RUNS_MAX and not count.is_rare:
+                # The first guess gets 1.5 times as many runs as the second, twice as many as the third, and so on.
+                turns.append(_Turn(priority=(count.begun + 1) * (1 + position / 2), excerpt=guess))
         return turns
 
-    def _list_reductions(self, best: Excerpt) -> list[tuple[float, Excerpt]]:
-        """As `_list_guesses`, for the best excerpt and its smaller ones."""
-        own = self.counts[best]
-        turns: list[tuple[float, Excerpt]] = []
+    def _list_reductions(self, best: Excerpt) -> list[_Turn]:
+        """List the turns of the best excerpt and of those with fewer faults. All get about equally many runs."""
+        best_count = self.counts[best]
+        turns: list[_Turn] = []
         for smaller in self._list_smaller(best):
             count = self.counts[smaller]
-            is_settled = count.failures or (count.runs >= CONTROLS_MIN and is_needed(own, count))
-            if count.begun < RUNS and not is_settled:
-                turns.append((count.begun + 1, smaller))
-        if own.begun < RUNS and own.failures < FAILURES:
-            turns.append((own.begun, best))
+            is_settled = count.failures > 0 or (count.runs >= CONTROLS_MIN and is_needed(best_count, count))
+            if count.begun < RUNS_MAX and not is_settled:
+                turns.append(_Turn(priority=count.begun + 1, excerpt=smaller))
+        if best_count.begun < RUNS_MAX and best_count.failures < CONFIRMING_FAILURES:
+            turns.append(_Turn(priority=best_count.begun, excerpt=best))
         return turns
 
     def _list_smaller(self, excerpt: Excerpt) -> list[Excerpt]:
@@ -178,8 +193,10 @@ class Experiments:
         middle = len(faults) // 2
         parts = [faults[middle:], faults[:middle]]
         for quarter in range(4):
-            parts.append(faults[: len(faults) * quarter // 4] + faults[len(faults) * (quarter + 1) // 4 :])
+            start = len(faults) * quarter // 4
+            end = len(faults) * (quarter + 1) // 4
+            parts.append(faults[:start] + faults[end:])
         smaller = [cut_around(part, self._last_s) for part in parts]
         if excerpt.start_s == 0:  # it may need the time before its faults
-            smaller.append(Excerpt(faults[middle:], 0.0, excerpt.stop_s))
+            smaller.append(Excerpt(faults[middle:], start_s=0.0, stop_s=excerpt.stop_s))
         return list(dict.fromkeys(smaller))

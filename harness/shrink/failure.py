@@ -82,25 +82,36 @@ def locate_anomaly(exact: Plan, events: Sequence[Op], anomaly: Anomaly) -> Faili
     invocations = [op.index for op in events if op.type == "invoke" and isinstance(op.process, int)]
     positions = {index: position for position, index in enumerate(invocations)}
     operations = exact.operations or ()
-    windows = {window.id: window for window in fault_windows(events)}
-    matched = [(windows.get(f"{fault.kind}-{number}"), fault) for number, fault in enumerate(exact.faults or (), 1)]
+    windows_by_id = {window.id: window for window in fault_windows(events)}
+    witness = tuple(operations[positions[index]] for index in anomaly.ops if index in positions)
+
+    starts_s = []
+    lengths_s = []
+    hit = []
+    for number, fault in enumerate(exact.faults or (), 1):
+        window = windows_by_id.get(f"{fault.kind}-{number}")  # None if the fault never began
+        starts_s.append(_find_start_s(window, fault, exact.time_limit_s))
+        lengths_s.append(_find_length_s(window, fault, events))
+        hit.append(() if window is None else window.nodes)
     return FailingRun(
         exact=exact,
-        witness=tuple(operations[positions[index]] for index in anomaly.ops if index in positions),
-        fault_starts_s=tuple(_start_s(window, fault, exact.time_limit_s) for window, fault in matched),
-        hit=tuple(window.nodes if window is not None else () for window, _ in matched),
-        fault_lengths_s=tuple(_length_s(window, fault, events) for window, fault in matched),
+        witness=witness,
+        fault_starts_s=tuple(starts_s),
+        hit=tuple(hit),
+        fault_lengths_s=tuple(lengths_s),
     )
 
 
-def _start_s(window: FaultWindow | None, fault: PlannedFault, time_limit_s: float) -> float:
+def _find_start_s(window: FaultWindow | None, fault: PlannedFault, time_limit_s: float) -> float:
     if window is not None:
         return window.start_ns / 1e9
     return fault.at_s if fault.is_timed else time_limit_s
 
 
-def _length_s(window: FaultWindow | None, fault: PlannedFault, events: Sequence[Op]) -> float | None:
-    """The `duration_s` that a fault would need without its `until`."""
+def _find_length_s(window: FaultWindow | None, fault: PlannedFault, events: Sequence[Op]) -> float | None:
+    """Return the `duration_s` that would keep a fault in force for as long as it was, without its `until`."""
     if window is None or not fault.until or window.certain_until is None:
         return fault.duration_s
-    return ((events[window.certain_until].time or 0) - (events[window.certain_from].time or 0)) / 1e9
+    from_ns = events[window.certain_from].time or 0
+    until_ns = events[window.certain_until].time or 0
+    return (until_ns - from_ns) / 1e9

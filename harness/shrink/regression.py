@@ -13,7 +13,7 @@ from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.resolve import select
 
-TEST: Final = '''"""{sentence}
+TEST_TEMPLATE: Final = '''"""{sentence}
 
 Found and shrunk by splitbrain; `splitbrain replay` shows each step.
 """
@@ -31,21 +31,21 @@ def {name}():
 
 
 def name_test(anomaly: Anomaly) -> str:
-    """The name of the test's function and file."""
+    """Return the name of the test's function, which is also that of its file."""
     return "test_no_" + re.sub(r"\W", "_", anomaly.name)
 
 
 def render_test(plan: Plan, anomaly: Anomaly) -> str:
     """Return the source of a Python test that fails as long as this plan shows an anomaly."""
-    sentence = one_line(anomaly.sentence).replace("\\", "\\\\").replace('"', '\\"')  # it may quote the system
+    sentence = one_line(anomaly.sentence).replace("\\", "\\\\").replace('"', '\\"')  # escaped for the docstring
     fields = pformat(_find_changed_fields(plan), width=110, sort_dicts=False)
-    return TEST.format(sentence=sentence, plan=fields, name=name_test(anomaly))
+    return TEST_TEMPLATE.format(sentence=sentence, plan=fields, name=name_test(anomaly))
 
 
 def _find_changed_fields(plan: Plan) -> dict[str, Any]:
     """The fields and options that differ from the defaults of the plan's system."""
     defaults = msgspec.to_builtins(select({"system": plan.system}).plan)
-    defaults["system"] = Plan().system
+    defaults["system"] = Plan().system  # the test must still name any other system
     default_options = {option.name: option.default for option in select(plan).options}
     fields: dict[str, Any] = msgspec.to_builtins(plan)
     fields["options"] = {name: value for name, value in plan.options.items() if value != default_options.get(name)}

@@ -21,6 +21,8 @@ from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.runs.scenario.language import read_stored_scenario
 from splitbrain.harness.runs.stories import list_finished
 
+DIGEST_CHARACTERS = 32
+
 
 def resolve_simulated(run: Run) -> Test:
     """Return the test of a stored run, to run it again.
@@ -42,7 +44,7 @@ def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], byt
         trace_form: "chrome" for Perfetto and chrome://tracing, "text", or None for no trace.
 
     Returns:
-        What is equal, with the digests of both runs; and the trace.
+        The comparison as JSON data, with the digests of both runs, and the trace (empty without `trace_form`).
 
     Raises:
         UsageError: The run was not simulated.
@@ -55,43 +57,58 @@ def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], byt
             raise SplitbrainError(f"{run.path}: the replay failed: {again.result.reason}")
         verdict = without_certificates(again.result).to_json()
         digests = {
-            "history": (_history_digest(run), _history_digest(again.run)),
-            "verdict": (_digest(run.file("verdict.json")), hashlib.sha256(verdict).hexdigest()[:32]),
-            "loop": (_logged_digest(run), again.digest),
+            "history": {"stored": _hash_history(run), "again": _hash_history(again.run)},
+            "verdict": {"stored": _hash_file(run.file("verdict.json")), "again": _hash_bytes(verdict)},
+            "loop": {"stored": _read_loop_digest(run), "again": again.digest},
         }
+        # A digest that the stored run lacks cannot differ.
+        is_same = all(pair["stored"] in ("", pair["again"]) for pair in digests.values())
         facts = {
             "run": str(run.path),
             "outcome": again.result.outcome,
-            "same": all(not stored or stored == now for stored, now in digests.values()),
-            "digests": {name: {"stored": stored, "again": now} for name, (stored, now) in digests.items()},
-            "first_difference": _first_difference(run.history_path, again.run.history_path),
+            "same": is_same,
+            "digests": digests,
+            "first_difference": _describe_first_difference(run.history_path, again.run.history_path),
         }
-        return facts, _render_trace(again, trace_form) if trace_form else b""
+        trace = _render_trace(again, trace_form) if trace_form else b""
+        return facts, trace
 
 
-def _history_digest(run: Run) -> str:
-    return digest_of(run.history_path)[:32] if run.history_path.is_file() else ""
+def _hash_history(run: Run) -> str:
+    return digest_of(run.history_path)[:DIGEST_CHARACTERS] if run.history_path.is_file() else ""
 
 
-def _digest(path: Path) -> str:
-    return hashlib.sha256(path.read_bytes()).hexdigest()[:32] if path.is_file() else ""
+def _hash_file(path: Path) -> str:
+    return _hash_bytes(path.read_bytes()) if path.is_file() else ""
 
 
-def _logged_digest(run: Run) -> str:
-    """The digest of the event loop in the run's log; "" if there is none."""
+def _hash_bytes(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()[:DIGEST_CHARACTERS]
+
+
+def _read_loop_digest(run: Run) -> str:
+    """Return the last digest of the event loop in the run's log; "" if there is none."""
     log = run.file("log.jsonl")
-    lines = map(msgspec.json.decode, log.read_bytes().splitlines() if log.is_file() else [])
-    return next((str(line["digest"]) for line in reversed(list(lines)) if line.get("event") == "digest"), "")
+    if not log.is_file():
+        return ""
+    digest = ""
+    for line in log.read_bytes().splitlines():
+        entry = msgspec.json.decode(line)
+        if entry.get("event") == "digest":
+            digest = str(entry["digest"])
+    return digest
 
 
-def _first_difference(stored: Path, again: Path) -> str:
-    """The first line that differs, in both files; "" if none does."""
-    lines = read_content(stored).splitlines()
-    others = read_content(again).splitlines()
-    for number, (line, other) in enumerate(zip(lines, others, strict=False), 1):
-        if line != other:
-            return f"line {number}: stored {line.decode()[:200]}, again {other.decode()[:200]}"
-    return "" if len(lines) == len(others) else f"stored {len(lines)} lines, again {len(others)}"
+def _describe_first_difference(stored: Path, again: Path) -> str:
+    """Quote the first line in which two histories differ; "" if they are equal."""
+    stored_lines = read_content(stored).splitlines()
+    new_lines = read_content(again).splitlines()
+    for number, (stored_line, new_line) in enumerate(zip(stored_lines, new_lines, strict=False), 1):
+        if stored_line != new_line:
+            return f"line {number}: stored {stored_line.decode()[:200]}, again {new_line.decode()[:200]}"
+    if len(stored_lines) != len(new_lines):
+        return f"stored {len(stored_lines)} lines, again {len(new_lines)}"
+    return ""
 
 
 def _render_trace(finished: FinishedRun, form: str) -> bytes:
@@ -105,11 +122,12 @@ def _render_trace(finished: FinishedRun, form: str) -> bytes:
 
 
 def _format_text_trace(finished: FinishedRun, recording: Recording) -> str:
-    """The listing of the run, the logs of its nodes, then every event of the loop."""
+    """Format the listing of the run, then the logs of its nodes, then every event of the loop."""
     from splitbrain.reports.traces.full_trace import lines
 
     began_s = finished.started_ns / 1e9
-    parts = [list_finished(finished, next(iter(finished.anomalies()), None))]
+    smallest_anomaly = next(iter(finished.anomalies()), None)
+    parts = [list_finished(finished, smallest_anomaly)]
     for node, log in finished.logs.items():
         parts += [f"The log of {node}:\n", *log, ""]
     parts.append(f"Everything, on the nodes' clock, which showed {began_s:.6f} s when the history began:\n")

@@ -4,7 +4,7 @@ Deleting an element normally shifts all later draws, and the failure disappears.
 virtual times and replayed (`randomness/moments.py`). Most unneeded elements can then be deleted at the first attempt,
 in large blocks. The end and the start of the run are trimmed first, because that makes all later trials cheaper.
 
-    remember(search)
+    pin_draws(search)
     shrink_quickly(search)
 
 Limits: a failure may also depend on things that are not random, such as the length of a log or the number of restarts.
@@ -12,71 +12,66 @@ Limits: a failure may also depend on things that are not random, such as the len
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from splitbrain.harness.shrink import draws, edits
+from splitbrain.harness.shrink.search import SEEDS_MIN, PlanSearch
 
-if TYPE_CHECKING:
-    from splitbrain.harness.shrink.shrinker import Search
-
-SEEDS_MIN: Final = 5
-"""The fewest seeds to try for a candidate whose draws are not replayed."""
 QUICK_ROUNDS: Final = 3
 
 
-def remember(search: Search) -> None:
+def pin_draws(search: PlanSearch) -> None:
     """Record the draws of the failing run and pin them in the plan. Another seed then changes only new draws."""
     if draws.is_remembering(search.plan):
         return
-    (noted,) = search.trials([draws.with_recording(search.plan)])
-    search.runs += 1
-    if noted is not None:
-        search.try_adopt(draws.with_memory(search.plan, noted.memory), 1)
+    recorded = search.run_once(draws.with_recording(search.plan))
+    if recorded is not None:
+        search.try_adopt(draws.with_memory(search.plan, recorded.memory), seeds=1)
     search.report("remembered", search.plan)
 
 
-def shrink_quickly(search: Search) -> None:
+def shrink_quickly(search: PlanSearch) -> None:
     """Apply the cheap reductions, most of them with a single seed, until the plan stops changing."""
     search.fixed_seeds = 1
-    search.try_adopt(edits.with_little_quiet(search.plan))
+    search.try_adopt(edits.shorten_quiet(search.plan))
     for _ in range(QUICK_ROUNDS):
         before = search.plan
         trim_end(search)
         _trim_start(search)
-        search.try_adopt(edits.shorter(search.plan))
+        search.try_adopt(edits.drop_idle_end(search.plan))
         _keep_witness(search)
-        search.delete("faults", edits.faults(search.plan), edits.with_faults)
-        search.delete("clients", edits.clients(search.plan), edits.with_clients)
-        search.delete("keys", edits.keys(search.plan), edits.with_keys)
-        search.delete("operations", edits.operations(search.plan), edits.with_operations)
+        search.delete("faults", edits.list_faults(search.plan), edits.with_faults)
+        search.delete("clients", edits.list_clients(search.plan), edits.with_clients)
+        search.delete("keys", edits.list_keys(search.plan), edits.with_keys)
+        search.delete("operations", edits.list_operations(search.plan), edits.with_operations)
         _compress_time(search)
         if search.plan == before:
             break
     search.fixed_seeds = None
 
 
-def _compress_time(search: Search) -> None:
+def _compress_time(search: PlanSearch) -> None:
     """Reduce the virtual time. This is worth several seeds, because all later trials get cheaper."""
-    search.try_adopt(edits.shorter(search.plan))
+    search.try_adopt(edits.drop_idle_end(search.plan))
     for step in (edits.close_gaps, edits.start_earlier):
         search.try_adopt(step(search.plan, search.started_ns), SEEDS_MIN)
-    while search.try_adopt(edits.denser(search.plan), SEEDS_MIN):
+    while search.try_adopt(edits.halve_start_times(search.plan), SEEDS_MIN):
         pass
     search.report("faster", search.plan)
 
 
-def _trim_start(search: Search) -> None:
+def _trim_start(search: PlanSearch) -> None:
     """Bisect for the latest start that still fails. The remaining events keep their draws."""
-    moments = edits.times(search.plan)
+    starts_s = edits.list_start_times(search.plan)
     low = 0
-    high = len(moments) - 1
+    high = len(starts_s) - 1
     removed_s = 0.0
     while low < high:
         middle = (low + high + 1) // 2
-        started_ns = search.started_ns
-        at_s = moments[middle]
-        # `moments` has the original times, but every accepted cut moves the plan earlier.
-        if search.try_adopt(edits.cut_before(search.plan, at_s - removed_s, started_ns), 2):
+        at_s = starts_s[middle]
+        # `starts_s` has the original times, but every accepted cut moves the plan earlier.
+        candidate = edits.cut_before(search.plan, at_s - removed_s, search.started_ns)
+        if search.try_adopt(candidate, seeds=2):
             low = middle
             removed_s = at_s - edits.SLACK_S
         else:
@@ -84,22 +79,26 @@ def _trim_start(search: Search) -> None:
     search.report("start", search.plan)
 
 
-def _keep_witness(search: Search) -> None:
+def _keep_witness(search: PlanSearch) -> None:
     """Try only the witness's operations; if that passes, try all operations on their keys."""
-    witness = () if search.failure is None else search.failure.witness
+    if search.failure is None or not search.failure.witness:
+        return
+    witness = search.failure.witness
+    if search.try_adopt(edits.with_operations(search.plan, witness)):
+        return
     keys = {op.key for op in witness if isinstance(op.key, str | int)}
-    if witness and not search.try_adopt(edits.with_operations(search.plan, witness)) and keys:
+    if keys:
         search.try_adopt(edits.with_keys(search.plan, sorted(keys, key=str)))
 
 
-def trim_end(search: Search, seeds: int | None = None) -> None:
+def trim_end(search: PlanSearch) -> None:
     """Bisect for a short prefix that still fails. Failing is not monotonic, so a shorter one may exist."""
-    moments = edits.times(search.plan)
+    starts_s = edits.list_start_times(search.plan)
     low = 0
-    high = len(moments) - 1
+    high = len(starts_s) - 1
     while low < high:
         middle = (low + high) // 2
-        if search.try_adopt(edits.cut_after(search.plan, moments[middle]), seeds):
+        if search.try_adopt(edits.cut_after(search.plan, starts_s[middle])):
             high = middle
         else:
             low = middle + 1

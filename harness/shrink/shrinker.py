@@ -12,16 +12,14 @@ A candidate is accepted if its run shows an anomaly with the same name and guara
 
 Deleting in blocks follows the adaptive deletion of Hypothesis.
 
-Limits: "minimal" means that no single element could be deleted with the seeds that were tried (`Shrunk.seeds`).
+Limits: "minimal" means that no single element could be deleted with the seeds that were tried (`ShrinkResult.seeds`).
 """
 
 from __future__ import annotations
 
-import hashlib
-import math
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import asdict, dataclass, field
-from itertools import combinations, islice
+from collections.abc import Callable, Iterator
+from dataclasses import asdict, dataclass
+from itertools import combinations
 from typing import Any, Final
 
 import msgspec
@@ -35,21 +33,26 @@ from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink import draws, edits
-from splitbrain.harness.shrink.candidates import CandidateRunner, Wanted
-from splitbrain.harness.shrink.deletion import delete_all
+from splitbrain.harness.shrink.candidates import CandidateRunner, WantedAnomalies
 from splitbrain.harness.shrink.failure import FailingRun
-from splitbrain.harness.shrink.replay_passes import SEEDS_MIN, remember, shrink_quickly, trim_end
-from splitbrain.harness.shrink.window_passes import guesses
+from splitbrain.harness.shrink.replay_passes import pin_draws, shrink_quickly, trim_end
+from splitbrain.harness.shrink.search import (
+    SEEDS_MAX,
+    SEEDS_MIN,
+    OutOfBudget,
+    PlanSearch,
+    ReportPass,
+    RunPlans,
+    hash_plan,
+    reseed,
+)
+from splitbrain.harness.shrink.window_passes import generate_guesses
 from splitbrain.reports.text import format_count
 
 DETERMINISM_RUNS: Final = 3
+"""How often a plan is run, with equal results, before it is shrunk."""
 SLOWNESS_MIN: Final = 0.6
 """A lower bound on the slowness. It is measured with an idle run, which is cheaper than a busy one."""
-SEEDS_MAX: Final = 80
-SEEDS_FACTOR: Final = 3.0
-"""Multiplies the number of seeds needed recently. 3m runs miss a 1-in-m failure with probability e^-3, or 5 %."""
-COST_PER_CANDIDATE: Final = 1 / 40
-"""The share of the budget that one candidate may use for all its seeds, as estimated by `cost_s`."""
 SEEDS_SMALL: Final = 40
 """The most seeds for each deletion from a plan that can be read at a glance."""
 GUESSING_SHARE: Final = 0.1
@@ -68,15 +71,12 @@ GUESS_OVERHEAD_S: Final = 0.001
 ROUNDS_MAX: Final = 8
 SMALL_FAULTS: Final = 3
 SMALL_OPERATIONS: Final = 10
-
-
-Trials = Callable[[Sequence[Plan]], Sequence[FailingRun | None]]
-"""Runs plans, in parallel if it can. Returns a failure, or None, for each."""
+"""A plan with at most this many faults and operations can be read at a glance."""
 
 
 @dataclass(frozen=True)
-class Size:
-    """How large a plan is."""
+class PlanSize:
+    """The number of each kind of element in a plan."""
 
     nodes: int
     clients: int
@@ -85,13 +85,18 @@ class Size:
     operations: int
 
     @classmethod
-    def of(cls, plan: Plan) -> Size:
+    def of(cls, plan: Plan) -> PlanSize:
         """Measure an exact plan."""
-        counts = (edits.clients(plan), edits.keys(plan), edits.faults(plan), edits.operations(plan))
-        return cls(plan.nodes, *(len(count) for count in counts))
+        return cls(
+            nodes=plan.nodes,
+            clients=len(edits.list_clients(plan)),
+            keys=len(edits.list_keys(plan)),
+            faults=len(edits.list_faults(plan)),
+            operations=len(edits.list_operations(plan)),
+        )
 
     def describe(self) -> str:
-        """Such as "2 operations, 1 fault, 1 client and 3 nodes"."""
+        """Return a phrase such as "2 operations, 1 fault, 1 client and 3 nodes"."""
         return (
             f"{format_count(self.operations, 'operation')}, {format_count(self.faults, 'fault')}, "
             f"{format_count(self.clients, 'client')} and {format_count(self.nodes, 'node')}"
@@ -99,7 +104,7 @@ class Size:
 
 
 @dataclass(frozen=True)
-class Shrunk:
+class ShrinkResult:
     """The result of shrinking.
 
     Attributes:
@@ -112,15 +117,15 @@ class Shrunk:
     """
 
     plan: Plan
-    before: Size
-    after: Size
+    before: PlanSize
+    after: PlanSize
     runs: int
     is_minimal: bool
     seeds: int
     seconds: float
 
     def to_facts(self, anomaly: Anomaly) -> dict[str, Any]:
-        """The content of `shrunk.json`, given the anomaly that remains."""
+        """Return the content of `shrunk.json`. `anomaly` is the one that the shrunk plan shows."""
         return {
             "guarantee": anomaly.guarantee,
             "anomaly": anomaly.name,
@@ -149,40 +154,41 @@ def run_exactly(test: Test) -> FinishedRun:
         if drawn.exact is None:
             raise SplitbrainError(f"The run cannot be made again: {drawn.result.reason}")
         plan = drawn.exact
-    exact = _with_plan(test, _without_stop(plan))
-    runs = [execute_in_scratch(exact) for _ in range(DETERMINISM_RUNS)]
+    exact_test = _with_plan(test, _without_stop(plan))
+    runs = [execute_in_scratch(exact_test) for _ in range(DETERMINISM_RUNS)]
     if len({(finished.digest, finished.history_digest) for finished in runs}) > 1:
         raise SplitbrainError(
             "Two runs of the same plan differ, so nothing can be shrunk. Does it read the real clock?"
         )
-    if runs[0].exact is None:
-        raise SplitbrainError(f"The run cannot be made again: {runs[0].result.reason}")
-    if not runs[0].anomalies():
-        raise UsageError(f"Nothing to shrink: the run was repeated and is {runs[0].result.outcome}.")
-    return runs[0]
+    first_run = runs[0]
+    if first_run.exact is None:
+        raise SplitbrainError(f"The run cannot be made again: {first_run.result.reason}")
+    if not first_run.anomalies():
+        raise UsageError(f"Nothing to shrink: the run was repeated and is {first_run.result.outcome}.")
+    return first_run
 
 
 def shrink_run(
     finished: FinishedRun,
-    wanted: Wanted,
+    wanted: WantedAnomalies,
     budget_s: float,
     jobs: int = 1,
-    report: Callable[[str, Plan], None] = lambda _name, _plan: None,
-) -> tuple[Shrunk, Test]:
+    report: ReportPass = lambda _name, _plan: None,
+) -> tuple[ShrinkResult, Test]:
     """Find the smallest test that fails like a simulated run.
 
     Args:
-        finished: The run. It has reached its end.
-        wanted: Guarantee and name of the anomalies that count as the same failure.
-        budget_s: Processor seconds.
-        jobs: How many worker processes.
-        report: Called after each pass with its name and the plan at that time.
+        finished: A run that reached its end, so that it has an exact plan.
+        wanted: The anomalies that count as the same failure.
+        budget_s: Processor seconds for each worker.
+        jobs: The number of worker processes.
     """
     assert finished.exact is not None
     test = finished.test
     plan = _without_stop(finished.exact)
-    with CandidateRunner(test, wanted, _measure_slowness(test, plan), jobs) as trials:
-        shrunk = shrink(plan, trials, trials.now_ns, budget_s, report, jobs)
+    slowness = _measure_slowness(test, plan)
+    with CandidateRunner(test, wanted, slowness, width=jobs) as runner:
+        shrunk = shrink(plan, runner, runner.now_ns, budget_s, report, width=jobs)
     return shrunk, _with_plan(test, shrunk.plan)
 
 
@@ -191,133 +197,20 @@ def _with_plan(test: Test, plan: Plan) -> Test:
 
 
 def _without_stop(exact: Plan) -> Plan:
-    """The listed operations end at the violation anyway, and a candidate must not stop at another one."""
+    """Turn off `stop_on_violation`. A candidate must not stop at another anomaly before it reaches the wanted one."""
     return msgspec.structs.replace(exact, stop_on_violation=False)
 
 
 def _measure_slowness(test: Test, plan: Plan) -> float:
-    """Time a run in which nothing happens: what went wrong in the failing run may have made that one slow."""
+    """Measure how many times longer than `cost_s` predicts a run takes on this machine.
+
+    It times a run in which nothing happens, because the bug may have made the failing run slow.
+    """
     idle = msgspec.structs.replace(plan, faults=(), operations=(), time_limit_s=1.0)
     began_ns = clock.processor_ns()
     execute_in_scratch(_with_plan(test, idle))
-    return max(SLOWNESS_MIN, (clock.processor_ns() - began_ns) / 1e9 / cost_s(idle))
-
-
-# ── the state of a search ────────────────────────────────────────────────────────────────────────────────────────────
-
-
-class OutOfBudget(Exception):  # noqa: N818 - it ends a search, nothing went wrong
-    """The time is up."""
-
-
-@dataclass
-class Search:
-    """One search for a smaller plan.
-
-    A candidate that passes with its own seed is retried with others, and keeps the seed with which it fails. The number
-    of retries follows how many were needed recently, so a rare failure gets more. A plan that has passed with a seed is
-    never run with that seed again.
-
-    Attributes:
-        plan: The smallest failing plan so far.
-        trials: Runs candidates.
-        now_ns: The clock for `budget_s` and `deadline_ns`.
-        report: Called after each pass with its name and the current plan.
-        width: How many plans run in parallel.
-        failure: How `plan` failed, once it has run.
-        seeds_needed: A moving average of how many seeds it took to make a candidate fail.
-        fixed_seeds: If set, replaces the adaptive number of seeds.
-        forgets: If true, an accepted candidate's memory is not updated with the draws of its run.
-        seeds_min: The lower bound of the adaptive number of seeds.
-        runs: The number of runs so far.
-        passed: Digests of the plans that did not fail.
-    """
-
-    plan: Plan
-    trials: Trials
-    now_ns: Callable[[], int]
-    budget_s: float
-    report: Callable[[str, Plan], None]
-    width: int
-    failure: FailingRun | None = None
-    seeds_needed: float = 1.0
-    fixed_seeds: int | None = None
-    forgets: bool = False
-    seeds_min: int = SEEDS_MIN
-    runs: int = 0
-    passed: set[bytes] = field(default_factory=set)
-    deadline_ns: int = 0
-
-    def __post_init__(self) -> None:
-        self.began_ns = self.now_ns()
-        self.deadline_ns = self.began_ns + round(self.budget_s * 1e9)
-
-    @property
-    def started_ns(self) -> int:
-        """When the main phase of the plan begins, as far as is known."""
-        return 0 if self.failure is None else self.failure.started_ns
-
-    def count_seeds_for(self, candidate: Plan) -> int:
-        """Return how many seeds to try for a candidate."""
-        wanted = min(SEEDS_MAX, max(self.seeds_min, math.ceil(SEEDS_FACTOR * self.seeds_needed)))
-        return max(1, min(wanted, int(self.budget_s * COST_PER_CANDIDATE / cost_s(candidate))))
-
-    def try_adopt(self, candidate: Plan | None, seeds: int | None = None) -> bool:
-        """Adopt the candidate if it fails with its own seed or another one. Returns whether it did."""
-        if candidate is None or candidate == self.plan:
-            return False
-        count = seeds or self.fixed_seeds or self.count_seeds_for(candidate)
-        tried = self.adopt_first_failing(reseed(candidate, number) for number in range(count))
-        if tried is not None and self.fixed_seeds is None:
-            self.seeds_needed = 0.7 * self.seeds_needed + 0.3 * tried  # the newest count weighs 30 %
-        return tried is not None
-
-    def adopt_first_failing(self, candidates: Iterable[Plan], until_ns: int | None = None) -> int | None:
-        """Adopt the first candidate that fails. Returns its position (1 = first), or None if none fails in time."""
-        remaining = iter(candidates)
-        tried = 0
-        while batch := list(islice(remaining, self.width)):
-            fresh = [plan for plan in batch if digest(plan) not in self.passed]
-            if self.now_ns() > self.deadline_ns:
-                raise OutOfBudget
-            if until_ns is not None and self.now_ns() > until_ns:
-                return None
-            self.runs += len(fresh)
-            for plan, failure in zip(fresh, self.trials(fresh) if fresh else (), strict=True):
-                if failure is not None:
-                    remembers = draws.is_remembering(plan) and not self.forgets
-                    self.plan = draws.with_memory(plan, failure.memory) if remembers else plan
-                    self.failure = failure
-                    return tried + 1 + batch.index(plan)
-                self.passed.add(digest(plan))
-            tried += len(batch)
-
-        return None
-
-    def delete(self, name: str, items: Sequence[Any], keep_only: Callable[[Plan, Sequence[Any]], Plan]) -> None:
-        """Delete as many items from the plan as possible.
-
-        Args:
-            name: The name of this pass, for `report`.
-            items: The plan's elements of one kind, such as its faults or keys.
-            keep_only: Reduces a plan to the given items.
-        """
-        if items:
-            delete_all(items, lambda kept: self.try_adopt(keep_only(self.plan, kept)))
-            self.report(name, self.plan)
-
-
-def digest(plan: Plan) -> bytes:
-    """Hash a plan, to recognize it when it comes up again."""
-    return hashlib.blake2b(plan.to_json(), digest_size=16).digest()
-
-
-def reseed(plan: Plan, number: int) -> Plan:
-    """Return the plan with its nth alternative seed (0 = unchanged). Even numbers also drop the remembered draws."""
-    if not number:
-        return plan
-    reseeded = msgspec.structs.replace(plan, seed=(plan.seed * 31 + number) % 1_000_003)
-    return draws.with_memory(reseeded, "") if draws.is_remembering(plan) and number % 2 == 0 else reseeded
+    elapsed_s = (clock.processor_ns() - began_ns) / 1e9
+    return max(SLOWNESS_MIN, elapsed_s / cost_s(idle))
 
 
 # ── the passes ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -325,52 +218,65 @@ def reseed(plan: Plan, number: int) -> Plan:
 
 def shrink(
     plan: Plan,
-    trials: Trials,
+    run_plans: RunPlans,
     now_ns: Callable[[], int],
     budget_s: float,
-    report: Callable[[str, Plan], None] = lambda _name, _plan: None,
+    report: ReportPass = lambda _name, _plan: None,
     width: int = 1,
-) -> Shrunk:
+) -> ShrinkResult:
     """Find the smallest plan that still fails.
 
     Args:
         plan: An exact plan that fails.
-        trials: Runs plans, and says which of them show the same anomaly.
+        run_plans: Runs plans, and says which of them show the same anomaly.
         now_ns: A monotonic clock.
         budget_s: How long the search may take on that clock.
-        report: Called after each pass with its name and the current plan.
-        width: How many plans `trials` can run in parallel.
+        width: How many plans `run_plans` can run in parallel.
     """
-    search = Search(plan, trials, now_ns, budget_s * (1 - FORGETTING_SHARE), report, width)
+    search = PlanSearch(
+        plan=plan,
+        run_plans=run_plans,
+        now_ns=now_ns,
+        budget_s=budget_s * (1 - FORGETTING_SHARE),
+        report=report,
+        width=width,
+    )
     is_minimal = False
     try:
         _cut_after_witness(search)
+
         # Guesses are short runs. The more a full run costs, the more of the budget they get.
         seconds_per_run = (now_ns() - search.began_ns) / 1e9 / max(1, search.runs)
-        share = GUESSING_RUNS * seconds_per_run / budget_s
-        guessed = _guess(search, min(GUESSING_SHARE_MAX, max(GUESSING_SHARE, share)))
-        remember(search)
+        guessing_share = GUESSING_RUNS * seconds_per_run / budget_s
+        guessing_share = min(GUESSING_SHARE_MAX, max(GUESSING_SHARE, guessing_share))
+        has_guessed = _try_guesses(search, guessing_share)
+
+        pin_draws(search)
         shrink_quickly(search)
-        if not guessed:
-            _guess(search, SECOND_GUESSING_SHARE)
+        if not has_guessed:
+            _try_guesses(search, SECOND_GUESSING_SHARE)
+
         _delete_groups(search)
         is_minimal = _minimize(search)
-        while is_minimal and search.seeds_min < (SEEDS_SMALL if _is_small(search.plan) else SEEDS_MAX):
+        # An element may only have seemed necessary because too few seeds were tried without it.
+        while is_minimal and search.seeds_min < _find_seed_limit(search.plan):
             search.seeds_min *= 2
             is_minimal = _minimize(search)
     except OutOfBudget:
         if is_minimal:  # a round with twice the seeds was cut short, so report those of the round before
             search.seeds_min //= 2
+
+    # The last pass gets the share of the budget that was held back for it.
     search.deadline_ns = search.began_ns + round(budget_s * 1e9)
     try:
         _forget_draws(search)
     except OutOfBudget:
         is_minimal = False
     seeds = search.count_seeds_for(search.plan)
-    return Shrunk(
+    return ShrinkResult(
         plan=search.plan,
-        before=Size.of(plan),
-        after=Size.of(search.plan),
+        before=PlanSize.of(plan),
+        after=PlanSize.of(search.plan),
         runs=search.runs,
         is_minimal=is_minimal,
         seeds=seeds,
@@ -378,125 +284,141 @@ def shrink(
     )
 
 
-def _cut_after_witness(search: Search) -> None:
+def _cut_after_witness(search: PlanSearch) -> None:
     """Drop everything that began after the witness, and replace triggers by fixed times."""
-    (search.failure,) = search.trials([search.plan])
-    search.runs += 1
+    search.failure = search.run_once(search.plan)
     if search.failure is None:
         return
     if any(fault.episode for fault in search.plan.faults or ()):
-        # All later steps go by the times of faults.
-        search.try_adopt(search.failure.with_fixed_times(), 1)
+        # A fault in an episode has no time of its own, but all later steps need one.
+        search.try_adopt(search.failure.with_fixed_times(), seeds=1)
     last_s = search.failure.last_s
     if last_s is not None:
-        search.try_adopt(edits.end_at(edits.cut_after(search.failure.exact, last_s), last_s), 1)
+        up_to_witness = edits.cut_after(search.failure.exact, last_s)
+        search.try_adopt(edits.end_at(up_to_witness, last_s), seeds=1)
     if any(fault.after is not None for fault in search.plan.faults or ()):
-        search.try_adopt(search.failure.with_fixed_times(), 1)
+        search.try_adopt(search.failure.with_fixed_times(), seeds=1)
     search.report("directly", search.plan)
 
 
-def _guess(search: Search, share: float) -> bool:
+def _try_guesses(search: PlanSearch, share: float) -> bool:
     """Try guesses, starting again from each one that fails, until `share` of the budget is used.
 
     Returns whether the plan got smaller.
     """
     until_ns = search.began_ns + round(search.budget_s * share * 1e9)
-    before = search.plan
+    original = search.plan
     while search.failure is not None:
-        size = len(search.plan.faults or ()), len(search.plan.operations or ())
-        allowance_s = search.budget_s * (GUESSING_SHARE if search.plan is before else GUESSING_SHARE / 2)
-        tried = search.adopt_first_failing(_smaller_guesses(search.failure, size, allowance_s), until_ns)
+        # After the first success, guessing again is less likely to pay.
+        allowance_share = GUESSING_SHARE if search.plan is original else GUESSING_SHARE / 2
+        guesses = _generate_smaller_guesses(search.failure, search.plan, search.budget_s * allowance_share)
+        tried = search.adopt_first_failing(guesses, until_ns)
         if tried is None:
             break
-        search.seeds_needed = max(1.0, tried / 4)
+        search.seeds_needed = max(1.0, tried / 4)  # many passing guesses suggest that the failure is rare
         search.report("guess", search.plan)
         if len(search.plan.operations or ()) <= GUESSED_OPERATIONS:
             break
-    return search.plan is not before
+    return search.plan is not original
 
 
-def _smaller_guesses(failure: FailingRun, size: tuple[int, int], allowance_s: float) -> Iterator[Plan]:
-    """Yield guesses below `size` (faults, operations) until `allowance_s` is spent. A repeated one gets a new seed."""
+def _generate_smaller_guesses(failure: FailingRun, current: Plan, allowance_s: float) -> Iterator[Plan]:
+    """Yield guesses that are smaller than `current`, until their estimated cost exceeds `allowance_s`."""
     seen: set[bytes] = set()
-    for number, guess in enumerate(guesses(failure)):
-        faults = len(guess.faults or ())
-        operations = len(guess.operations or ())
-        if faults <= size[0] and operations <= size[1] and (faults, operations) != size:
-            yield reseed(guess, number if (key := digest(guess)) in seen else 0)
-            seen.add(key)
+    for number, guess in enumerate(generate_guesses(failure)):
+        if _is_smaller(guess, current):
+            guess_hash = hash_plan(guess)
+            if guess_hash in seen:  # the guesses come in a cycle, and each repetition gets a new seed
+                yield reseed(guess, number)
+            else:
+                yield guess
+            seen.add(guess_hash)
             allowance_s -= cost_s(guess)
         allowance_s -= GUESS_OVERHEAD_S
         if allowance_s < 0:
             return
 
 
-def _delete_groups(search: Search) -> None:
+def _is_smaller(plan: Plan, other: Plan) -> bool:
+    """Whether a plan has fewer faults or fewer operations than another, and more of neither."""
+    faults_saved = len(other.faults or ()) - len(plan.faults or ())
+    operations_saved = len(other.operations or ()) - len(plan.operations or ())
+    return faults_saved >= 0 and operations_saved >= 0 and faults_saved + operations_saved > 0
+
+
+def _delete_groups(search: PlanSearch) -> None:
     """Trim the end, which makes all later trials cheaper. Then delete whole fault kinds, nodes, keys and clients."""
-    search.try_adopt(edits.with_little_quiet(search.plan))
+    search.try_adopt(edits.shorten_quiet(search.plan))
     trim_end(search)
-    search.delete("kinds of faults", edits.kinds(search.plan), edits.with_kinds)
+    search.delete("kinds of faults", edits.list_kinds(search.plan), edits.with_kinds)
     for count in range(3, search.plan.nodes, 2):  # clusters have an odd number of nodes
         if search.try_adopt(edits.with_nodes(search.plan, count)):
             break
-    search.delete("keys", edits.keys(search.plan), edits.with_keys)
-    search.delete("clients", edits.clients(search.plan), edits.with_clients)
+    search.delete("keys", edits.list_keys(search.plan), edits.with_keys)
+    search.delete("clients", edits.list_clients(search.plan), edits.with_clients)
 
 
-def _simplify(search: Search) -> None:
+def _simplify(search: PlanSearch) -> None:
     """Apply simplifications until none of the remaining ones keeps the failure."""
     changed = True
     while changed:
         seeds = 1 if draws.is_remembering(search.plan) else SEEDS_MIN
-        changed = any(search.try_adopt(candidate, seeds) for candidate in edits.simpler(search.plan, search.started_ns))
+        candidates = edits.generate_simpler(search.plan, search.started_ns)
+        changed = any(search.try_adopt(candidate, seeds) for candidate in candidates)
     search.report("simpler", search.plan)
 
 
-def _minimize(search: Search) -> bool:
+def _minimize(search: PlanSearch) -> bool:
     """Delete and simplify in rounds. Returns whether the plan stopped changing within `ROUNDS_MAX` rounds."""
     for _ in range(ROUNDS_MAX):
         before = search.plan
-        search.delete("faults", edits.faults(search.plan), edits.with_faults)
-        search.delete("operations", edits.operations(search.plan), edits.with_operations)
+        search.delete("faults", edits.list_faults(search.plan), edits.with_faults)
+        search.delete("operations", edits.list_operations(search.plan), edits.with_operations)
         _simplify(search)
-        if not _delete_one(search) and not _delete_fault_pair(search) and search.plan == before:
+        deleted_more = _delete_one(search) or _delete_fault_pair(search)
+        if not deleted_more and search.plan == before:
             return True
     return False
 
 
-def _forget_draws(search: Search) -> None:
+def _forget_draws(search: PlanSearch) -> None:
     """Look for a seed that fails without remembered draws, or else minimize them.
 
     Then delete the elements that this made unnecessary.
     """
-    search.forgets = True
+    search.updates_memory = False
     if not draws.is_remembering(search.plan):
         return
-    plain = (draws.without_memory(search.plan), draws.with_memory(search.plan, ""))
-    seeded = any(search.try_adopt(candidate, FORGETTING_SEEDS) for candidate in plain)
+    without_draws = (draws.without_memory(search.plan), draws.with_memory(search.plan, ""))
+    has_found_seed = any(search.try_adopt(candidate, FORGETTING_SEEDS) for candidate in without_draws)
     search.fixed_seeds = 1
-    if not seeded:
-        search.delete("streams", draws.streams(search.plan), draws.with_streams)
-        search.delete("draws", draws.draws(search.plan), draws.with_draws)
+    if not has_found_seed:
+        search.delete("streams", draws.list_streams(search.plan), draws.with_streams)
+        search.delete("draws", draws.list_draws(search.plan), draws.with_draws)
     while _delete_one(search):
         pass
     search.report("forgotten", search.plan)
 
 
-def _is_small(plan: Plan) -> bool:
-    """Whether the plan can be read at a glance. A larger one is worth more seeds."""
-    return len(plan.faults or ()) <= SMALL_FAULTS and len(plan.operations or ()) <= SMALL_OPERATIONS
+def _find_seed_limit(plan: Plan) -> int:
+    """Return the most seeds with which to try a deletion. A plan that is still large is worth more effort."""
+    is_small = len(plan.faults or ()) <= SMALL_FAULTS and len(plan.operations or ()) <= SMALL_OPERATIONS
+    return SEEDS_SMALL if is_small else SEEDS_MAX
 
 
-def _delete_fault_pair(search: Search) -> bool:
+def _delete_fault_pair(search: PlanSearch) -> bool:
     """Try to delete two faults at once, since one may undo the other. Returns whether that worked."""
-    faults = edits.faults(search.plan)
+    faults = edits.list_faults(search.plan)
     if len(faults) <= SMALL_FAULTS:
         return False
-    kept = ([fault for fault in faults if fault not in (first, second)] for first, second in combinations(faults, 2))
-    return any(search.try_adopt(edits.with_faults(search.plan, fewer)) for fewer in kept)
+    for pair in combinations(faults, 2):
+        others = [fault for fault in faults if fault not in pair]
+        if search.try_adopt(edits.with_faults(search.plan, others)):
+            return True
+    return False
 
 
-def _delete_one(search: Search) -> bool:
+def _delete_one(search: PlanSearch) -> bool:
     """Try to delete a single fault or operation. Returns whether that worked."""
-    elements: list[edits.Element] = [*edits.faults(search.plan), *edits.operations(search.plan)]
+    elements: list[edits.Element] = [*edits.list_faults(search.plan), *edits.list_operations(search.plan)]
     return any(search.try_adopt(edits.without(search.plan, element)) for element in elements)

@@ -28,10 +28,11 @@ LEAD_IN_S: Final = 1.5
 TAIL_S: Final = 1.0
 """How long they work after the last one, at least."""
 TAIL_MAX_S: Final = 4.0
+"""How long they may work after the last one, if the witness ended that late."""
 EPISODE_GAP_S: Final = 0.25
 """Faults that name no episode are taken for one if they overlap, or if one follows the other within this time."""
 _BY_ROLE: Final = (THERE, LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER, "followers", "all")
-"""Targets that need no other name."""
+"""Targets that are roles already, and so mean the same in every run."""
 
 
 @dataclass(frozen=True)
@@ -66,7 +67,7 @@ class Excerpt:
     stop_s: float
 
     def without(self, fault: Suspect) -> Excerpt:
-        """The control of an experiment: everything else stays as it is."""
+        """Return the control of an experiment: the same span of time without one fault."""
         rest = tuple(other for other in self.faults if other is not fault)
         return Excerpt(rest, self.start_s, self.stop_s)
 
@@ -79,7 +80,7 @@ def find_suspects(plan: Plan, events: Sequence[Op]) -> list[Suspect]:
         events: The history, or its fault events.
     """
     faults = plan.faults or ()
-    positions = {}
+    positions = {}  # of each fault in the plan, by its id in the history
     for op in events:
         if op.f.startswith("start-") and isinstance(op.value, dict) and "planned" in op.value:
             positions[op.value.get("fault")] = op.value["planned"]
@@ -89,8 +90,13 @@ def find_suspects(plan: Plan, events: Sequence[Op]) -> list[Suspect]:
         if position is None or position >= len(faults):
             continue
         start_s = window.start_ns / 1e9
-        stop_s = plan.time_limit_s if window.stop_ns is None else min(window.stop_ns / 1e9, plan.time_limit_s)
-        suspects.append(Suspect(faults[position], position, window, start_s, max(start_s, stop_s)))
+        stop_s = plan.time_limit_s
+        if window.stop_ns is not None:
+            stop_s = min(window.stop_ns / 1e9, stop_s)
+        suspect = Suspect(
+            planned=faults[position], position=position, window=window, start_s=start_s, stop_s=max(start_s, stop_s)
+        )
+        suspects.append(suspect)
     return suspects
 
 
@@ -105,7 +111,7 @@ def guess_excerpts(suspects: Sequence[Suspect], first_s: float, last_s: float, l
     episodes = _group_episodes([fault for fault in suspects if fault.start_s <= last_s])
     before = [episode for episode in episodes if _end_s(episode) < first_s]
     during = episodes[len(before) :]
-    # A write is most often lost in the episode that it ran into, and a read is most often wrong in its own.
+    # The cause is most often in the episode in which the witness begins or ends, or just before.
     choices = [
         during[:1],  # the episode in which the witness begins
         before[-1:] + during[:1],  # that one, and the one before it
@@ -114,10 +120,9 @@ def guess_excerpts(suspects: Sequence[Suspect], first_s: float, last_s: float, l
         during[-2:],
         before[-2:] + during,
     ]
-    guesses = [cut_around([fault for episode in choice for fault in episode], last_s) for choice in choices]
-    everything = tuple(fault for episode in episodes for fault in episode)
+    guesses = [cut_around(_flatten(choice), last_s) for choice in choices]
     # The last guess keeps the beginning, since a server may first have to fill its log.
-    guesses.append(Excerpt(everything, 0.0, min(length_s, last_s + TAIL_S)))
+    guesses.append(Excerpt(_flatten(episodes), start_s=0.0, stop_s=min(length_s, last_s + TAIL_S)))
     if not during and before:
         # Try the last episode before the witness first, and the run without faults second.
         guesses.insert(0, guesses[1])
@@ -125,17 +130,26 @@ def guess_excerpts(suspects: Sequence[Suspect], first_s: float, last_s: float, l
 
 
 def cut_around(faults: Sequence[Suspect], last_s: float) -> Excerpt:
-    """The shortest excerpt with these faults. It goes on until the witness's end `last_s`, if that follows soon."""
+    """Return the shortest excerpt with these faults. It lasts until the witness's end `last_s` if that follows soon."""
     if not faults:
-        return Excerpt((), 0.0, LEAD_IN_S + TAIL_MAX_S)
-    # A trigger counts its events from the planned time on.
-    begins_s = min(fault.start_s if fault.planned.after is None else fault.planned.at_s for fault in faults)
+        return Excerpt((), start_s=0.0, stop_s=LEAD_IN_S + TAIL_MAX_S)
+    first_s = min(_find_armed_s(fault) for fault in faults)
     end_s = _end_s(faults)
-    follows_soon = end_s < last_s < end_s + TAIL_MAX_S - TAIL_S
-    stop_s = (last_s if follows_soon else end_s) + TAIL_S
+    if end_s < last_s < end_s + TAIL_MAX_S - TAIL_S:
+        end_s = last_s
+    stop_s = end_s + TAIL_S
     if any(fault.planned.after is not None for fault in faults):
-        stop_s += 2 * TAIL_S  # next time, the event may come later
-    return Excerpt(tuple(faults), max(0.0, begins_s - LEAD_IN_S), stop_s)
+        stop_s += 2 * TAIL_S  # next time, the trigger's event may come later
+    return Excerpt(tuple(faults), start_s=max(0.0, first_s - LEAD_IN_S), stop_s=stop_s)
+
+
+def _find_armed_s(fault: Suspect) -> float:
+    """Return when a fault began or, if it has a trigger, when that began to count its events."""
+    return fault.start_s if fault.planned.after is None else fault.planned.at_s
+
+
+def _flatten(episodes: Sequence[Sequence[Suspect]]) -> tuple[Suspect, ...]:
+    return tuple(fault for episode in episodes for fault in episode)
 
 
 def _end_s(faults: Sequence[Suspect]) -> float:
@@ -145,14 +159,14 @@ def _end_s(faults: Sequence[Suspect]) -> float:
 def _group_episodes(faults: Sequence[Suspect]) -> list[list[Suspect]]:
     episodes: list[list[Suspect]] = []
     for fault in faults:
-        if episodes and _continues(episodes[-1], fault):
+        if episodes and _belongs_to(episodes[-1], fault):
             episodes[-1].append(fault)
         else:
             episodes.append([fault])
     return episodes
 
 
-def _continues(episode: Sequence[Suspect], fault: Suspect) -> bool:
+def _belongs_to(episode: Sequence[Suspect], fault: Suspect) -> bool:
     names = {other.planned.episode for other in episode} - {""}
     if fault.planned.episode and names:
         return fault.planned.episode in names
@@ -174,11 +188,11 @@ def build_short_plan(plan: Plan, excerpt: Excerpt) -> Plan:
             previous = suspect
         else:
             # A timed fault may have waited for another one, which is now gone.
-            at_s = suspect.start_s if fault.after is None else fault.at_s
-            placed = replace(fault, at_s=at_s - shift_s)
+            placed = replace(fault, at_s=_find_armed_s(suspect) - shift_s)
         faults.append(replace(placed, at_s=round(max(0.0, placed.at_s), 3), hit=""))
         if fault.until:
-            # The length of the run bounds the wait for a successor, and the next election may take longer.
+            # A fault waits for a new leader for at most `WAIT_SHARE` of the run. Leave room for an election that takes
+            # half as long again as this one did.
             waited_s = suspect.stop_s - suspect.start_s - (fault.duration_s or 0.0)
             length_s = max(length_s, min(plan.time_limit_s, 1.5 * waited_s / WAIT_SHARE))
     return replace(
@@ -212,7 +226,10 @@ def aim_by_roles(suspects: Sequence[Suspect], nodes: Sequence[str]) -> list[Plan
             return OLD_LEADER
         if node not in followers:
             followers.append(node)
-        return f"follower-{followers.index(node) % (len(nodes) - 1) + 1}"
+        # Followers are numbered from 1 in order of appearance. If leaders change, more nodes may have followed than
+        # there are followers at any one time, so the numbers wrap around.
+        number = followers.index(node) % (len(nodes) - 1) + 1
+        return f"follower-{number}"
 
     positions = {suspect.position for suspect in suspects}
     faults = []
@@ -220,17 +237,19 @@ def aim_by_roles(suspects: Sequence[Suspect], nodes: Sequence[str]) -> list[Plan
         window = suspect.window
         roles = dict(zip(window.nodes, window.roles, strict=False))
         if _needs_aim(suspect, positions) and _knows_roles(suspect, nodes):
-            faults.append(_aim(suspect, [name_role(node, role) for node, role in roles.items()], nodes))
+            faults.append(_aim_at_roles(suspect, [name_role(node, role) for node, role in roles.items()], nodes))
         else:
             faults.append(suspect.planned)
-        former_leader = next((node for node, role in roles.items() if role == LEADER), former_leader)
+        leaders = [node for node, role in roles.items() if role == LEADER]
+        if leaders:
+            former_leader = leaders[0]
     return faults
 
 
 def _needs_aim(suspect: Suspect, positions: Container[int]) -> bool:
     """Whether a fault's target would mean other nodes in a run that has only the faults at these `positions`."""
     fault = suspect.planned
-    target = split_target(fault.target)[0]
+    target, _ = split_target(fault.target)
     if target == THERE and fault.after is None:
         return suspect.position - 1 not in positions
     return fault.cuts is None and target not in _BY_ROLE and not FOLLOWER.fullmatch(target)
@@ -238,14 +257,17 @@ def _needs_aim(suspect: Suspect, positions: Container[int]) -> bool:
 
 def _knows_roles(suspect: Suspect, nodes: Sequence[str]) -> bool:
     window = suspect.window
-    # During an election, nobody is a follower of anybody.
-    return len(nodes) > 1 and len(window.roles) == len(window.nodes) > 0 and window.phase != ELECTING
+    if len(nodes) <= 1 or not window.nodes:
+        return False
+    # During an election, there is no leader and so there are no followers.
+    return len(window.roles) == len(window.nodes) and window.phase != ELECTING
 
 
-def _aim(suspect: Suspect, roles: Sequence[str], nodes: Sequence[str]) -> PlannedFault:
+def _aim_at_roles(suspect: Suspect, roles: Sequence[str], nodes: Sequence[str]) -> PlannedFault:
     fault = suspect.planned
     target = "all" if len(roles) == len(nodes) else ",".join(roles)
-    if program := split_target(fault.target)[1]:
+    _, program = split_target(fault.target)
+    if program:
         target += f":{program}"
     if len(suspect.window.sides) == 2:
         return replace(fault, target=target, partition="isolate")
@@ -281,21 +303,25 @@ def describe_fault(fault: PlannedFault) -> str:
     'a kill of the leader and a follower'
     """
     noun = _NOUNS.get(fault.kind, f"the fault {fault.kind}")
-    target = _describe_target(split_target(fault.target)[0])
+    nodes, _ = split_target(fault.target)
+    target = _describe_target(nodes)
     if fault.target == THERE and fault.episode:
         target = "the same node"
     if fault.cuts is not None and len(fault.cuts) > 2:
         text = f"{noun} of {len(fault.cuts)} one-way links"
     elif fault.cuts is not None:
-        text = f"{noun} of the links {', '.join(f'{source}→{destination}' for source, destination in fault.cuts)}"
+        links = ", ".join(f"{source}→{destination}" for source, destination in fault.cuts)
+        text = f"{noun} of the links {links}"
     elif not target:
         text = noun
     elif fault.kind == "partition" and fault.partition in ("auto", "isolate"):
         text = f"{noun} that cuts off {target}"
     elif fault.kind == "partition":
         text = f"{noun} ({fault.partition}) around {target}"
+    elif fault.kind in _NOUNS:
+        text = f"{noun} of {target}"
     else:
-        text = f"{noun} {'of' if fault.kind in _NOUNS else 'on'} {target}"
+        text = f"{noun} on {target}"
     if fault.after is not None:
         text += f" {fault.after.describe()}"
     return text
@@ -307,6 +333,8 @@ def _describe_target(target: str) -> str:
     names = target.split(",")
     followers = sum(name.startswith("follower-") for name in names)
     words = [_TARGETS.get(name, name) for name in names if not name.startswith("follower-")]
-    if followers:
-        words.append("a follower" if followers == 1 else f"{followers} followers")
+    if followers == 1:
+        words.append("a follower")
+    elif followers > 1:
+        words.append(f"{followers} followers")
     return " and ".join(words)

@@ -16,21 +16,25 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TypeVar
 
-import msgspec
+from msgspec.structs import replace
 
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 from splitbrain.harness.shrink import draws, edits
 from splitbrain.harness.shrink.failure import FailingRun
 
-replace = msgspec.structs.replace
+_Element = TypeVar("_Element", PlannedFault, PlannedOp)
+
 FAULTS_MAX: Final = 4
 BEFORE_UNITS: Final = 3.0
+"""How long a window may extend before its first fault, in multiples of `edits.unit_s`."""
 AFTER_UNITS: Final = 12.0
+"""How long it may extend after its last fault is lifted."""
 NEAR_UNITS: Final = 2.0
-COUNTS: Final = (1, 2, 3, 5, 8, 13)
+"""An operation is near a fault or the witness if it begins up to this long before it, or twice as long after it."""
+TRIGGER_COUNTS: Final = (1, 2, 3, 5, 8, 13)
 """The trigger counts to try. In a shorter run, the same event has a different and unknown count."""
 
 
@@ -49,98 +53,153 @@ class _TimeWindow:
     near: tuple[tuple[float, float], ...]
 
 
-def guesses(failure: FailingRun) -> Iterator[Plan]:
+@dataclass(frozen=True)
+class _FaultSpan:
+    """When the fault with this index in the exact plan was in force, in seconds of the main phase."""
+
+    index: int
+    start_s: float
+    stop_s: float
+
+
+def generate_guesses(failure: FailingRun) -> Iterator[Plan]:
     """Yield smaller plans in an endless cycle that starts with the cheapest."""
-    plans = []
-    for count in range(min(FAULTS_MAX, len(failure.exact.faults or ())) + 1):
+    # A group has the plans for one number of faults and one selection of operations.
+    groups = []
+    most_faults = min(FAULTS_MAX, len(failure.exact.faults or ()))
+    for fault_count in range(most_faults + 1):
         for select_ops in (_select_witness, _select_by_keys, _select_all):
-            plans.append(list(_distinct_plans(failure, count, select_ops)))
-    rows = [row for row in plans if row]
-    # A row has the plans for one number of faults and one selection of operations. Take one from each row in turn.
+            group = list(_generate_distinct_plans(failure, fault_count, select_ops))
+            if group:
+                groups.append(group)
+    # Take one plan from each group in turn.
     turn = 0
-    while rows:
-        for row in rows:
-            yield row[turn % len(row)]
+    while groups:
+        for group in groups:
+            yield group[turn % len(group)]
         turn += 1
 
 
-def _distinct_plans(
-    failure: FailingRun, count: int, select_ops: Callable[[FailingRun, _TimeWindow], list[PlannedOp]]
+def _generate_distinct_plans(
+    failure: FailingRun, fault_count: int, select_ops: Callable[[FailingRun, _TimeWindow], list[PlannedOp]]
 ) -> Iterator[Plan]:
     seen: set[bytes] = set()
-    for window in _find_windows(failure, count):
+    for window in _find_windows(failure, fault_count):
         for plan in _build_plans(failure, window, select_ops(failure, window)):
-            key = plan.to_json()
-            if key not in seen:
-                seen.add(key)
+            encoded = plan.to_json()
+            if encoded not in seen:
+                seen.add(encoded)
                 yield plan
 
 
-def _find_windows(failure: FailingRun, count: int) -> list[_TimeWindow]:
-    """Return a window for every `count` consecutive faults, those with most of the witness first."""
+def _find_windows(failure: FailingRun, fault_count: int) -> list[_TimeWindow]:
+    """Return a window for every `fault_count` consecutive faults, those with most of the witness first."""
     plan = failure.exact
-    unit = edits.unit_s(failure.exact)
-    faults = failure.with_fixed_times().faults or ()
-    starts_s = failure.fault_starts_s
-    order = sorted(range(len(faults)), key=lambda index: starts_s[index])
-    moments = [op.at_s for op in failure.witness if op.phase == "main"]
-    if count == 0:
-        if not moments:
-            return []
-        from_s = max(0.0, min(moments) - BEFORE_UNITS * unit)
-        to_s = max(moments) + unit
-        return [_TimeWindow((), from_s, to_s, ((from_s, to_s),))]
+    unit_s = edits.unit_s(plan)
+    witness_times_s = [op.at_s for op in failure.witness if op.phase == "main"]
+    if fault_count == 0:
+        return _find_witness_window(witness_times_s, unit_s)
+
+    spans = _list_fault_spans(failure)
     windows = []
-    for first in range(len(order) - count + 1):
-        fault_indexes = tuple(order[first : first + count])
-        began_s = starts_s[fault_indexes[0]]
-        before_s = _lifted_s(faults[order[first - 1]], starts_s[order[first - 1]]) if first else 0.0
-        lifted_s = max(_lifted_s(faults[index], starts_s[index]) for index in fault_indexes)
-        next_s = starts_s[order[first + count]] if first + count < len(order) else plan.time_limit_s
-        near = [at_s for at_s in moments if began_s - BEFORE_UNITS * unit <= at_s <= lifted_s + AFTER_UNITS * unit]
-        # Pad the window, but not into the previous or the next fault, unless part of the witness lies there.
-        from_s = max(0.0, min([max(before_s, began_s - BEFORE_UNITS * unit), *near]))
-        to_s = max([min(next_s, lifted_s + AFTER_UNITS * unit), *near])
-        spans = [(starts_s[index], _lifted_s(faults[index], starts_s[index])) for index in fault_indexes]
-        spans += [(at_s, at_s) for at_s in near]
-        padded = tuple((from_s - NEAR_UNITS * unit, to_s + 2 * NEAR_UNITS * unit) for from_s, to_s in spans)
-        windows.append(_TimeWindow(fault_indexes, from_s, to_s, padded))
-    middle = sum(moments) / len(moments) if moments else plan.time_limit_s
-    return sorted(windows, key=lambda window: (-_count_inside(window, moments), abs(window.to_s - middle)))
+    for first in range(len(spans) - fault_count + 1):
+        end = first + fault_count
+        previous_stop_s = spans[first - 1].stop_s if first > 0 else 0.0
+        next_start_s = spans[end].start_s if end < len(spans) else plan.time_limit_s
+        windows.append(_build_window(spans[first:end], previous_stop_s, next_start_s, witness_times_s, unit_s))
+
+    witness_middle_s = plan.time_limit_s
+    if witness_times_s:
+        witness_middle_s = sum(witness_times_s) / len(witness_times_s)
+
+    def rank(window: _TimeWindow) -> tuple[int, float]:
+        witness_ops_inside = sum(window.from_s <= at_s <= window.to_s for at_s in witness_times_s)
+        return -witness_ops_inside, abs(window.to_s - witness_middle_s)
+
+    return sorted(windows, key=rank)
 
 
-def _lifted_s(fault: PlannedFault, start_s: float) -> float:
-    return start_s + (fault.duration_s or 0.0)
+def _find_witness_window(witness_times_s: Sequence[float], unit_s: float) -> list[_TimeWindow]:
+    """Return the one window without faults; none if the witness has no operation in the main phase."""
+    if not witness_times_s:
+        return []
+    from_s = max(0.0, min(witness_times_s) - BEFORE_UNITS * unit_s)
+    to_s = max(witness_times_s) + unit_s
+    return [_TimeWindow(fault_indexes=(), from_s=from_s, to_s=to_s, near=((from_s, to_s),))]
 
 
-def _count_inside(window: _TimeWindow, moments: Sequence[float]) -> int:
-    return sum(window.from_s <= at_s <= window.to_s for at_s in moments)
+def _list_fault_spans(failure: FailingRun) -> list[_FaultSpan]:
+    """List when each fault was in force, in order of their starts."""
+    spans = []
+    for index, fault in enumerate(failure.with_fixed_times().faults or ()):
+        start_s = failure.fault_starts_s[index]
+        spans.append(_FaultSpan(index=index, start_s=start_s, stop_s=start_s + (fault.duration_s or 0.0)))
+    return sorted(spans, key=lambda span: span.start_s)
+
+
+def _build_window(
+    faults: Sequence[_FaultSpan],
+    previous_stop_s: float,
+    next_start_s: float,
+    witness_times_s: Sequence[float],
+    unit_s: float,
+) -> _TimeWindow:
+    """Pad consecutive faults on both sides, but not into their neighbours, unless part of the witness lies there."""
+    earliest_s = faults[0].start_s - BEFORE_UNITS * unit_s
+    latest_s = max(fault.stop_s for fault in faults) + AFTER_UNITS * unit_s
+    nearby_witness_s = [at_s for at_s in witness_times_s if earliest_s <= at_s <= latest_s]
+    from_s = min([max(previous_stop_s, earliest_s), *nearby_witness_s])
+    to_s = max([min(next_start_s, latest_s), *nearby_witness_s])
+
+    spans = [(fault.start_s, fault.stop_s) for fault in faults]
+    spans += [(at_s, at_s) for at_s in nearby_witness_s]
+    near = tuple((start_s - NEAR_UNITS * unit_s, stop_s + 2 * NEAR_UNITS * unit_s) for start_s, stop_s in spans)
+    fault_indexes = tuple(fault.index for fault in faults)
+    return _TimeWindow(fault_indexes=fault_indexes, from_s=max(0.0, from_s), to_s=to_s, near=near)
 
 
 def _build_plans(failure: FailingRun, window: _TimeWindow, ops: Sequence[PlannedOp]) -> Iterator[Plan]:
     """Yield the window as a plan that starts at time 0: first with fixed times, then with the faults' triggers."""
     if not ops:
         return
-    plan = failure.exact
-    start_s = window.from_s
-    timed = failure.with_fixed_times().faults or ()
-    kept = [
-        replace(timed[index], at_s=round(max(0.0, timed[index].at_s - start_s), 9)) for index in window.fault_indexes
-    ]
-    moved = [replace(op, at_s=round(max(0.0, op.at_s - start_s), 9)) if op.phase == "main" else op for op in ops]
-    smaller = edits.with_little_quiet(edits.with_operations(plan, moved))
-    smaller = replace(smaller, time_limit_s=round(window.to_s - start_s + edits.SLACK_S, 3))
-    smaller = draws.with_gaps(smaller, [(start_s, start_s)] if start_s else [], failure.started_ns)
-    whole = edits.with_faults(smaller, kept)
-    yield edits.close_gaps(whole, failure.started_ns) or whole
-    planned = plan.faults or ()
-    others = [fault for fault, index in zip(kept, window.fault_indexes, strict=True) if planned[index].after is None]
-    triggered = [
-        (planned[index], after) for index in window.fault_indexes if (after := planned[index].after) is not None
-    ]
-    for count in COUNTS if triggered else ():
-        recounted = [replace(fault, after=replace(after, count=min(count, after.count))) for fault, after in triggered]
-        yield edits.with_faults(smaller, [*others, *recounted])
+    window_plan = _cut_out_window(failure, window, ops)
+    all_pinned = failure.with_fixed_times().faults or ()
+    pinned = {index: _move_into_window(all_pinned[index], window) for index in window.fault_indexes}
+    with_fixed_times = edits.with_faults(window_plan, list(pinned.values()))
+    yield edits.close_gaps(with_fixed_times, failure.started_ns) or with_fixed_times
+
+    all_planned = failure.exact.faults or ()
+    untriggered = []
+    triggered = []
+    for index in window.fault_indexes:
+        fault = all_planned[index]
+        if fault.after is None:
+            untriggered.append(pinned[index])
+        else:
+            triggered.append((fault, fault.after))
+    if not triggered:
+        return
+    for count in TRIGGER_COUNTS:
+        faults = list(untriggered)
+        for fault, trigger in triggered:
+            earlier_trigger = replace(trigger, count=min(count, trigger.count))
+            faults.append(replace(fault, after=earlier_trigger))
+        yield edits.with_faults(window_plan, faults)
+
+
+def _cut_out_window(failure: FailingRun, window: _TimeWindow, ops: Sequence[PlannedOp]) -> Plan:
+    """Return a plan with these operations whose main phase is the window. The caller replaces its faults."""
+    moved = [_move_into_window(op, window) if op.phase == "main" else op for op in ops]
+    plan = edits.shorten_quiet(edits.with_operations(failure.exact, moved))
+    plan = replace(plan, time_limit_s=round(window.to_s - window.from_s + edits.SLACK_S, 3))
+    if window.from_s == 0:
+        return plan
+    return draws.with_gaps(plan, [(window.from_s, window.from_s)], failure.started_ns)
+
+
+def _move_into_window(element: _Element, window: _TimeWindow) -> _Element:
+    """Count the element's time from the start of the window."""
+    return replace(element, at_s=round(max(0.0, element.at_s - window.from_s), 9))
 
 
 def _contains(window: _TimeWindow, op: PlannedOp) -> bool:
@@ -150,14 +209,21 @@ def _contains(window: _TimeWindow, op: PlannedOp) -> bool:
 def _select_witness(failure: FailingRun, window: _TimeWindow) -> list[PlannedOp]:
     """Select the witness, if it has several operations and the window contains them all."""
     ops = list(failure.witness)
-    return ops if len(ops) > 1 and all(_contains(window, op) for op in ops) else []
+    if len(ops) > 1 and all(_contains(window, op) for op in ops):
+        return ops
+    return []
 
 
 def _select_by_keys(failure: FailingRun, window: _TimeWindow) -> list[PlannedOp]:
     keys = {op.key for op in failure.witness if isinstance(op.key, str | int)}
-    return [op for op in _select_all(failure, window) if op.key in keys] if keys else []
+    if not keys:
+        return []
+    return [op for op in _select_all(failure, window) if op.key in keys]
 
 
 def _select_all(failure: FailingRun, window: _TimeWindow) -> list[PlannedOp]:
-    ops = (op for op in edits.operations(failure.exact) if _contains(window, op))
-    return [op for op in ops if op.phase == "final" or any(start <= op.at_s <= end for start, end in window.near)]
+    return [op for op in edits.list_operations(failure.exact) if _contains(window, op) and _is_near(window, op)]
+
+
+def _is_near(window: _TimeWindow, op: PlannedOp) -> bool:
+    return op.phase == "final" or any(start_s <= op.at_s <= stop_s for start_s, stop_s in window.near)

@@ -25,6 +25,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from msgspec.structs import replace
+
 from splitbrain.checkers.evidence import SUCCESSES_MIN
 from splitbrain.harness.base.errors import InfrastructureError, UsageError
 from splitbrain.harness.history.verdict import FAILED
@@ -35,7 +37,7 @@ from splitbrain.harness.randomness.streams import Random, Streams
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import Test, resolve
-from splitbrain.harness.shrink.edits import replace, unit_s, with_faults
+from splitbrain.harness.shrink.edits import unit_s, with_faults
 
 STRIKES: Final = ("kill", "power")
 CUT: Final = "partition"

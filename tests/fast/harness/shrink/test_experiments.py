@@ -12,7 +12,7 @@ from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, Trigger
-from splitbrain.harness.shrink.experiments import Count, Experiments, TrialOutcome, describe_control
+from splitbrain.harness.shrink.experiments import Experiments, TrialCount, TrialOutcome, describe_control
 from splitbrain.harness.shrink.suspects import (
     Excerpt,
     Suspect,
@@ -101,14 +101,18 @@ def test_a_smaller_plan_that_failed_only_once_gives_way_to_one_that_fails_often(
 @pytest.mark.parametrize(
     ("control", "is_certain", "expected"),
     [
-        (Count(runs=8), True, "Needs a kill; 0 of 8 runs fail without it."),
-        (Count(runs=2), False, "May need a kill; 0 of 2 runs fail without it."),
-        (Count(), False, "May need a kill; no run was made without it."),
-        (Count(runs=6, failures=1), False, "It also fails without a kill, in 1 of 6 runs."),
-        (Count(runs=8, others=2), True, "Needs a kill; without it, 0 of 8 runs show this anomaly, and 2 show another."),
+        (TrialCount(runs=8), True, "Needs a kill; 0 of 8 runs fail without it."),
+        (TrialCount(runs=2), False, "May need a kill; 0 of 2 runs fail without it."),
+        (TrialCount(), False, "May need a kill; no run was made without it."),
+        (TrialCount(runs=6, failures=1), False, "It also fails without a kill, in 1 of 6 runs."),
+        (
+            TrialCount(runs=8, others=2),
+            True,
+            "Needs a kill; without it, 0 of 8 runs show this anomaly, and 2 show another.",
+        ),
     ],
 )
-def test_a_sentence_claims_no_more_than_its_controls_show(control: Count, is_certain: bool, expected: str) -> None:
+def test_a_sentence_claims_no_more_than_its_controls_show(control: TrialCount, is_certain: bool, expected: str) -> None:
     assert describe_control("a kill", control, is_certain=is_certain) == expected
 
 

@@ -12,7 +12,7 @@ from splitbrain.harness.shrink import draws, edits
 from splitbrain.harness.shrink.deletion import delete_all
 from splitbrain.harness.shrink.failure import FailingRun
 from splitbrain.harness.shrink.shrinker import shrink
-from splitbrain.harness.shrink.window_passes import guesses
+from splitbrain.harness.shrink.window_passes import generate_guesses
 
 
 def trials_of(fails):
@@ -114,7 +114,7 @@ def test_keys_and_values_are_renamed_consistently():
         PlannedOp(f="cas", key="k9", value=[70, 71]),
         PlannedOp(f="write", key="k4", value=71),
     )
-    (renamed,) = edits.simpler(Plan(operations=ops, faults=(), time_limit_s=0.05, quiet_s=0, concurrency=1))
+    (renamed,) = edits.generate_simpler(Plan(operations=ops, faults=(), time_limit_s=0.05, quiet_s=0, concurrency=1))
     assert [(op.key, op.value) for op in renamed.operations] == [("k0", 1), ("k0", [1, 2]), ("k1", 2)]
 
 
@@ -133,7 +133,7 @@ def large_failure():
 
 
 def test_guesses_are_short_windows_around_the_witness():
-    plans = list(islice(guesses(large_failure()), 60))
+    plans = list(islice(generate_guesses(large_failure()), 60))
     assert {len(plan.faults) for plan in plans} == {0, 1, 2, 3, 4}
     assert {len(plan.operations) for plan in plans if not plan.faults} >= {2}
     for plan in plans:
@@ -148,7 +148,9 @@ def test_a_guess_replaces_a_trigger_by_its_time_or_by_a_smaller_count():
     plan = msgspec.structs.replace(failure.exact, faults=(waiting,))
     (fault,) = FailingRun(plan, failure.witness, (1.05,), (("n2",),)).with_fixed_times().faults
     assert (fault.after, fault.at_s, fault.target) == (None, 1.05, "n2")
-    schedules = {guess.faults for guess in islice(guesses(FailingRun(plan, failure.witness, (1.05,), (("n2",),))), 80)}
+    schedules = {
+        guess.faults for guess in islice(generate_guesses(FailingRun(plan, failure.witness, (1.05,), (("n2",),))), 80)
+    }
     counts = {fault.after.count for faults in schedules for fault in faults if fault.after is not None}
     assert counts == {1, 2, 3, 5, 8, 13} and any(fault.after is None for faults in schedules for fault in faults)
 
@@ -196,7 +198,7 @@ def test_a_pause_is_shortened_once_whatever_rounding_leaves():
         plan = remembering(Plan(nodes=3, operations=tuple(ops), faults=(), options={"election_timeout_ms": 60}))
         for _ in range(3):
             plan = edits.close_gaps(plan, 5) or plan
-            (rounded,) = [other for other in edits.simpler(plan) if other.world == plan.world][-1:] or [plan]
+            (rounded,) = [other for other in edits.generate_simpler(plan) if other.world == plan.world][-1:] or [plan]
             assert edits.close_gaps(plan, 5) is None and edits.close_gaps(rounded, 5) is None
             plan = rounded
 
@@ -215,7 +217,7 @@ def test_a_later_start_drops_earlier_events_and_keeps_the_random_draws():
 def test_denser_is_twice_as_fast_until_it_is_short():
     plan = large_plan()
     rounds = 0
-    while (denser := edits.denser(plan)) is not None:
+    while (denser := edits.halve_start_times(plan)) is not None:
         assert edits.end_s(denser) < edits.end_s(plan) and denser.time_limit_s <= plan.time_limit_s
         plan = denser
         rounds = rounds + 1
@@ -225,9 +227,9 @@ def test_denser_is_twice_as_fast_until_it_is_short():
 
 def test_streams_and_draws_can_be_forgotten_one_by_one():
     plan = remembering(large_plan(), "network/n1>n2@5.0=ff 9.0=1 node/n1@7.0=3")
-    assert draws.streams(plan) == ["network/n1>n2", "node/n1"] and len(draws.draws(plan)) == 3
+    assert draws.list_streams(plan) == ["network/n1>n2", "node/n1"] and len(draws.list_draws(plan)) == 3
     assert draws.with_streams(plan, ["node/n1"]).world["remembered"] == "node/n1@7.0=3"
-    fewer = draws.with_draws(plan, [draw for draw in draws.draws(plan) if draw[1] != (9, 0)])
+    fewer = draws.with_draws(plan, [draw for draw in draws.list_draws(plan) if draw[1] != (9, 0)])
     assert fewer.world["remembered"] == "network/n1>n2@5.0=ff node/n1@7.0=3"
     assert draws.without_memory(fewer).world == large_plan().world
 
@@ -240,7 +242,7 @@ def test_a_failure_that_depends_on_two_draws_is_shrunk_to_those_two():
 
     def failure(plan):
         if draws.is_remembering(plan):
-            return FailingRun(plan, memory=noted) if needed <= set(draws.draws(plan)) else None
+            return FailingRun(plan, memory=noted) if needed <= set(draws.list_draws(plan)) else None
         return FailingRun(plan, memory=noted) if plan.operations == whole.operations and plan.seed == 0 else None
 
     shrunk = shrink(whole, lambda plans: [failure(plan) for plan in plans], FakeClock(), budget_s=60)
