@@ -99,8 +99,8 @@ docs: develop ## build the site into build/site; a broken link is an error
 reference: setup ## write the reference pages that come from the code
 	$(BIN)/python docs/reference/make.py
 
-pictures: develop ## take the pictures of the README from the page of a real run; needs Chromium
-	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/images/make.py
+pictures: develop ## take the pictures of the README and the tutorial from real runs (ONLY=demo); needs Chromium
+	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/images/make.py "$(ONLY)"
 
 lock: develop ## update the lock files from pyproject.toml, keeping versions if possible (LOCK=--upgrade upgrades all)
 	@$(BIN)/python -c 'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["build-system"]["requires"], sep="\n")' \

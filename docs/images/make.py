@@ -1,37 +1,113 @@
-"""Takes the pictures of the README from the page of a real run: `make pictures`.
+"""Takes the pictures of the README and the tutorial from the pages of real runs: `make pictures`.
 
-The run is the second one of `make demo`. Chromium has to be installed.
+Each function below types the commands of one page of the tutorial in an empty folder. All need Chromium, `etcd` needs a
+Docker engine, and the last three need network namespaces. `make pictures ONLY=demo` runs only that function.
 """
 
 from __future__ import annotations
 
+import os
+import shlex
 import shutil
 import subprocess
 import sys
 import tempfile
+from fnmatch import fnmatch
 from pathlib import Path
+from typing import Literal
 
 from playwright.sync_api import sync_playwright
 
 HERE = Path(__file__).parent
-RUN = ("--nemesis", "partition", "--target", "leader", "--replication", "async", "--seed", "11")
+EXAMPLES = HERE.parent.parent / "examples"
 WIDTH = 1280
-HEIGHT = 590
+DRAWING_MS = 1000  # the page's scripts draw the timeline after it has loaded
+
+SERVER = "python3 examples/any-language/store.py {node} {port} {peers} {data}"
+CLIENT = "python3 examples/any-language/client.py"
+OWN_SERVER = f"--server '{SERVER}' --client '{CLIENT}'"
 
 
-def main() -> None:
-    """Run the test, open its page, and write `report-light.png` and `report-dark.png`."""
-    with tempfile.TemporaryDirectory() as store, sync_playwright() as playwright:
-        subprocess.run([shutil.which("splitbrain") or "splitbrain", "run", *RUN, "--store", store], check=False)  # noqa: S603
+def run_splitbrain(arguments: str, folder: Path, *, exit_code: int, is_fixed: bool = False) -> None:
+    """Run a command, and stop unless it ends as the tutorial says. `is_fixed` removes the example store's bug."""
+    environment = dict(os.environ)
+    if is_fixed:
+        environment["FIXED"] = "1"
+    command = ["splitbrain", *shlex.split(arguments)]
+    finished = subprocess.run(command, cwd=folder, env=environment, check=False)  # noqa: S603
+    if finished.returncode != exit_code:
+        sys.exit(f"`splitbrain {arguments}` exited with {finished.returncode}, not with {exit_code}.")
+
+
+def photograph(
+    html: Path, name: str, *, height: int, heading: str = "", scheme: Literal["light", "dark"] = "light"
+) -> None:
+    """Write `name`.png: `height` pixels of a page, from its top or from a heading."""
+    with sync_playwright() as playwright:
         chromium = shutil.which("chromium") or shutil.which("google-chrome")
         browser = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
-        for scheme in ("light", "dark"):
-            page = browser.new_page(viewport={"width": WIDTH, "height": HEIGHT}, color_scheme=scheme)
-            page.goto((Path(store) / "latest" / "report.html").as_uri())
-            page.wait_for_timeout(1000)
-            page.screenshot(path=HERE / f"report-{scheme}.png")
+        page = browser.new_page(viewport={"width": WIDTH, "height": height}, color_scheme=scheme)
+        page.goto(html.as_uri())
+        if heading:
+            page.get_by_role("heading", name=heading).first.evaluate("heading => heading.scrollIntoView()")
+        page.wait_for_timeout(DRAWING_MS)
+        page.screenshot(path=HERE / f"{name}.png")
         browser.close()
 
 
+def picture_demo(folder: Path) -> None:
+    """The second run of `make demo`."""
+    run_splitbrain("run --nemesis partition --target leader --replication async --seed 11", folder, exit_code=1)
+    report = folder / "store/latest/report.html"
+    photograph(report, "report-light", height=590)
+    photograph(report, "report-dark", height=590, scheme="dark")
+    photograph(report, "timeline", height=590, heading="Timeline")
+
+
+def picture_etcd(folder: Path) -> None:
+    """A stale read from etcd."""
+    run_splitbrain("run etcd --read serializable --nemesis partition --time-limit 15", folder, exit_code=1)
+    photograph(folder / "store/latest/report.html", "etcd", height=590)
+
+
+def picture_server(folder: Path) -> None:
+    """The example store without faults."""
+    run_splitbrain(f"run {OWN_SERVER} --nemesis none --time-limit 5", folder, exit_code=0)
+    photograph(folder / "store/latest/report.html", "your-server", height=450)
+
+
+def picture_hunt(folder: Path) -> None:
+    """A hunt that finds the bug of the example store."""
+    run_splitbrain(f"hunt {OWN_SERVER} --promises linearizability,durability", folder, exit_code=1)
+    photograph(folder / "store/hunt/latest/hunt.html", "hunt", height=765)
+
+
+def picture_nightly(folder: Path) -> None:
+    """A night without that bug, and then one with it."""
+    night = "nightly examples/nightly-own-server.toml --store nightly-store"
+    run_splitbrain(night, folder, exit_code=0, is_fixed=True)
+    run_splitbrain(night, folder, exit_code=1)
+    photograph(folder / "nightly-store/nights/latest.html", "nightly", height=668)
+
+
+PICTURES = {
+    "demo": picture_demo,
+    "etcd": picture_etcd,
+    "server": picture_server,
+    "hunt": picture_hunt,
+    "nightly": picture_nightly,
+}
+
+
+def main(pattern: str = "*") -> None:
+    """Take the pictures whose names match a shell pattern."""
+    for name, take_picture in PICTURES.items():
+        if fnmatch(name, pattern):
+            with tempfile.TemporaryDirectory() as temporary:
+                folder = Path(temporary)
+                shutil.copytree(EXAMPLES, folder / "examples")
+                take_picture(folder)
+
+
 if __name__ == "__main__":
-    sys.exit(main())
+    main(*sys.argv[1:])
