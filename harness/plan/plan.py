@@ -73,7 +73,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         stop_on_violation: whether the main phase ends as soon as a streaming checker finds a violation.
         watch_files: whether to count the servers' renames, syncs, truncations and deletions, even without crash points.
         thresholds: the required availability.
-        world: on `sim`, the simulation settings that differ from the defaults (docs/explanation/simulation-world.md).
+        world: on `sim`, the simulation settings that differ from the defaults (docs/reference/simulation-world.md).
     """
 
     system: str = "leader-follower"
