@@ -1,4 +1,4 @@
-"""docs/how-to/reading-a-report.md and the page's own help describe all pictures, keys and filters correctly."""
+"""What the documents and the page's own help say of pictures, keys and filters is true and complete."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from splitbrain.reports.html.page import FILTERS
 from tests.support import ROOT
 
 PAGE = (ROOT / "docs" / "how-to" / "reading-a-report.md").read_text(encoding="utf-8")
+REFERENCE = (ROOT / "docs" / "reference" / "reports.md").read_text(encoding="utf-8")
 ASSETS = ROOT / "reports" / "html" / "assets"
 
 
@@ -35,7 +36,7 @@ def test_every_filter_is_explained() -> None:
     assert len(names) == 14
     shown = " ".join(filter for filter, _ in FILTERS)
     for name in names:
-        assert f"`{name}:" in PAGE, f"docs lack {name}:"
+        assert f"`{name}:" in REFERENCE, f"docs lack {name}:"
         assert f"{name}:" in shown, f"the help lacks {name}:"
 
 
@@ -46,4 +47,4 @@ def test_every_key_is_explained() -> None:
     )
     keys = set(re.findall(r'\["([^"]+)", "[^"]+", (?:\(|\w)', actions))
     assert {"w", "n", "N", "0", "?", "/", "m", "]"} <= keys
-    assert {key for key in keys if f"`{key}`" not in PAGE and not key.isupper()} == set()
+    assert {key for key in keys if f"`{key}`" not in REFERENCE and not key.isupper()} == set()

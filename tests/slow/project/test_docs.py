@@ -79,7 +79,8 @@ def options(tickets: Path) -> set[str]:
 MADE_UP = {
     Path("docs/how-to/writing-a-workload.md"): {"--counters"},
     Path("docs/how-to/test-your-system.md"): {"--password"},  # an option of the reader's own client
-    Path("docs/reference/histories.md"): {"--consistency-models", "--expected-consistency-model"},  # Jepsen's
+    Path("docs/reference/own-server.md"): {"--password"},
+    Path("docs/reference/other-formats.md"): {"--consistency-models", "--expected-consistency-model"},  # Jepsen's
 }
 
 
