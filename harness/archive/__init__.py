@@ -1,10 +1,10 @@
-"""What all runs of a store came to, for questions about more than one of them: is this failure new?
+"""Stores runs, and answers questions about many of them, such as: is this failure new?
 
 | file | holds |
 |---|---|
 | `store.py` | one directory per run, each file written atomically |
 | `record.py` | `Record`: one run in a few hundred bytes |
-| `index.py` | `store/index.jsonl`, a line per run, and how it is made again from the run directories |
+| `index.py` | `store/index.jsonl`, a line per run, and how it is rebuilt from the run directories |
 | `triage.py` | which findings are new, open, flaky, known, resolved or untested |
 | `pruning.py` | which runs are removed to keep a store small |
 | `merging.py` | how the stores of several CI jobs become one night |
@@ -12,4 +12,5 @@
 | `jobs.py` | what the store of one job holds, and which jobs earlier summaries counted |
 | `evidence.py` | the evidence that a clean night needs, and the gaps in it |
 | `marks.py` | `known.toml`: findings that somebody marked as known |
+| `trust.py` | which commands the user has run, so that a stranger's stored run starts no others |
 """

@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Final, Literal, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from splitbrain.harness.archive.index import RECORD
 from splitbrain.harness.archive.jobs import CountedJob, Job
@@ -36,8 +36,8 @@ class NightGap:
     """Evidence that a night lacks.
 
     Attributes:
-        state: What became of it.
-        subject: What it is, by name: "job jobs/kill".
+        state: What is wrong with the subject.
+        subject: The job, shard or run, by name: "job jobs/kill".
         detail: A sentence about what is not shown, or what to do.
         job: The name of the job that it belongs to; "" if that is not there.
         exit_code: The summary's exit code is at least as urgent as this.
@@ -51,7 +51,7 @@ class NightGap:
 
     @property
     def clause(self) -> str:
-        """ "job jobs/kill is missing"."""
+        """The gap in a few words, such as "job jobs/kill is missing"."""
         verb = "has" if self.state == "failed" else "is"
         return f"{self.subject} {verb} {self.state}"
 
@@ -85,18 +85,21 @@ class _ShardAttempt(NamedTuple):
 
     @property
     def name(self) -> str:
-        shard = f" (shard {self.receipt.number}/{self.receipt.count})" if self.receipt.count > 1 else ""
-        return f"job {self.job.name}{shard}"
+        if self.receipt.count > 1:
+            return f"job {self.job.name} (shard {self.receipt.number}/{self.receipt.count})"
+        return f"job {self.job.name}"
 
 
 def _find_campaigns(evidence: NightEvidence) -> list[list[_ShardAttempt]]:
-    """For each campaign that no later one replaces, the last attempt at each of its shards."""
+    """For each campaign that no later one replaces, list the last attempt at each of its shards."""
     attempts = [_ShardAttempt(job, receipt) for job in evidence.jobs for receipt in job.receipts.values()]
     last: dict[tuple[str, int], dict[int, _ShardAttempt]] = {}
     for attempt in sorted(attempts, key=lambda attempt: attempt.receipt.began):
         last.setdefault(attempt.receipt.whole, {})[attempt.receipt.number] = attempt
 
-    campaigns = [[by_number[number] for number in sorted(by_number)] for by_number in last.values()]
+    campaigns = []
+    for by_number in last.values():
+        campaigns.append([by_number[number] for number in sorted(by_number)])
     campaigns.sort(key=lambda shards: max(shard.receipt.began for shard in shards))
     current = []
     for position, shards in enumerate(campaigns):
@@ -122,7 +125,7 @@ def _need_every_job(evidence: NightEvidence) -> Iterator[NightGap]:
         yield NightGap("missing", f"job {absent.name}", f"Earlier nights had it test {tested}. {advice}")
     for job in evidence.jobs:
         if not job.folders:
-            yield NightGap("missing", f"job {job.name}", "Its store holds no run.", job.name)
+            yield NightGap("missing", f"job {job.name}", "Its store holds no run.", job=job.name)
     names = [*(job.name for job in evidence.jobs), *evidence.stale]
     if len(names) < evidence.expected_jobs:
         detail = f"Only {len(names)} of {evidence.expected_jobs} jobs left a store: {name_some(names, NAMED_MAX)}."
@@ -131,7 +134,7 @@ def _need_every_job(evidence: NightEvidence) -> Iterator[NightGap]:
 
 def _need_fresh_jobs(evidence: NightEvidence) -> Iterator[NightGap]:
     for name, reason in evidence.stale.items():
-        yield NightGap("stale", f"job {name}", reason, name)
+        yield NightGap("stale", f"job {name}", reason, job=name)
 
 
 def _need_every_shard(evidence: NightEvidence) -> Iterator[NightGap]:
@@ -151,7 +154,7 @@ def _need_every_plan(evidence: NightEvidence) -> Iterator[NightGap]:
         planned = {receipt.night for receipt in job.receipts.values()}
         if any(record.night and record.night not in planned for record in job.records):
             detail = "Without its receipt, nothing says that all its runs are here."
-            yield NightGap("missing", f"the plan of job {job.name}", detail, job.name)
+            yield NightGap("missing", f"the plan of job {job.name}", detail, job=job.name)
 
 
 def _need_every_shard_to_pass(evidence: NightEvidence) -> Iterator[NightGap]:
@@ -160,16 +163,16 @@ def _need_every_shard_to_pass(evidence: NightEvidence) -> Iterator[NightGap]:
             job, receipt = shard
             if not receipt.is_complete:
                 detail = "It was interrupted or killed, it failed, or it is still running."
-                yield NightGap("unfinished", shard.name, detail + _describe_unmade(job, receipt), job.name)
+                yield NightGap("unfinished", shard.name, detail + _describe_unmade(job, receipt), job=job.name)
             code = _count_code(receipt, excuses_findings=evidence.excuses_findings)
             # What an unfinished shard left undecided needs no second gap.
             if code != 0 and (receipt.is_complete or code != 2):
                 detail = f"It {MEANINGS[code]}, and exited with {receipt.exit_code}."
-                yield NightGap("failed", shard.name, detail, job.name, exit_code=code)
+                yield NightGap("failed", shard.name, detail, job=job.name, exit_code=code)
 
 
 def _count_code(receipt: Receipt, *, excuses_findings: bool) -> Literal[0, 1, 2, 255]:
-    """What the exit code of a shard counts as in the summary."""
+    """Return what the exit code of a shard counts as in the summary. A provisional code counts as 0."""
     is_final = receipt.exit_code not in receipt.provisional_codes
     if receipt.exit_code == 0:
         return 0
@@ -180,21 +183,27 @@ def _count_code(receipt: Receipt, *, excuses_findings: bool) -> Literal[0, 1, 2,
     # The findings of a campaign that is not divided are in its records.
     if is_final and receipt.count > 1 and not excuses_findings:
         return 1
-    return 255 if receipt.failed_runs and 255 not in receipt.provisional_codes else 0  # the 1 has hidden these runs
+    if receipt.failed_runs and 255 not in receipt.provisional_codes:
+        return 255  # the exit code 1 has hidden these runs
+    return 0
 
 
 def _need_every_run_that_was_made(evidence: NightEvidence) -> Iterator[NightGap]:
     for job in evidence.jobs:
         folders = job.folders
         for receipt in job.receipts.values():
-            for run in receipt.made if receipt.is_complete else ():
+            if not receipt.is_complete:
+                continue
+            for run in receipt.made:
                 if run not in folders:
                     detail = f"The job made it, but it is gone.{_describe_unmade(job, receipt)}"
-                    yield NightGap("missing", f"run {job.store / run}", detail, job.name)
+                    yield NightGap("missing", f"run {job.store / run}", detail, job=job.name)
 
 
 def _describe_unmade(job: Job, receipt: Receipt) -> str:
-    made = Counter((", ".join(each.combination), each.seed) for each in job.records if each.night == receipt.night)
+    """Name the planned runs that have no result, in a sentence that begins with a blank; "" if there are none."""
+    records = [record for record in job.records if record.night == receipt.night]
+    made = Counter((", ".join(record.combination), record.seed) for record in records)
     unmade = Counter[tuple[str, int | None]](receipt.planned) - made
     if not unmade:
         return ""
@@ -207,16 +216,17 @@ def _need_a_record_of_every_run(evidence: NightEvidence) -> Iterator[NightGap]:
         for folder in job.unreadable:
             run = Run(job.store / folder)
             if folder.startswith(f"{FAMILY}/"):
-                yield NightGap(
-                    "damaged", f"the plan of job {job.name}", f"{run.path} holds no readable receipt.", job.name
-                )
+                detail = f"{run.path} holds no readable receipt."
+                yield NightGap("damaged", f"the plan of job {job.name}", detail, job=job.name)
             elif _needs_no_record(job, folder):
                 continue
             elif (run.path / RECORD).exists() or run.read_optional("verdict.json"):
-                yield NightGap("damaged", f"run {run.path}", f"Its {RECORD} is missing or cannot be read.", job.name)
+                yield NightGap(
+                    "damaged", f"run {run.path}", f"Its {RECORD} is missing or cannot be read.", job=job.name
+                )
             else:
                 detail = "It has no verdict: it was killed, or it is still running."
-                yield NightGap("unfinished", f"run {run.path}", detail, job.name)
+                yield NightGap("unfinished", f"run {run.path}", detail, job=job.name)
 
 
 def _needs_no_record(job: Job, folder: str) -> bool:
@@ -230,8 +240,15 @@ def _needs_no_record(job: Job, folder: str) -> bool:
         return False
     # The run of a worker that died is made again.
     plan = run.read_optional("plan.json")
-    later = [each for each in job.records if each.run[:-7] >= folder[:-7]]  # without the random end of the names
-    return bool(plan) and any(Run(job.store / each.run).read_optional("plan.json") == plan for each in later)
+    if not plan:
+        return False
+    later = [record for record in job.records if _strip_random_id(record.run) >= _strip_random_id(folder)]
+    return any(Run(job.store / record.run).read_optional("plan.json") == plan for record in later)
+
+
+def _strip_random_id(folder: str) -> str:
+    """Turn "etcd-register/20261221T180554-f91103" into "etcd-register/20261221T180554"."""
+    return folder[: -len("-f91103")]
 
 
 def _need_intact_runs(evidence: NightEvidence) -> Iterator[NightGap]:
@@ -242,16 +259,16 @@ def _need_intact_runs(evidence: NightEvidence) -> Iterator[NightGap]:
         for name, records in by_run.items():
             run = Run(job.store / name)
             try:
-                unfinished = _inspect(run, records)
+                unfinished = _explain_unfinished(run, records)
             except UsageError as error:
-                yield NightGap("damaged", f"run {run.path}", str(error).removeprefix(f"{run.path}/"), job.name)
+                yield NightGap("damaged", f"run {run.path}", str(error).removeprefix(f"{run.path}/"), job=job.name)
                 continue
             if unfinished:
-                yield NightGap("unfinished", f"run {run.path}", unfinished, job.name)
+                yield NightGap("unfinished", f"run {run.path}", unfinished, job=job.name)
 
 
-def _inspect(run: Run, records: Sequence[Record]) -> str:
-    """Why a run did not finish; "" if it did.
+def _explain_unfinished(run: Run, records: Sequence[Record]) -> str:
+    """Check the files of a run, and say why it did not finish; "" if it did.
 
     Raises:
         UsageError: Its files do not support its records.
@@ -261,16 +278,16 @@ def _inspect(run: Run, records: Sequence[Record]) -> str:
         raise UsageError(f"A line of its {RECORD} cannot be read.")
     if record.outcome in FAILED or record.failed_runs:
         return record.reason or "It failed."
-    if any(each.outcome == "violation" and not each.findings for each in records):
+    if any(line.outcome == "violation" and not line.findings for line in records):
         raise UsageError("It shows a violation, but its record names no anomaly.")
     if not record.page and not run.file("plan.json").exists():  # --keep has left only the record
         return ""
     if record.kind != "run":
-        page = record.page.partition("#")[0]
+        page, _, _anchor = record.page.partition("#")
         if ".." in page or page.startswith("/") or not run.read_optional(page):
             raise UsageError(f"Its {page} is missing or empty.")
         return ""
-    run.plan()
+    run.plan()  # raises if it is missing or broken
     result = run.result()
     # The record of a scenario says whether it went as written, which may be a violation.
     if result.outcome != record.outcome and SCENARIO not in record.configuration.settings:
@@ -283,9 +300,10 @@ def _inspect(run: Run, records: Sequence[Record]) -> str:
 def _read_history(run: Run) -> None:
     """Read a history to its end, where gzip compares its checksum."""
     path = run.history_path
+    open_file: Callable[..., Any] = gzip.open if path.suffix == ".gz" else open
     size = 0
     try:
-        with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
+        with open_file(path, "rb") as file:
             while chunk := file.read(_CHUNK):
                 size += len(chunk)
     except (OSError, EOFError, zlib.error):
@@ -307,5 +325,5 @@ NEEDS: Final[tuple[Callable[[NightEvidence], Iterator[NightGap]], ...]] = (
 
 
 def find_gaps(evidence: NightEvidence) -> list[NightGap]:
-    """Everything that a clean night needs and this one lacks; jobs come before runs."""
+    """Find everything that a clean night needs and this one lacks; jobs come before runs."""
     return [gap for need in NEEDS for gap in need(evidence)]

@@ -1,6 +1,6 @@
 """The index of a store: `store/index.jsonl`, one line per run.
 
-Every run directory holds its own line in `record.jsonl`. So the index can be made again at any time by joining these
+Every run directory holds its own line in `record.jsonl`. So the index can be rebuilt at any time by joining these
 files, and adding a run appends a few hundred bytes. A run that is judged again appends another line, and
 the last one counts.
 
@@ -26,7 +26,7 @@ from typing import IO, Final
 
 import msgspec
 
-from splitbrain.harness.archive.record import Record
+from splitbrain.harness.archive.record import Record, day_of
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import StoreError
 
@@ -42,22 +42,23 @@ def add(store: Path, records: Sequence[Record]) -> None:
     Raises:
         StoreError: A file cannot be written.
     """
-    lines: dict[str, list[bytes]] = {}
+    by_run: dict[str, list[Record]] = {}
     for record in records:
-        lines.setdefault(record.run, []).append(record.to_line())
-    for run, own in lines.items():
-        Run(store / run).write(RECORD, b"".join(own))
+        by_run.setdefault(record.run, []).append(record)
+    for run, run_records in by_run.items():
+        Run(store / run).write(RECORD, _encode(run_records))
     if not (store / INDEX).exists():
         rebuild(store)
         return
     with _locked(store) as index:
-        if (size := index.seek(0, os.SEEK_END)) and os.pread(index.fileno(), 1, size - 1) != b"\n":
+        size = index.seek(0, os.SEEK_END)
+        if size and os.pread(index.fileno(), 1, size - 1) != b"\n":
             index.write(b"\n")  # a line that was cut off must not swallow the next one
-        index.write(b"".join(line for own in lines.values() for line in own))
+        index.write(b"".join(map(_encode, by_run.values())))
 
 
 def read(store: Path, *, verify: bool = False) -> list[Record]:
-    """All runs, the oldest first. A damaged index is rebuilt, and standard error says so.
+    """Read all runs, the oldest first. A damaged index is rebuilt, and standard error says so.
 
     Args:
         store: The folder of run directories.
@@ -78,9 +79,12 @@ def read(store: Path, *, verify: bool = False) -> list[Record]:
     except OSError as error:
         raise StoreError(f"{store / INDEX}: cannot be read: {error.strerror}.") from error
     records = list(_decode(content))
-    latest = _latest(records)
-    lines = {record.to_line() for record in latest} if verify else set()
-    if len(records) == len(content.splitlines()) and all(record.to_line() in lines for record in _latest(in_folders)):
+    latest = _keep_latest(records)
+    is_intact = len(records) == len(content.splitlines())
+    if is_intact and verify:
+        lines = {record.to_line() for record in latest}
+        is_intact = all(record.to_line() in lines for record in _keep_latest(in_folders))
+    if is_intact:
         return latest
     return _repair(store, records)
 
@@ -90,23 +94,27 @@ def _repair(store: Path, readable: Sequence[Record]) -> list[Record]:
     try:
         with _locked(store) as index:
             index.seek(0)  # read it again: another process may have added to it
-            records = _latest([*_decode(index.read()), *_read_folders(store)])
+            records = _keep_latest([*_decode(index.read()), *_read_folders(store)])
             index.truncate(0)
-            index.write(b"".join(record.to_line() for record in records))
+            index.write(_encode(records))
     except StoreError as error:
         sys.stderr.write(f"The index is damaged, so the run directories were read instead. {error}\n")
-        return _latest([*readable, *_read_folders(store)])
+        return _keep_latest([*readable, *_read_folders(store)])
     sys.stderr.write(f"{store / INDEX} was damaged or incomplete. It was rebuilt from the run directories.\n")
     return records
 
 
 def _read_folders(store: Path) -> list[Record]:
-    return [record for folder in run_folders(store) for record in _decode(_read(Path(folder.path) / RECORD))]
+    records: list[Record] = []
+    for folder in run_folders(store):
+        records += _decode(_read(Path(folder.path) / RECORD))
+    return records
 
 
 def read_run(folder: Path) -> list[Record]:
-    """The records in one run directory. A record that names another directory is left out."""
-    return [record for record in _decode(_read(folder / RECORD)) if record.run == f"{folder.parent.name}/{folder.name}"]
+    """Read the records in one run directory. A record that names another directory is left out."""
+    name = Run(folder).name_in_store
+    return [record for record in _decode(_read(folder / RECORD)) if record.run == name]
 
 
 def rebuild(store: Path) -> int:
@@ -120,7 +128,7 @@ def rebuild(store: Path) -> int:
     with _locked(store) as index:
         records = _read_folders(store)
         index.truncate(0)
-        index.write(b"".join(record.to_line() for record in records))
+        index.write(_encode(records))
         return len({record.run for record in records})
 
 
@@ -131,12 +139,13 @@ def forget_pages(store: Path, runs: Collection[str]) -> None:
         StoreError: A file cannot be written.
     """
     for run in runs:
-        own = _decode(_read(store / run / RECORD))
-        Run(store / run).write(RECORD, b"".join(_without_page(record).to_line() for record in own))
+        run_records = _decode(_read(store / run / RECORD))
+        Run(store / run).write(RECORD, _encode(map(_without_page, run_records)))
     with _locked(store) as index:
         records = list(_decode((store / INDEX).read_bytes()))
+        records = [_without_page(record) if record.run in runs else record for record in records]
         index.truncate(0)
-        index.write(b"".join((_without_page(one) if one.run in runs else one).to_line() for one in records))
+        index.write(_encode(records))
 
 
 def _without_page(record: Record) -> Record:
@@ -144,18 +153,19 @@ def _without_page(record: Record) -> Record:
 
 
 def run_folders(store: Path) -> Iterator[os.DirEntry[str]]:
-    """Every directory `store/<family>/<run>`, links left out."""
-    for family in _folders(store):
-        yield from _folders(family.path)
+    """Yield every directory `store/<family>/<run>`, except links."""
+    for family in _list_subfolders(store):
+        yield from _list_subfolders(family.path)
 
 
-def _folders(folder: str | Path) -> list[os.DirEntry[str]]:
+def _list_subfolders(folder: str | Path) -> list[os.DirEntry[str]]:
     with os.scandir(folder) as entries:
-        return sorted((entry for entry in entries if entry.is_dir(follow_symlinks=False)), key=lambda entry: entry.name)
+        folders = [entry for entry in entries if entry.is_dir(follow_symlinks=False)]
+    return sorted(folders, key=lambda entry: entry.name)
 
 
 def _read(path: Path) -> bytes:
-    """The content of a regular file; empty if there is none. Links are not followed."""
+    """Read a regular file; b"" if there is none. Links are not followed."""
     try:
         with open(path, "rb", opener=_open_regular) as file:
             return file.read()
@@ -174,7 +184,7 @@ def _open_regular(path: str, flags: int) -> int:
 
 @contextlib.contextmanager
 def _locked(store: Path) -> Iterator[IO[bytes]]:
-    """The index, open for appending, while no other process writes to it."""
+    """Open the index for appending, and lock it against all other processes."""
     try:
         with open(store / INDEX, "a+b", opener=_open_regular) as index:
             fcntl.flock(index, fcntl.LOCK_EX)
@@ -183,18 +193,23 @@ def _locked(store: Path) -> Iterator[IO[bytes]]:
         raise StoreError(f"{store / INDEX}: cannot be written: {error.strerror}.") from error
 
 
+def _encode(records: Iterable[Record]) -> bytes:
+    return b"".join(record.to_line() for record in records)
+
+
 def _decode(content: bytes) -> Iterator[Record]:
+    """Yield the records in these lines, and skip the damaged ones."""
     for line in content.splitlines():
         with contextlib.suppress(msgspec.MsgspecError, ValueError, RecursionError):
             record = _DECODER.decode(line)
-            date.fromisoformat(record.date[:10])  # raises for a day that does not exist
+            date.fromisoformat(day_of(record.date))  # raises for a day that does not exist
             # The night becomes a file name, and times are compared with the clock.
             if _NIGHT.fullmatch(record.date) and datetime.fromisoformat(record.at).tzinfo:
                 yield record
 
 
-def _latest(records: Iterable[Record]) -> list[Record]:
-    """One record per run and page, of which a table has one for each row: the last."""
+def _keep_latest(records: Iterable[Record]) -> list[Record]:
+    """Keep the last record of each run, page and combination, and sort them by time. A matrix has one for each row."""
     latest = {(record.run, record.page, *record.combination): record for record in records}
     # Within one second, the seed decides, since the end of a run's name is random. So shards sort as the whole does.
     return sorted(latest.values(), key=lambda record: (record.at, record.seed or 0, record.run))

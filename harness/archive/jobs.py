@@ -21,6 +21,7 @@ from splitbrain.harness.archive.store import Run
 SUMMARIES: Final = "nights/summaries.jsonl"
 _DATED: Final = re.compile(r"\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
 _LONGEST_S: Final = 7 * 86_400
+"""A record's duration counts as at most a week."""
 
 
 @dataclass
@@ -29,8 +30,8 @@ class Job:
 
     Attributes:
         store: The job's store.
-        records: Of its judged runs.
-        receipts: Of its campaigns, by directory.
+        records: The records of its judged runs.
+        receipts: The receipts of its campaigns, by directory.
         unreadable: The directories that have neither.
     """
 
@@ -54,10 +55,10 @@ class Job:
     @property
     def shards(self) -> set[str]:
         """The shares of divided campaigns that it ran, such as "3/20"."""
-        return {f"{each.number}/{each.count}" for each in self.receipts.values() if each.count > 1}
+        return {f"{receipt.number}/{receipt.count}" for receipt in self.receipts.values() if receipt.count > 1}
 
     def find_times(self) -> list[datetime]:
-        """The moments at which it is known to have been at work, in order."""
+        """List the moments at which it is known to have been at work, in order."""
         times = []
         for record in self.records:
             began = datetime.fromisoformat(record.at)
@@ -65,15 +66,18 @@ class Job:
             with suppress(OverflowError):
                 times.append(began + timedelta(seconds=min(record.duration_s, _LONGEST_S)))
         for folder in (*self.receipts, *self.unreadable):
+            timestamp = Path(folder).name[: len("20261221T180554")]
             with suppress(ValueError):
-                times.append(datetime.strptime(Path(folder).name[:15], "%Y%m%dT%H%M%S").replace(tzinfo=UTC))
+                times.append(datetime.strptime(timestamp, "%Y%m%dT%H%M%S").replace(tzinfo=UTC))
         return sorted(times)
 
 
 def list_folders(store: Path) -> list[str]:
-    """The directories of runs, campaigns and receipts in a store."""
+    """List the directories of runs, campaigns and receipts in a store."""
+    if not store.is_dir():
+        return []
     folders = []
-    for entry in index.run_folders(store) if store.is_dir() else ():
+    for entry in index.run_folders(store):
         path = Path(entry.path)
         if _DATED.fullmatch(path.name) or (path / index.RECORD).exists():
             folders.append(f"{path.parent.name}/{path.name}")
@@ -84,9 +88,13 @@ def read_job(store: Path, folders: Iterable[str]) -> Job:
     """Read these directories of a job's store."""
     job = Job(store)
     for folder in folders:
-        if folder.startswith(f"{FAMILY}/") and (receipt := read_receipt(Run(store / folder))):
-            job.receipts[folder] = receipt
-        elif records := index.read_run(store / folder):
+        if folder.startswith(f"{FAMILY}/"):
+            receipt = read_receipt(Run(store / folder))
+            if receipt is not None:
+                job.receipts[folder] = receipt
+                continue
+        records = index.read_run(store / folder)
+        if records:
             job.records += records
         else:
             job.unreadable.append(folder)
@@ -119,7 +127,7 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_summaries(store: Path) -> list[Summary]:
-    """The earlier summaries of a store, the oldest first."""
+    """Read the earlier summaries of a store, the oldest first."""
     summaries = []
     for line in Run(store).read_optional(SUMMARIES).splitlines():
         try:

@@ -42,12 +42,14 @@ class _MarksFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def find_marks(plan: Path | None) -> Path:
-    """The file of marks beside a plan file, if there is one; else that of the current folder."""
-    return plan.parent / KNOWN if plan and (plan.parent / KNOWN).exists() else Path(KNOWN)
+    """Return the file of marks beside a plan file, if there is one; else that of the current folder."""
+    if plan is not None and (plan.parent / KNOWN).exists():
+        return plan.parent / KNOWN
+    return Path(KNOWN)
 
 
 def read_marks(path: Path) -> tuple[KnownFinding, ...]:
-    """The marks of a file; none if it does not exist.
+    """Read the marks of a file; there are none if it does not exist.
 
     Raises:
         UsageError: It is broken.
@@ -72,19 +74,27 @@ def add_mark(path: Path, mark: KnownFinding) -> None:
     marks = read_marks(path)
     if mark.finding in {known.finding for known in marks}:
         raise UsageError(f"{path}: this finding is marked as known already.")
-    fields = [(name, getattr(mark, name)) for name in KnownFinding.__struct_fields__ if getattr(mark, name)]
-    # A JSON string is a TOML string, too, except that TOML wants DEL escaped.
-    lines = [f"{name} = {msgspec.json.encode(text).decode()}".replace("\x7f", "\\u007f") for name, text in fields]
+    table = _format_table(mark)
     try:
         before = path.read_text(encoding="utf-8") if path.exists() else ""
         if not marks and EMPTY_LIST.search(before):  # TOML cannot add to such a list
             before = EMPTY_LIST.sub("", before)
             path.write_text(before, encoding="utf-8")
-        addition = "\n".join([*([""] if before else []), "[[known]]", *lines, ""])
-        msgspec.toml.decode(before + addition)
+        addition = "\n" + table if before else table
+        msgspec.toml.decode(before + addition)  # raises if the file would become invalid
         with path.open("a", encoding="utf-8") as file:
             file.write(addition)
     except msgspec.DecodeError as error:
         raise UsageError(f"{path}: nothing can be added to `known = […]`. Give each mark its own [[known]].") from error
     except OSError as error:
         raise StoreError(f"{path}: cannot be written: {error.strerror}.") from error
+
+
+def _format_table(mark: KnownFinding) -> str:
+    table = "[[known]]\n"
+    for name, text in msgspec.structs.asdict(mark).items():
+        if text:
+            # A JSON string is a TOML string, too, except that TOML wants DEL escaped.
+            quoted = msgspec.json.encode(text).decode().replace("\x7f", "\\u007f")
+            table += f"{name} = {quoted}\n"
+    return table

@@ -27,7 +27,7 @@ from splitbrain.harness.archive.jobs import (
 )
 from splitbrain.harness.archive.marks import KnownFinding
 from splitbrain.harness.archive.receipts import FAMILY
-from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Record, name_night
+from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Record, day_of, name_night
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import StoreError, UsageError
 
@@ -66,24 +66,29 @@ def merge_night(
     """
     earlier = index.read(store, verify=True)
     summaries = read_summaries(store)
-    counted = {folder: each.night for each in summaries for job in each.jobs for folder in job.unindexed}
-    counted |= {record.run: record.date for record in earlier}
+    counted = _collect_counted_folders(earlier, summaries)
     all_jobs = [_read_newest(source, store, counted) for source in dict.fromkeys(sources)]
     if not any(job.folders for job in all_jobs):
         raise UsageError(
             f"There is no judged run in {', '.join(map(str, sources))}. Name the stores that the jobs wrote."
         )
+
+    # A job is fresh if it has something that no summary has counted, and stale if it belongs to an earlier night.
     fresh = [job for job in all_jobs if job.folders - counted.keys()]
     stale = _find_stale(all_jobs, fresh, counted, summaries, pipeline)
     jobs = [job for job in all_jobs if job.name not in stale]
-    if arrived := [job for job in fresh if job.name not in stale]:
-        attempts = [each.night for each in summaries if pipeline and each.pipeline == pipeline]
+    arrived = [job for job in fresh if job.name not in stale]
+    if arrived:
+        attempts = [summary.night for summary in summaries if pipeline and summary.pipeline == pipeline]
         night = _name_night(arrived, earlier, attempts)
-    else:
-        night = max(counted[folder] for job in all_jobs for folder in job.folders if folder in counted)
+    else:  # the summary is being repeated
+        folders = {folder for job in all_jobs for folder in job.folders}
+        night = max(counted[folder] for folder in folders if folder in counted)
     records = _copy_runs(store, jobs, night)
 
-    absent = [] if expected_jobs else _find_absent(all_jobs, [each for each in summaries if each.night != night])
+    absent = []
+    if not expected_jobs:
+        absent = _find_absent(all_jobs, [summary for summary in summaries if summary.night != night])
     findings = {(*record.combination, found.anomaly) for record in records for found in record.findings}
     evidence = NightEvidence(
         jobs,
@@ -94,44 +99,61 @@ def merge_night(
     )
     gaps = find_gaps(evidence)
     if jobs:
-        remembered = [_remember(job, gaps, is_stale=job.name in stale) for job in all_jobs]
+        remembered = [_make_counted_job(job, gaps, is_stale=job.name in stale) for job in all_jobs]
         remembered += [CountedJob(name=job.name, combinations=job.combinations, shards=job.shards) for job in absent]
         summary = Summary(night=night, at=clock.utc_now(), pipeline=pipeline, jobs=tuple(remembered))
         write_summaries(store, [*summaries, summary])
-    return MergedNight(night, records, gaps)
+    return MergedNight(night=night, records=records, gaps=gaps)
+
+
+def _collect_counted_folders(records: Sequence[Record], summaries: Sequence[Summary]) -> dict[str, str]:
+    """Map each directory that a store has counted already to its night."""
+    nights = {}
+    for summary in summaries:
+        for job in summary.jobs:
+            nights |= dict.fromkeys(job.unindexed, summary.night)
+    for record in records:
+        nights[record.run] = record.date
+    return nights
 
 
 def _read_newest(source: Path, store: Path, counted: Mapping[str, str]) -> Job:
-    """What no summary has counted of a job yet; if there is nothing, what the last one did."""
+    """Read what no summary has counted of a job yet. If there is nothing, read what the last summary counted."""
     if source.resolve() == store.resolve():
         raise UsageError(f"{source} is the store to copy into. Name another one with --store.")
     folders = list_folders(source)
-    selected = [folder for folder in folders if folder not in counted]
-    if folders and not selected:
-        last = max(counted[folder] for folder in folders)
-        selected = [folder for folder in folders if counted[folder] == last]
-    job = read_job(source, selected)
-    if all(folder not in counted for folder in selected) and job.folders:
-        # A campaign that was still running at the last summary has made more runs since.
-        nights = {record.night for record in job.records} - {each.night for each in job.receipts.values()} - {""}
-        if nights:
-            before = read_job(source, [folder for folder in folders if folder in counted])
-            job.receipts |= {name: each for name, each in before.receipts.items() if each.night in nights}
-            job.records += [record for record in before.records if record.night in nights]
-        _add_earlier_shards(job, [folder for folder in folders if folder in counted])
+    new_folders = [folder for folder in folders if folder not in counted]
+    old_folders = [folder for folder in folders if folder in counted]
+    if old_folders and not new_folders:
+        last_night = max(counted[folder] for folder in old_folders)
+        return read_job(source, [folder for folder in old_folders if counted[folder] == last_night])
+    job = read_job(source, new_folders)
+    if job.folders:
+        _add_unfinished_campaigns(job, old_folders)
+        _add_earlier_shards(job, old_folders)
     return job
 
 
+def _add_unfinished_campaigns(job: Job, counted: Sequence[str]) -> None:
+    """Add the receipts and earlier runs of campaigns that were still running at the last summary."""
+    nights_with_receipt = {receipt.night for receipt in job.receipts.values()}
+    nights = {record.night for record in job.records if record.night} - nights_with_receipt
+    if nights:
+        before = read_job(job.store, counted)
+        job.receipts |= {name: receipt for name, receipt in before.receipts.items() if receipt.night in nights}
+        job.records += [record for record in before.records if record.night in nights]
+
+
 def _add_earlier_shards(job: Job, counted: Sequence[str]) -> None:
-    """Shards may share a store. One that comes after a summary joins those that the summary has counted."""
+    """Add the shards that a summary has counted, if other shards of their campaign have since used the same store."""
     late = [receipt for receipt in job.receipts.values() if receipt.count > 1]
     if not late:
         return
     receipts = read_job(job.store, [folder for folder in counted if folder.startswith(f"{FAMILY}/")]).receipts
     for name, receipt in receipts.items():
-        siblings = [each for each in late if each.whole == receipt.whole]
-        is_repeated = any(each.number == receipt.number for each in siblings)
-        is_recent = any(each.began - receipt.began <= BETWEEN_NIGHTS for each in siblings)
+        siblings = [late_receipt for late_receipt in late if late_receipt.whole == receipt.whole]
+        is_repeated = any(sibling.number == receipt.number for sibling in siblings)
+        is_recent = any(sibling.began - receipt.began <= BETWEEN_NIGHTS for sibling in siblings)
         if is_recent and not is_repeated:
             lacking = (set(receipt.made) & set(counted)) - job.folders
             job.records += read_job(job.store, sorted(lacking)).records
@@ -141,19 +163,20 @@ def _add_earlier_shards(job: Job, counted: Sequence[str]) -> None:
 def _find_stale(
     jobs: Sequence[Job], fresh: Sequence[Job], counted: Mapping[str, str], summaries: Sequence[Summary], pipeline: str
 ) -> dict[str, str]:
-    """The jobs whose runs belong to an earlier night, each with the reason."""
+    """Find the jobs whose runs belong to an earlier night. Returns the reason for each, by its name."""
     stale = {}
     began = _find_beginning(jobs)
-    nights = {
-        job.name: max(counted[folder] for folder in job.folders) for job in jobs if job.folders and job not in fresh
-    }
+    nights = {}  # for each job that has nothing new, the last night that counted it
+    for job in jobs:
+        if job.folders and job not in fresh:
+            nights[job.name] = max(counted[folder] for folder in job.folders)
     for job in jobs:
         night = nights.get(job.name)
-        counting = [each for each in summaries if each.night == night]
-        if pipeline and any(each.pipeline == pipeline for each in counting):
+        night_summaries = [summary for summary in summaries if summary.night == night]
+        if pipeline and any(summary.pipeline == pipeline for summary in night_summaries):
             continue  # only some jobs of this pipeline were run again
         times = job.find_times()
-        if night is not None and (night < max(nights.values()) or not _goes_on(counting, fresh, pipeline)):
+        if night is not None and (night < max(nights.values()) or not _is_current(night_summaries, fresh, pipeline)):
             stale[job.name] = (
                 f"It has no run since the night of {night}, which has counted its runs. "
                 "If this is another attempt at that night, give both summaries the same --pipeline."
@@ -163,24 +186,31 @@ def _find_stale(
     return stale
 
 
-def _goes_on(summaries: Sequence[Summary], fresh: Sequence[Job], pipeline: str) -> bool:
+def _is_current(summaries: Sequence[Summary], fresh: Sequence[Job], pipeline: str) -> bool:
     """Whether the night of these summaries is still the current one: it is recent, and no job of it has run again."""
     if not summaries or pipeline or clock.utc_now() - summaries[0].at > BETWEEN_NIGHTS:
         return False
     for before in summaries[-1].jobs:
         for job in fresh:
-            # The shards of a campaign test the same combinations.
-            overlap = job.shards & before.shards if job.shards else job.combinations & before.combinations
+            if job.shards:  # all shards of a campaign test the same combinations, so those say nothing
+                overlap = job.shards & before.shards
+            else:
+                overlap = job.combinations & before.combinations
             if before.is_whole and (job.name == before.name or overlap):
                 return False
     return True
 
 
 def _find_beginning(jobs: Sequence[Job]) -> datetime:
-    """When the newest night began: after the last long pause in which no job was at work."""
-    spans = [(times[0], times[-1]) for job in jobs if (times := job.find_times())]
-    began = max((first for first, _ in spans), default=clock.utc_now())
-    for first, last in sorted(spans, key=lambda span: span[1], reverse=True):
+    """Find when the newest night began: after the last long pause in which no job was at work."""
+    spans = []  # (last, first) moment of each job
+    for job in jobs:
+        times = job.find_times()
+        if times:
+            spans.append((times[-1], times[0]))
+    # Go back in time from the job that started last, as long as an earlier job ended shortly before.
+    began = max((first for _, first in spans), default=clock.utc_now())
+    for last, first in sorted(spans, reverse=True):
         if began - last <= BETWEEN_NIGHTS:
             began = min(began, first)
     return began
@@ -193,38 +223,46 @@ def _name_night(fresh: Sequence[Job], earlier: Sequence[Record], attempts: Seque
         return f"{clock.utc_now():%Y-%m-%dT%H%M%S}"
     began = min(datetime.fromisoformat(record.at) for record in records)
     night = name_night(began, {record.combination for record in records}, earlier)
-    if attempts and attempts[-1][:10] != night[:10]:
+    if attempts and day_of(attempts[-1]) != day_of(night):
         # A pipeline that is run again days later repeats its night, so that what was new stays new.
-        last = max([attempts[-1], *(record.date for record in earlier if record.date[:10] == attempts[-1][:10])])
+        same_day = [record.date for record in earlier if day_of(record.date) == day_of(attempts[-1])]
+        last = max([attempts[-1], *same_day])
         return f"{datetime.fromisoformat(last) + timedelta(seconds=1):%Y-%m-%dT%H%M%S}"
     return night
 
 
 def _find_absent(jobs: Sequence[Job], summaries: Sequence[Summary]) -> list[CountedJob]:
-    """The jobs that the last summary of similar jobs expected, and this one lacks.
+    """Find the jobs that the last summary of similar jobs expected, and this one lacks.
 
     A service may name its jobs anew each night, and a user may change what they test. So jobs are absent only if there
     are fewer of them.
     """
     names = {job.name for job in jobs}
     tested = {combination for job in jobs for combination in job.combinations}
-    similar = [each for each in summaries if any(job.combinations & tested for job in each.jobs)]
-    before = [job for job in similar[-1].jobs if job.combinations] if similar else []
+    similar = [summary for summary in summaries if any(job.combinations & tested for job in summary.jobs)]
+    if not similar:
+        return []
+    before = [job for job in similar[-1].jobs if job.combinations]
     if len(jobs) >= len(before):
         return []
     gone = [job for job in before if job.name not in names]
     untested = [job for job in gone if job.combinations - tested]
-    # Other jobs may test the same with other seeds. Whether all shards are here, their receipts say.
-    return untested or [job for job in gone if not job.shards][: len(before) - len(jobs)]
+    if untested:
+        return untested
+    # Other jobs may test the same with other seeds. Missing shards are left out here, since the receipts show them.
+    unsharded = [job for job in gone if not job.shards]
+    return unsharded[: len(before) - len(jobs)]
 
 
-def _remember(job: Job, gaps: Sequence[NightGap], *, is_stale: bool) -> CountedJob:
+def _make_counted_job(job: Job, gaps: Sequence[NightGap], *, is_stale: bool) -> CountedJob:
+    unindexed = () if is_stale else (*job.receipts, *job.unreadable)
+    own_gaps = [gap for gap in gaps if gap.job == job.name]
     return CountedJob(
         name=job.name,
         combinations=frozenset(job.combinations),
         shards=frozenset(job.shards),
-        unindexed=() if is_stale else (*job.receipts, *job.unreadable),
-        is_whole=all(gap.job != job.name or gap.exit_code == 1 for gap in gaps),
+        unindexed=unindexed,
+        is_whole=all(gap.exit_code == 1 for gap in own_gaps),  # a violation is no lack of evidence
     )
 
 

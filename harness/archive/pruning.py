@@ -32,14 +32,16 @@ from splitbrain.harness.archive.record import Record
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import StoreError
 
-_UNITS: Final = {
+Unit = Literal["runs", "days", "bytes"]
+_UNITS: Final[dict[str, tuple[Unit, int]]] = {
     "": ("runs", 1),
     "d": ("days", 1),
     "MB": ("bytes", 10**6),
     "GB": ("bytes", 10**9),
     "TB": ("bytes", 10**12),
 }
-
+_DAYS_MAX: Final = 36_500
+"""A longer time counts as a hundred years, so that subtracting it from today cannot overflow."""
 _RUN: Final = re.compile(r"[^/.][^/]*/\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
 """`<family>/<utc time>-<id>`: what `create_folder` makes."""
 
@@ -49,20 +51,20 @@ class Retention:
     """How much of a store is kept: so many of the newest runs, so many days, or so many bytes."""
 
     number: int
-    unit: Literal["runs", "days", "bytes"]
+    unit: Unit
 
 
 def parse_limit(text: str) -> Retention:
-    """A limit from the command line: 500, 30d, 20GB.
+    """Parse a limit from the command line: 500, 30d, 20GB.
 
     Raises:
-        ArgumentTypeError: It is none.
+        ArgumentTypeError: The text has none of these forms.
     """
     match = re.fullmatch(r"(\d+)\s*(d|MB|GB|TB|)", text, re.ASCII)
     if match is None or not int(match[1]):
         raise argparse.ArgumentTypeError(f"must be days, runs or a size, as in 30d, 500 or 20GB, not {text!r}")
     unit, factor = _UNITS[match[2]]
-    return Retention(int(match[1]) * factor, unit)  # type: ignore[arg-type]  # from the table above
+    return Retention(number=int(match[1]) * factor, unit=unit)
 
 
 def prune(store: Path, limit: Retention, marks: Sequence[KnownFinding], spared: Collection[str] = ()) -> Iterator[str]:
@@ -80,10 +82,10 @@ def prune(store: Path, limit: Retention, marks: Sequence[KnownFinding], spared: 
     records = index.read(store)
     newest = {record.run: record for record in records}  # a batch has several records
     runs = sorted(newest.values(), key=lambda record: (record.at, record.run), reverse=True)
-    kept = {*spared, *_evidence(records[::-1], store, marks)}
+    kept = {*spared, *_find_marked_runs(records[::-1], store, marks)}
     removed: list[str] = []
     try:
-        for run, size in _beyond(runs, store, limit):
+        for run, size in _find_excess(runs, store, limit):
             if run not in kept:
                 _strip(store / run)
                 removed.append(run)
@@ -95,36 +97,40 @@ def prune(store: Path, limit: Retention, marks: Sequence[KnownFinding], spared: 
             index.forget_pages(store, removed)
 
 
-def _beyond(runs: Sequence[Record], store: Path, limit: Retention) -> list[tuple[str, int]]:
-    """Runs beyond the limit that still have files, the oldest first, with their sizes in bytes."""
-    oldest = clock.utc_now() - timedelta(days=min(limit.number, 36_500)) if limit.unit == "days" else None
-    beyond = []
+def _find_excess(runs: Sequence[Record], store: Path, limit: Retention) -> list[tuple[str, int]]:
+    """Of `runs`, newest first, find those beyond the limit. Returns their names and sizes in bytes, oldest first."""
+    now = clock.utc_now()
+    excess = []
     count = 0
-    total = 0
+    total_bytes = 0
     for record in runs:
-        if not (_is_run(store, record.run) and (size := _size(store / record.run))):
+        if not _is_run(store, record.run):
             continue
-        count = count + 1
-        total = total + size
-        if oldest is not None:
-            too_much = datetime.fromisoformat(record.at) < oldest
+        size = _measure_size(store / record.run)
+        if not size:
+            continue  # it was pruned before
+        count += 1
+        total_bytes += size
+        if limit.unit == "days":
+            oldest = now - timedelta(days=min(limit.number, _DAYS_MAX))
+            is_excess = datetime.fromisoformat(record.at) < oldest
+        elif limit.unit == "runs":
+            is_excess = count > limit.number
         else:
-            too_much = (count if limit.unit == "runs" else total) > limit.number
-        if too_much:
-            beyond.append((record.run, size))
-    return beyond[::-1]
+            is_excess = total_bytes > limit.number
+        if is_excess:
+            excess.append((record.run, size))
+    return excess[::-1]
 
 
-def _evidence(runs: Sequence[Record], store: Path, marks: Sequence[KnownFinding]) -> Iterator[str]:
-    """For each mark, the newest run that shows its finding and still has its files."""
+def _find_marked_runs(runs: Sequence[Record], store: Path, marks: Sequence[KnownFinding]) -> Iterator[str]:
+    """For each mark, yield the first of `runs` that shows its finding and still has its files."""
     for mark in marks:
         for record in runs:
-            anomalies = {found.anomaly for found in record.findings}
-            if (
-                record.combination == (mark.configuration, mark.fault)
-                and mark.anomaly in anomalies
-                and _size(store / record.run)
-            ):
+            if record.combination != (mark.configuration, mark.fault):
+                continue
+            shows_anomaly = any(found.anomaly == mark.anomaly for found in record.findings)
+            if shows_anomaly and _measure_size(store / record.run):
                 yield record.run
                 break
 
@@ -132,13 +138,16 @@ def _evidence(runs: Sequence[Record], store: Path, marks: Sequence[KnownFinding]
 def _is_run(store: Path, run: str) -> bool:
     """Whether this names a run directory of the store with a record. An index from elsewhere may name any folder."""
     folder = store / run
-    links = folder.is_symlink() or folder.parent.is_symlink()
-    return _RUN.fullmatch(run) is not None and not links and (folder / index.RECORD).is_file()
+    is_linked = folder.is_symlink() or folder.parent.is_symlink()
+    return _RUN.fullmatch(run) is not None and not is_linked and (folder / index.RECORD).is_file()
 
 
-def _size(folder: Path) -> int:
-    """Bytes of everything in a run directory apart from its record."""
-    total = -sum(path.lstat().st_size for path in [folder / index.RECORD] if path.exists())
+def _measure_size(folder: Path) -> int:
+    """Return the bytes of everything in a run directory apart from its record."""
+    total = 0
+    record = folder / index.RECORD
+    if record.exists():
+        total -= record.lstat().st_size
     for parent, _, names in os.walk(folder):
         for name in names:
             with contextlib.suppress(FileNotFoundError):

@@ -23,7 +23,7 @@ class Receipt(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         campaign: Equal for the shards of one campaign, and only for these.
         series: Equal for campaigns of which a later one replaces an earlier one.
-        began: With microseconds, which order the attempts that the names of their folders do not.
+        began: With microseconds, to order attempts whose folders are named after the same second.
         number, count: As in --shard.
         night: The night of its runs; "" unless it is one.
         planned: For a night: the combination and the seed of each run.
@@ -68,7 +68,7 @@ def write_exit_code(folder: Run, exit_code: int) -> None:
 
 
 def read_receipt(folder: Run) -> Receipt | None:
-    """The receipt in a folder; None if it is missing or damaged."""
+    """Read the receipt in a folder; None if it is missing or damaged."""
     try:
         return msgspec.json.decode(folder.read_optional(RECEIPT), type=Receipt)
     except (msgspec.MsgspecError, UnicodeDecodeError):

@@ -29,7 +29,8 @@ class Found(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         anomaly: Its name: "lost-write".
-        headline: "Acknowledged writes were lost"; text: "856 of 2,923 acknowledged writes are gone".
+        headline: Such as "Acknowledged writes were lost".
+        text: Such as "856 of 2,923 acknowledged writes are gone".
         promised: Whether the configuration promises that this does not happen; None if the system does not say.
         failed: How many runs show it, where the record stands for several.
     """
@@ -45,7 +46,8 @@ class RunConfiguration(msgspec.Struct, frozen=True, omit_defaults=True):
     """What was tested, apart from versions, faults, seeds and the load.
 
     Attributes:
-        system: Without its version; workload, on: as in the plan.
+        system: Its name, without a version.
+        workload, on: As in the plan.
         settings: What differs from the defaults.
     """
 
@@ -56,12 +58,15 @@ class RunConfiguration(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def name(self) -> str:
-        """ "leader-follower / register on sim"."""
-        return " / ".join(filter(None, (self.system, self.workload))) + (f" on {self.on}" if self.on else "")
+        """Such as "leader-follower / register on sim"."""
+        name = " / ".join(part for part in (self.system, self.workload) if part)
+        if self.on:
+            name += f" on {self.on}"
+        return name
 
     @property
     def details(self) -> str:
-        """ "replication async, read follower"; "" for the defaults."""
+        """The settings, such as "replication async, read follower"; "" for the defaults."""
         return format_settings(self.settings)
 
     @property
@@ -76,18 +81,25 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     Attributes:
         run: The run directory, relative to the store.
         at: When it began: ISO 8601, UTC.
-        configuration: What was tested; faults: kinds, sorted; empty for none.
+        configuration: What was tested.
+        outcome: See `Outcome`.
+        faults: The kinds of faults, sorted; empty for none.
         variant: What may differ between the plans of one configuration, such as the version and the load.
-        outcome: See `Outcome`; headline: one sentence; reason: why it proves nothing.
+        headline: The result in one sentence.
+        reason: Why the run proves nothing, if so.
         caveat: What a hunt without a finding left out: "tried 4 of 33 episodes"; else "".
         findings: The kinds of anomaly, the most serious first.
-        runs: How many runs this stands for; decided: how many of them prove something.
+        runs: How many runs this stands for.
+        decided: How many of them prove something.
         failed_runs: How many runs of a batch crashed or hung. `reason` then says why.
-        kind: The command that made it; night: the date of its batch, "" for that of `at`.
+        kind: The command that made it.
+        night: The night of its batch; "" for the date of `at`.
         page: The file in `run` to show; "" once it was removed to save space.
         versions: Of splitbrain, Python and the system, with commits and image digests.
-        operations: How many; ok_share: the share that succeeded.
-        unavailable_s: The longest time without service; p50_ms, p99_ms: latencies.
+        operations: The number of client operations.
+        ok_share: The share of them that succeeded.
+        unavailable_s: The longest time without service.
+        p50_ms, p99_ms: The median latency, and the 99th percentile.
     """
 
     run: str
@@ -118,7 +130,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     @property
     def date(self) -> str:
         """The night that it belongs to: "2026-12-18"."""
-        return self.night or self.at[:10]
+        return self.night or day_of(self.at)
 
     @property
     def fault(self) -> str:
@@ -131,8 +143,17 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         return self.configuration.key, self.fault
 
     def to_line(self) -> bytes:
-        """The record as a line of the index."""
+        """Encode the record as a line of the index."""
         return msgspec.json.encode(self, order="deterministic") + b"\n"
+
+
+def day_of(night: str) -> str:
+    """Return the date that a night's name, or a time in ISO 8601, begins with.
+
+    >>> day_of("2026-12-18T143005")
+    '2026-12-18'
+    """
+    return night[: len("YYYY-MM-DD")]
 
 
 def name_faults(kinds: Iterable[str]) -> str:
@@ -175,4 +196,8 @@ def format_settings(settings: Mapping[str, Setting]) -> str:
 
 
 def _format_setting(value: Setting) -> str:
-    return str(value).lower() if isinstance(value, bool) else f"{value:g}" if isinstance(value, float) else str(value)
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, float):
+        return f"{value:g}"
+    return str(value)

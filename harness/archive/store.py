@@ -75,7 +75,9 @@ class Run:
         """The history: `history.jsonl` during the run, the compressed file afterwards."""
         recorded = self.file(HISTORY)
         packed = self.file(PACKED)
-        return packed if packed.exists() and not recorded.exists() else recorded
+        if packed.exists() and not recorded.exists():
+            return packed
+        return recorded
 
     @property
     def report_path(self) -> Path:
@@ -83,15 +85,17 @@ class Run:
         return self.path / "report.html"
 
     def file(self, name: str) -> Path:
-        """The path of a file or folder in it, which need not exist; `name` may have folders.
+        """Return the path of a file or folder in the run, which need not exist; `name` may have folders.
 
         Raises:
-            UsageError: it is a link, lies behind one, or is neither a file nor a folder.
+            UsageError: It is a link, lies behind one, or is neither a file nor a folder.
         """
         path = self.path
         for part in Path(name).parts:
             path = path / part
-            kind = stat.S_IFMT(path.lstat().st_mode) if os.path.lexists(path) else stat.S_IFREG
+            if not os.path.lexists(path):
+                continue
+            kind = stat.S_IFMT(path.lstat().st_mode)
             if kind == stat.S_IFLNK:
                 raise UsageError(f"{path} is a symbolic link, and no link in a run directory is followed.")
             if kind not in (stat.S_IFREG, stat.S_IFDIR):
@@ -107,36 +111,37 @@ class Run:
 
     def first_log_entry(self) -> dict[str, Any]:
         """Return the first line of log.jsonl: when the run began, and with which versions; {} without one."""
+        first_line, _, _ = self.read_optional("log.jsonl").partition(b"\n")
         try:
-            return msgspec.json.decode(self.read_optional("log.jsonl").partition(b"\n")[0], type=dict[str, Any])
+            return msgspec.json.decode(first_line, type=dict[str, Any])
         except msgspec.MsgspecError:
             return {}
 
     def plan(self) -> Plan:
-        """The stored plan.
+        """Read the stored plan.
 
         Raises:
-            UsageError: there is none, or it is broken.
+            UsageError: There is none, or it is broken.
         """
         return self._decode("plan.json", Plan)
 
     def result(self) -> Result:
-        """The stored verdict.
+        """Read the stored verdict.
 
         Raises:
-            UsageError: there is none, or it is broken.
+            UsageError: There is none, or it is broken.
         """
         return self._decode("verdict.json", Result)
 
     def product(self) -> dict[str, str]:
-        """What exactly was tested: product, version, image and digest; {} where that was not recorded."""
+        """Read what exactly was tested: product, version, image and digest; {} where that was not recorded."""
         try:
             return self._decode("product.json", dict[str, str])
         except UsageError:
             return {}
 
     def client_failures(self) -> str:
-        """The last error that was logged about client programs or the system's file; "" if there is none."""
+        """Return the last error that was logged about client programs or the system's file; "" if there is none."""
         text = self.read_optional("clients.log").decode(errors="replace")
         errors = re.findall(r" ERROR (?:client program|system file): (.*)", text)
         return errors[-1] if errors else ""
@@ -145,7 +150,7 @@ class Run:
         """Write a file atomically; `name` may include folders. A link of that name is replaced, not followed.
 
         Raises:
-            StoreError: naming the file and the reason.
+            StoreError: It names the file and the reason.
         """
         target = self.path / name
         temporary = f".{target.name}.part"
@@ -194,21 +199,25 @@ class Run:
 
     def log(self, event: str, **facts: Any) -> None:
         """Append one line to log.jsonl, with the wall clock. A full disk must not abort the run."""
-        facts = {name: encodable(hide(fact)) if isinstance(fact, str) else fact for name, fact in facts.items()}
-        line = msgspec.json.encode({"at": clock.utc_now().isoformat(timespec="milliseconds"), "event": event, **facts})
+        entry = {"at": clock.utc_now().isoformat(timespec="milliseconds"), "event": event}
+        for name, fact in facts.items():
+            entry[name] = encodable(hide(fact)) if isinstance(fact, str) else fact
+        line = msgspec.json.encode(entry)
         with contextlib.suppress(OSError, UsageError), self.file("log.jsonl").open("ab") as file:
             file.write(line + b"\n")
 
     def durations(self) -> list[tuple[str, float]]:
-        """Every phase and every checker with the seconds that it took, the longest first."""
-        marks: list[tuple[str, datetime]] = []
+        """List every phase and every checker with the seconds that it took, the longest first."""
+        starts: list[tuple[str, datetime]] = []
         with contextlib.suppress(OSError, UsageError, msgspec.MsgspecError, KeyError, ValueError):
             for line in self.file("log.jsonl").read_bytes().splitlines():
                 entry = msgspec.json.decode(line)
                 if entry["event"] in ("phase", "checker", "end"):
-                    marks.append((str(entry.get("name", "")), datetime.fromisoformat(entry["at"])))
-        spans = [(name, (after - at).total_seconds()) for (name, at), (_, after) in pairwise(marks)]
-        return sorted(spans, key=lambda span: -span[1])
+                    starts.append((str(entry.get("name", "")), datetime.fromisoformat(entry["at"])))
+        durations = []
+        for (name, began), (_, next_began) in pairwise(starts):
+            durations.append((name, (next_began - began).total_seconds()))
+        return sorted(durations, key=lambda duration: duration[1], reverse=True)
 
     def _decode(self, name: str, kind: type[T]) -> T:
         file = self.file(name)
@@ -227,7 +236,7 @@ def create_run(store: Path, plan: Plan, run_id: str = "") -> Run:
         run_id: Its name, if a worker has chosen one already.
 
     Raises:
-        StoreError: naming the directory and the reason.
+        StoreError: It names the directory and the reason.
     """
     run = create_folder(store, f"{short_name(plan.system)}-{plan.workload}", run_id)
     run.write("plan.json", plan.to_json())
@@ -240,7 +249,7 @@ def create_folder(store: Path, family: str, run_id: str = "") -> Run:
     """Make a fresh directory `store/<family>/<utc time>-<id>`, and point its family's `latest` at it.
 
     Raises:
-        StoreError: naming the directory and the reason.
+        StoreError: It names the directory and the reason.
     """
     name = run_id or f"{clock.utc_now():%Y%m%dT%H%M%S}-{secrets.token_hex(3)}"
     run = Run(store / family / name)
@@ -253,10 +262,10 @@ def create_folder(store: Path, family: str, run_id: str = "") -> Run:
 
 
 def open_run(path: Path) -> Run:
-    """A run directory that exists.
+    """Open an existing run directory.
 
     Raises:
-        UsageError: it is not one.
+        UsageError: It is not one.
     """
     if not (path / "plan.json").is_file():
         raise UsageError(f"{path} is not a run directory: it has no plan.json.")
@@ -264,13 +273,13 @@ def open_run(path: Path) -> Run:
 
 
 def find_runs(store: Path) -> list[Path]:
-    """The run directories of a store, newest last."""
+    """List the run directories of a store, newest last."""
     folders = [plan.parent for plan in store.glob("*/*/plan.json") if not plan.parent.is_symlink()]
     return sorted(folders, key=lambda folder: folder.name)
 
 
 def latest_run(store: Path) -> Path:
-    """The directory of the run that began last.
+    """Find the directory of the run that began last.
 
     Raises:
         UsageError: The store has no run.
@@ -292,5 +301,5 @@ def _update_link(run: Run, link: Path, target: Path) -> None:
 
 
 def default_store() -> Path:
-    """$SPLITBRAIN_STORE, else ./store."""
+    """Return $SPLITBRAIN_STORE, or else ./store."""
     return Path(os.environ.get("SPLITBRAIN_STORE") or "store")

@@ -1,4 +1,4 @@
-"""Says which findings of a store are new: rules as functions of the records, the marks, and nothing else.
+"""Decides which findings of a store are new. The decision depends only on the records and the marks.
 
 | state | rule |
 |---|---|
@@ -26,7 +26,14 @@ from typing import Final, Literal
 import msgspec
 
 from splitbrain.harness.archive.marks import KnownFinding
-from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Record, RunConfiguration, finding_id, format_settings
+from splitbrain.harness.archive.record import (
+    BETWEEN_NIGHTS,
+    Record,
+    RunConfiguration,
+    day_of,
+    finding_id,
+    format_settings,
+)
 from splitbrain.harness.history.verdict import are_enough_decided
 
 State = Literal["new", "open", "flaky", "untested", "resolved", "known"]
@@ -47,13 +54,16 @@ class Triaged:
 
     Attributes:
         state: See the module docstring.
-        configuration, fault: Where it was found; anomaly: what, "" for an untested combination.
-        headline: In a few words.
-        since: The first night in which it failed, or proved nothing; last: the last such night.
-        failed, runs: How many runs failed of those since it began that prove something, at most 30 nights back.
+        configuration, fault: Where it was found.
+        anomaly: What was found; "" for an untested combination.
+        headline: The finding in a few words.
+        since, last: The first and the last night in which it failed, or proved nothing.
+        failed, runs: It failed in `failed` of the `runs` decided runs since it began, at most 30 nights back.
         tonight: Whether it failed in the newest night.
-        example: The newest run that shows it; good: the newest one before it began that passed.
-        why: Why it is known or untested; link: where to read more.
+        example: The newest run that shows it.
+        good: The newest run that passed before it began.
+        why: Why it is known or untested.
+        link: Where to read more.
         has_returned: Whether it was resolved before it began this time.
     """
 
@@ -91,7 +101,8 @@ class Triage:
     Attributes:
         nights: The nights with runs, oldest first, at most 30.
         findings: By state, then by configuration.
-        records: The runs of these nights; older: those of earlier nights.
+        records: The runs of these nights.
+        older: The runs of earlier nights.
         missing: Dates between them without any run.
         dropped: Combinations of configuration and fault that the night before tested, and the newest did not.
     """
@@ -104,7 +115,7 @@ class Triage:
     older: tuple[Record, ...] = ()
 
     def of(self, *states: str) -> list[Triaged]:
-        """The findings in one of these states."""
+        """Select the findings in one of these states."""
         return [finding for finding in self.findings if finding.state in states]
 
 
@@ -130,7 +141,7 @@ class _RunSeries:
         return bool(self.find_untested(night))
 
     def find_untested(self, night: int) -> list[Record]:
-        """The records of each variant of which most runs proved nothing. One variant is no evidence for another."""
+        """Find the records of each variant whose runs mostly proved nothing. One variant is no evidence for another."""
         by_variant: dict[frozenset[tuple[str, object]], list[Record]] = {}
         for record in self.runs.get(night, ()):
             by_variant.setdefault(frozenset(record.variant.items()), []).append(record)
@@ -142,12 +153,14 @@ class _RunSeries:
                 untested += records
         return untested
 
-    def decided(self, night: int) -> int:
+    def count_decided(self, night: int) -> int:
         return sum(record.decided for record in self.runs.get(night, ()))
 
     def is_resolved(self, failed: int, until: int) -> bool:
         """Whether enough nights after the night `failed`, and before the night `until`, tested it."""
-        tested = [night for night in range(failed + 1, until) if self.decided(night) and not self.is_untested(night)]
+        tested = [
+            night for night in range(failed + 1, until) if self.count_decided(night) and not self.is_untested(night)
+        ]
         return len(tested) >= RESOLVED_AFTER
 
     def repeats(self, first: int, later: int) -> bool:
@@ -155,15 +168,17 @@ class _RunSeries:
         before = self.runs[first][-1]
         after = self.runs[later][0]
         pause = datetime.fromisoformat(after.at) - datetime.fromisoformat(before.at)
-        return after.date[:10] == before.date[:10] or pause < BETWEEN_NIGHTS
+        return day_of(after.date) == day_of(before.date) or pause < BETWEEN_NIGHTS
 
     def add(self, night: int, record: Record) -> None:
         self.runs.setdefault(night, []).append(record)
         for found in record.findings:
             by_allowed = self.failures.setdefault(found.anomaly, {})
-            failures = by_allowed.setdefault(found.promised is False, _Failures(found.headline))
+            is_allowed = found.promised is False
+            failures = by_allowed.setdefault(is_allowed, _Failures(found.headline))
             failures.nights[night] = failures.nights.get(night, 0) + found.failed
-            failures.example, failures.promised = record, found.promised
+            failures.example = record
+            failures.promised = found.promised
 
 
 def triage(records: Iterable[Record], marks: Iterable[KnownFinding] = (), until: str = "9999") -> Triage:
@@ -178,26 +193,31 @@ def triage(records: Iterable[Record], marks: Iterable[KnownFinding] = (), until:
     nights = sorted({record.date for record in past})
     if not nights:
         return Triage()
-    number = {night: place for place, night in enumerate(nights)}
-    combinations: dict[tuple[str, str], _RunSeries] = {}
+    night_numbers = {night: number for number, night in enumerate(nights)}
+    all_series: dict[tuple[str, str], _RunSeries] = {}  # by combination
     for record in past:
-        combinations.setdefault(record.combination, _RunSeries()).add(number[record.date], record)
+        all_series.setdefault(record.combination, _RunSeries()).add(night_numbers[record.date], record)
+
     known = {mark.finding: mark for mark in marks}
-    findings = [
-        finding
-        for key, combination in combinations.items()
-        for finding in _triage_combination(key, combination, nights, known)
-    ]
-    findings.sort(key=lambda one: (STATES.index(one.state), one.configuration.key, one.fault))
     newest = len(nights) - 1
-    shown = nights[-WINDOW:]
+    findings: list[Triaged] = []
+    dropped = []
+    for combination, series in all_series.items():
+        findings += _triage_anomalies(combination, series, nights, known)
+        if series.is_untested(newest):
+            findings.append(_triage_untested(series, nights))
+        if series.count_decided(newest - 1) and not series.runs.get(newest):
+            dropped.append(combination)
+    findings.sort(key=lambda finding: (STATES.index(finding.state), finding.configuration.key, finding.fault))
+
+    window = nights[-WINDOW:]
     return Triage(
-        tuple(shown),
-        tuple(findings),
-        tuple(record for record in past if record.date >= shown[0]),
-        tuple(_dates_between([night[:10] for night in shown])),
-        tuple(key for key, one in combinations.items() if one.decided(newest - 1) and not one.runs.get(newest)),
-        tuple(record for record in past if record.date < shown[0]),
+        nights=tuple(window),
+        findings=tuple(findings),
+        records=tuple(record for record in past if record.date >= window[0]),
+        missing=tuple(_find_missing_days([day_of(night) for night in window])),
+        dropped=tuple(dropped),
+        older=tuple(record for record in past if record.date < window[0]),
     )
 
 
@@ -206,50 +226,67 @@ def _assign_nights(records: Iterable[Record]) -> Iterable[Record]:
     current = ""
     for record in records:
         current = max(current, record.night)
-        joins = not record.night and current.startswith(f"{record.date}T")
-        yield msgspec.structs.replace(record, night=current) if joins else record
+        if not record.night and current.startswith(f"{record.date}T"):
+            yield msgspec.structs.replace(record, night=current)
+        else:
+            yield record
 
 
-def _triage_combination(
-    key: tuple[str, str],
-    combination: _RunSeries,
+def _triage_anomalies(
+    combination: tuple[str, str],
+    series: _RunSeries,
     nights: Sequence[str],
     known: Mapping[tuple[str, str, str], KnownFinding],
 ) -> Iterable[Triaged]:
-    for anomaly, by_allowed in combination.failures.items():
-        mark = known.get((*key, anomaly))
-        found = (_triage_failures(anomaly, failures, combination, nights, mark) for failures in by_allowed.values())
-        if candidates := [finding for finding in found if finding]:
-            # The one that failed last; within a night, an allowed failure must not hide a broken promise.
+    """Yield one finding for each kind of anomaly that a combination showed within the window."""
+    for anomaly, by_allowed in series.failures.items():
+        mark = known.get((*combination, anomaly))
+        candidates = []
+        for failures in by_allowed.values():
+            finding = _triage_failures(anomaly, failures, series, nights, mark)
+            if finding is not None:
+                candidates.append(finding)
+        if candidates:
+            # Take the one that failed last. Within a night, an allowed failure must not hide a broken promise.
             yield max(candidates, key=lambda finding: (finding.last, finding.state in URGENT))
+
+
+def _triage_untested(series: _RunSeries, nights: Sequence[str]) -> Triaged:
+    """Build the finding for a combination that is untested in the newest night."""
     newest = len(nights) - 1
-    if untested := combination.find_untested(newest):
-        begun = newest
-        while combination.is_untested(begun - 1):
-            begun -= 1
-        # By seed, because runs of one second have no order, and shards must give the same summary as the whole.
-        example = max(reversed(untested), key=lambda record: (not record.decided, record.seed or 0))
-        variants = _name_variants(untested, combination.runs[newest])
-        yield Triaged(
-            state="untested",
-            configuration=example.configuration,
-            fault=example.fault,
-            anomaly="",
-            headline="Too little was tested to find more" if example.findings else example.headline,
-            since=nights[begun],
-            last=nights[newest],
-            failed=0,
-            runs=sum(record.runs for record in untested),
-            tonight=True,
-            example=example,
-            why=f"With {variants}: {example.reason}" if variants else example.reason,
-        )
+    untested = series.find_untested(newest)
+    first = newest
+    while series.is_untested(first - 1):
+        first -= 1
+    # Choose by seed, because runs of one second have no order, and shards must give the same summary as the whole.
+    example = max(reversed(untested), key=lambda record: (not record.decided, record.seed or 0))
+    headline = "Too little was tested to find more" if example.findings else example.headline
+    variants = _name_variants(untested, series.runs[newest])
+    why = f"With {variants}: {example.reason}" if variants else example.reason
+    return Triaged(
+        state="untested",
+        configuration=example.configuration,
+        fault=example.fault,
+        anomaly="",
+        headline=headline,
+        since=nights[first],
+        last=nights[newest],
+        failed=0,
+        runs=sum(record.runs for record in untested),
+        tonight=True,
+        example=example,
+        why=why,
+    )
 
 
 def _name_variants(some: Sequence[Record], records: Sequence[Record]) -> str:
-    """What sets some of the records apart from the others: "rate 1"; "" if all are of one variant."""
+    """Say what sets some of the records apart from the others: "rate 1"; "" if all are of one variant."""
     names = {name for record in records for name in record.variant}
-    differing = sorted(name for name in names if len({record.variant.get(name) for record in records}) > 1)
+    differing = []
+    for name in sorted(names):
+        values = {record.variant.get(name) for record in records}
+        if len(values) > 1:
+            differing.append(name)
     variants = set()
     for record in some:
         variants.add(format_settings({name: record.variant.get(name, "by default") for name in differing}))
@@ -257,33 +294,45 @@ def _name_variants(some: Sequence[Record], records: Sequence[Record]) -> str:
 
 
 def _triage_failures(
-    anomaly: str, failures: _Failures, combination: _RunSeries, nights: Sequence[str], mark: KnownFinding | None
+    anomaly: str, failures: _Failures, series: _RunSeries, nights: Sequence[str], mark: KnownFinding | None
 ) -> Triaged | None:
-    """The finding; None if it last failed before the window."""
+    """Decide the state of one finding. Returns None if it last failed before the window."""
     failing = sorted(failures.nights)
     newest = len(nights) - 1
     last = failing[-1]
-    begun = failing[-1]
     if newest - last >= WINDOW or failures.example is None:
         return None
+
+    # Go back to the night in which it began: until a pause of a whole window, or one in which it was resolved.
+    begun = last
     has_returned = False
     for night in reversed(failing):
         if begun - night >= WINDOW:
             break
-        if combination.is_resolved(night, until=begun):
+        if series.is_resolved(night, until=begun):
             has_returned = True
             break
         begun = night
+
     first = max(begun, newest - WINDOW + 1)
     failed = sum(count for night, count in failures.nights.items() if night >= first)
-    runs = sum(combination.decided(night) for night in range(first, last + 1))
+    runs = sum(series.count_decided(night) for night in range(first, last + 1))
+
     state: State = "new"
-    if combination.is_resolved(last, until=newest + 1):
+    if series.is_resolved(last, until=newest + 1):
         state = "resolved"
     elif mark is not None or failures.promised is False:
         state = "known"
-    elif last < newest or not combination.repeats(begun, last):
+    elif last < newest or not series.repeats(begun, last):
         state = "flaky" if failed < runs else "open"
+
+    why = ""
+    link = ""
+    if mark is not None:
+        why = mark.reason
+        link = mark.link
+    elif failures.promised is False:
+        why = "the configuration does not promise it"
     return Triaged(
         state=state,
         configuration=failures.example.configuration,
@@ -296,24 +345,25 @@ def _triage_failures(
         runs=max(runs, failed),
         tonight=last == newest,
         example=failures.example,
-        good=_last_good(combination, begun),
-        why=mark.reason if mark else "the configuration does not promise it" if failures.promised is False else "",
-        link=mark.link if mark else "",
+        good=_find_last_good(series, begun),
+        why=why,
+        link=link,
         has_returned=has_returned,
     )
 
 
-def _last_good(combination: _RunSeries, before: int) -> Record | None:
-    """The newest run before a night that found nothing."""
-    for night in sorted((night for night in combination.runs if night < before), reverse=True):
-        for record in reversed(combination.runs[night]):
+def _find_last_good(series: _RunSeries, before: int) -> Record | None:
+    """Find the newest valid run before a night."""
+    earlier_nights = [night for night in series.runs if night < before]
+    for night in sorted(earlier_nights, reverse=True):
+        for record in reversed(series.runs[night]):
             if record.outcome == "valid":
                 return record
     return None
 
 
-def _dates_between(nights: Sequence[str]) -> Iterable[str]:
-    """The dates from the first to the last night that have no runs."""
+def _find_missing_days(nights: Sequence[str]) -> Iterable[str]:
+    """Yield the dates from the first to the last night that have no runs."""
     day = date.fromisoformat(nights[0])
     last = date.fromisoformat(nights[-1])
     while day < last:
@@ -323,7 +373,7 @@ def _dates_between(nights: Sequence[str]) -> Iterable[str]:
 
 
 def likely_share(failed: int, runs: int) -> tuple[float, float]:
-    """The Wilson interval: between which shares the true one lies, with 95 % confidence.
+    """Return the Wilson score interval, which holds the true share of failing runs with 95 % confidence.
 
     >>> tuple(round(bound, 2) for bound in likely_share(6, 24))
     (0.12, 0.45)
@@ -333,4 +383,5 @@ def likely_share(failed: int, runs: int) -> tuple[float, float]:
     share = failed / runs
     middle = share + _Z**2 / (2 * runs)
     reach = _Z * math.sqrt(share * (1 - share) / runs + _Z**2 / (4 * runs**2))
-    return max(0.0, (middle - reach) / (1 + _Z**2 / runs)), min(1.0, (middle + reach) / (1 + _Z**2 / runs))
+    scale = 1 + _Z**2 / runs
+    return max(0.0, (middle - reach) / scale), min(1.0, (middle + reach) / scale)

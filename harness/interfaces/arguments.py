@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from splitbrain.harness.plan import Setting
 
 JOBS_MAX: Final = 256
-
-
 UNITS_S: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "min": 60.0, "h": 3600.0}
+_JUST_BELOW_ZERO: Final = -1e-12
+"""As an exclusive lower bound, it allows 0."""
 
 
 class Choices:
@@ -66,11 +66,11 @@ class Parser(argparse.ArgumentParser):
         self.other_flags: list[str] = []
 
     def list_flags(self) -> list[str]:
-        """All its options, as they are typed."""
+        """List all its options, as they are typed."""
         return [flag for action in self._actions for flag in action.option_strings]
 
     def find_option(self, flag: str) -> argparse.Action | None:
-        """The option that is typed as `flag`, if there is one."""
+        """Find the option that is typed as `flag`, if there is one."""
         return self._option_string_actions.get(flag)
 
     def exit(self, status: int = 0, message: str | None = None) -> NoReturn:
@@ -79,20 +79,30 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Raise argparse's complaint as a UsageError of one sentence."""
-        if (typo := re.match(r"unrecognized arguments: (--[\w-]+)", message)) is not None:
-            if advice := self.advise(typo[1]):
-                raise UsageError(f"{self.prog}: {advice}")
-            known = [*self.list_flags(), *self.other_flags]
-            meant = find_meant(typo[1], known)
-            hint = f"Did you mean {meant!r}?" if meant else "See --help."
-            raise UsageError(f"{self.prog}: unknown option {typo[1]}. {hint}")
-        choice = re.match(r"argument ([^:]+): invalid choice: '?(.*?)'? \(choose from (.*)\)", message)
-        if choice is not None:
-            known = [word.strip(" '") for word in choice[3].split(",")]
-            raise UsageError(f"{self.prog}: {choice[1]} cannot be {choice[2]!r}.{nearest(choice[2], known)}")
-        if (argument := re.match(r"argument ([^:]+): (.*)", message, re.DOTALL)) is not None:
-            message = " ".join(argument.groups())
-        raise UsageError(f"{self.prog}: {message}.")
+        raise UsageError(f"{self.prog}: {self._reword(message)}")
+
+    def _reword(self, message: str) -> str:
+        unknown = re.match(r"unrecognized arguments: (--[\w-]+)", message)
+        if unknown is not None:
+            return self._describe_unknown_option(unknown[1])
+        invalid = re.match(r"argument ([^:]+): invalid choice: '?(.*?)'? \(choose from (.*)\)", message)
+        if invalid is not None:
+            name, value, listed = invalid.groups()
+            choices = [word.strip(" '") for word in listed.split(",")]
+            return f"{name} cannot be {value!r}.{nearest(value, choices)}"
+        refused = re.match(r"argument ([^:]+): (.*)", message, re.DOTALL)
+        if refused is not None:
+            name, complaint = refused.groups()
+            return f"{name} {complaint}."
+        return f"{message}."
+
+    def _describe_unknown_option(self, typed: str) -> str:
+        advice = self.advise(typed)
+        if advice:
+            return advice
+        meant = find_meant(typed, [*self.list_flags(), *self.other_flags])
+        hint = f"Did you mean {meant!r}?" if meant else "See --help."
+        return f"unknown option {typed}. {hint}"
 
 
 def add_store(parser: argparse.ArgumentParser | argparse._ArgumentGroup) -> None:
@@ -115,27 +125,35 @@ def print_json(data: Any) -> None:
 
 
 def add_options(parser: argparse.ArgumentParser, title: str, options: Sequence[Option]) -> None:
-    """Add the options of a system, a workload or an environment as a group.
+    """Add the options of a system, a workload or an environment, under the heading `title`.
 
-    Args:
-        parser: Gets the group.
-        title: The group's heading in --help.
-        options: Each becomes `--name`, and is parsed into `option:name`.
+    Each becomes `--name`, and is parsed into the attribute `option:name`; `given_options` collects them.
     """
     group = parser.add_argument_group(title)
     for option in options:
-        kind: Any = parse_truth if isinstance(option.default, bool) else type(option.default)
-        if kind is int and option.name.endswith("_ms"):
-            kind = milliseconds
-        default = str(option.default).lower() if isinstance(option.default, bool) else option.default
+        metavar = None  # argparse then lists the choices
+        if not option.choices:
+            metavar = option.metavar or type(option.default).__name__.upper()
+        help_text = option.help
+        if option.default != "":
+            help_text += f" (default: {format_setting(option.default)})"
         group.add_argument(
             flag(option.name),
             dest=f"option:{option.name}",
-            type=kind,
+            type=_choose_parser(option),
             choices=option.choices or None,
-            metavar=None if option.choices else option.metavar or type(option.default).__name__.upper(),
-            help=(option.help if default == "" else f"{option.help} (default: {default})").replace("%", "%%"),
+            metavar=metavar,
+            help=help_text.replace("%", "%%"),
         )
+
+
+def _choose_parser(option: Option) -> Callable[[str], Any]:
+    value_type = type(option.default)
+    if value_type is bool:
+        return parse_truth
+    if value_type is int and option.name.endswith("_ms"):
+        return milliseconds
+    return value_type
 
 
 def given_options(given: argparse.Namespace) -> dict[str, Setting]:
@@ -148,42 +166,53 @@ def given_options(given: argparse.Namespace) -> dict[str, Setting]:
 
 
 def flag(name: str) -> str:
-    """An option as it is typed: `--heartbeat-ms` for `heartbeat_ms`."""
+    """Return an option as it is typed: `--heartbeat-ms` for `heartbeat_ms`."""
     return f"--{name.replace('_', '-')}"
+
+
+def format_setting(value: Setting) -> str:
+    """Format the value of an option as it is typed: "true" for True."""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    return str(value)
+
+
+# ── values for `type=` of argparse. Each raises `ArgumentTypeError` for a text that it does not accept. ──────────────
 
 
 def parse_truth(text: str) -> bool:
     """Parse true/false, on/off, yes/no or 1/0."""
-    truths = {"true": True, "on": True, "yes": True, "1": True, "false": False, "off": False, "no": False, "0": False}
-    if text.lower() not in truths:
-        raise argparse.ArgumentTypeError(f"must be true or false, not {text!r}")
-    return truths[text.lower()]
+    if text.lower() in ("true", "on", "yes", "1"):
+        return True
+    if text.lower() in ("false", "off", "no", "0"):
+        return False
+    raise argparse.ArgumentTypeError(f"must be true or false, not {text!r}")
 
 
 def positive(text: str) -> float:
-    """A number above zero."""
+    """Parse a number above zero."""
     return _parse_number(text, above=0.0)
 
 
 def seconds(text: str) -> float:
-    """A time above zero, in seconds: 30, 500ms, 5m, 1h30m."""
+    """Parse a time above zero, in seconds: 30, 500ms, 5m, 1h30m."""
     return _parse_seconds(text, above=0.0)
 
 
 def seconds_or_none(text: str) -> float:
-    """A time in seconds, which may be 0."""
-    return _parse_seconds(text, above=-1e-12)
+    """Parse a time in seconds, which may be 0."""
+    return _parse_seconds(text, above=_JUST_BELOW_ZERO)
 
 
 def milliseconds(text: str) -> int:
-    """A time in whole milliseconds: 50, 50ms, 2s."""
+    """Parse a time in whole milliseconds: 50, 50ms, 2s."""
     if re.fullmatch(r"-?\d+", text):
         return int(text)
-    return round(1000 * _parse_seconds(text, above=-1e-12))
+    return round(1000 * _parse_seconds(text, above=_JUST_BELOW_ZERO))
 
 
 def share(text: str) -> float:
-    """A number above zero, up to one."""
+    """Parse a number above zero, up to one."""
     number = _parse_number(text, above=0.0)
     if number > 1:
         raise argparse.ArgumentTypeError(f"must be a share above 0 and up to 1, not {text!r}")
@@ -191,7 +220,7 @@ def share(text: str) -> float:
 
 
 def count(text: str) -> int:
-    """A whole number of at least one."""
+    """Parse a whole number of at least one."""
     if not text.isdecimal() or int(text) < 1:
         raise argparse.ArgumentTypeError(f"must be a whole number of at least 1, not {text!r}")
     if int(text) > sys.maxsize:
@@ -200,7 +229,7 @@ def count(text: str) -> int:
 
 
 def jobs(text: str) -> int:
-    """A number of processes."""
+    """Parse a number of processes."""
     number = count(text)
     if number > JOBS_MAX:
         raise argparse.ArgumentTypeError(f"can be at most {JOBS_MAX} processes, not {text!r}")
@@ -213,19 +242,24 @@ def names(text: str) -> tuple[str, ...]:
 
 
 def settings(text: str) -> dict[str, Setting]:
-    """Names and values: a=1,b=x."""
-    pairs = [word.partition("=") for word in text.split(",") if word]
-    wrong = next((name for name, equals, value in pairs if not (name and equals and value)), None)
-    if wrong is not None:
-        raise argparse.ArgumentTypeError(f"must be name=value, with commas between them, not {wrong!r}")
-    return {name: value for name, _, value in pairs}
+    """Parse names and values: a=1,b=x."""
+    values: dict[str, Setting] = {}
+    for word in text.split(","):
+        if not word:
+            continue
+        name, _, value = word.partition("=")
+        if not name or not value:
+            raise argparse.ArgumentTypeError(f"must be name=value, with commas between them, not {name!r}")
+        values[name] = value
+    return values
 
 
 def _parse_seconds(text: str, above: float) -> float:
     """Parse a duration such as 1h30m. A number without a unit means seconds."""
     parts = re.findall(r"([\d.]+)(ms|s|min|m|h)", text)
+    has_units = bool(parts) and "".join(number + unit for number, unit in parts) == text
     try:
-        if "".join(f"{number}{unit}" for number, unit in parts) != text or not parts:
+        if not has_units:
             return _parse_number(text, above)
         total = sum(_parse_number(number, above=-1.0) * UNITS_S[unit] for number, unit in parts)
         return _parse_number(str(total), above)
@@ -241,6 +275,6 @@ def _parse_number(text: str, above: float) -> float:
         number = float("nan")
     if number >= 1e9:
         raise argparse.ArgumentTypeError(f"must be a number below 1,000,000,000, not {text!r}")
-    if not above < number:
+    if not above < number:  # also true for NaN
         raise argparse.ArgumentTypeError(f"must be a number above {max(above, 0):g}, not {text!r}")
     return number

@@ -53,10 +53,16 @@ class Environment:
     def cluster(
         self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AbstractAsyncContextManager[Cluster]:
-        """Start `system` on the named `nodes` on entry; remove everything on exit, in reverse, also after a failure.
+        """Return a context manager that starts `system` on the named `nodes`.
 
-        `options` has the system's and the environment's options by name. `run_id` labels what is created.
-        Raises InfrastructureError with what could not be provisioned and what to do about it.
+        On exit it removes everything that it created, in reverse order, also after a failure.
+
+        Args:
+            options: The system's and the environment's options, by name.
+            run_id: Labels what is created, so that `splitbrain cleanup` can find it.
+
+        Raises:
+            InfrastructureError: On entry. It says what could not be provisioned, and what to do about it.
         """
         raise NotImplementedError
 
@@ -64,7 +70,7 @@ class Environment:
         """Raise `PlanError` if the system cannot run with these options, on whichever machine."""
 
     def describe_source(self, system: System, options: Mapping[str, Any]) -> list[str]:
-        """Lines for `--dry` that say where the servers' programs will come from, if there is a choice."""
+        """Return lines for `--dry` that say where the servers' programs will come from, if there is a choice."""
         return []
 
     def preflight(self, system: System) -> None:
@@ -75,13 +81,13 @@ class Environment:
         """
 
     def new_event_loop(self) -> asyncio.AbstractEventLoop:
-        """The loop on which cluster, clients, interpreter and nemesis of one run all live."""
+        """Create the event loop of one run. Its cluster, clients, interpreter and nemesis all share it."""
         import asyncio  # here, since it would slow the start of `splitbrain check`
 
         return asyncio.new_event_loop()
 
     def now_ns(self) -> int:
-        """Monotonic nanoseconds on this environment's clock (virtual on `sim`)."""
+        """Read this environment's monotonic clock, which is virtual on `sim`."""
         return clock.monotonic_ns()
 
 
@@ -132,8 +138,9 @@ class EnvironmentKind:
     attaches: bool = False
 
     def __call__(self, seed: int, base_image: str | None) -> Environment:
-        arguments = {"seed": seed, "base_image": base_image}
-        environment: Environment = resolve_name(self.implementation)(*(arguments[name] for name in self.takes))
+        available = {"seed": seed, "base_image": base_image}
+        arguments = [available[name] for name in self.takes]
+        environment: Environment = resolve_name(self.implementation)(*arguments)
         return environment
 
     @property
@@ -142,7 +149,7 @@ class EnvironmentKind:
         return getattr(resolve_name(self.implementation), "options", ())
 
     def why_unsuitable(self, system: System) -> str:
-        """Say why the system cannot run in this kind of environment, to follow its name; "" if it can."""
+        """Say why the system cannot run here, in words that follow its name in a sentence; "" if it can."""
         if self.is_simulated:
             from splitbrain.harness.interfaces.protocols import Simulated  # here, to spare `splitbrain check`
 
@@ -168,11 +175,11 @@ def environment_traits(name: object) -> EnvironmentKind:
     """Like `find_environment`, but an unknown name gets the defaults: a stored run may come from another plug-in."""
     if isinstance(name, str) and name in registry.names("environments"):
         return find_environment(name)
-    return EnvironmentKind("", "builtins:object")
+    return EnvironmentKind(summary="", implementation="builtins:object")
 
 
 def all_environments() -> dict[str, EnvironmentKind]:
-    """All installed environments by name. Simulated ones come first, because they work on every machine.
+    """Return the installed environments by name. Simulated ones come first, because they work on every machine.
 
     A plug-in that cannot be loaded is left out, so that the others still work. `splitbrain list environments` says why.
     """
@@ -180,4 +187,5 @@ def all_environments() -> dict[str, EnvironmentKind]:
     for name in registry.names("environments"):
         with suppress(PlanError):
             kinds[name] = find_environment(name)
-    return dict(sorted(kinds.items(), key=lambda item: not item[1].is_simulated))
+    simulated = {name: kind for name, kind in kinds.items() if kind.is_simulated}
+    return simulated | kinds

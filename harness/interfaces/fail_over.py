@@ -6,10 +6,11 @@ from splitbrain.harness.base import registry
 
 
 def find_fail_over(system: str) -> str:
-    """The name of a system's fail-over fault; "" if it has none.
+    """Return the name of a system's fail-over fault; "" if it has none.
 
     >>> find_fail_over("mysql@8.4"), find_fail_over("etcd")
     ('mysql-fail-over', '')
     """
-    name = f"{system.partition('@')[0]}-fail-over"
+    product, _, _version = system.partition("@")
+    name = f"{product}-fail-over"
     return name if name in registry.names("faults") else ""

@@ -28,10 +28,13 @@ def named_apart(options: Iterable[Option], owner: str, taken: Sequence[Option]) 
         owner: Its name.
         taken: Options that keep their names.
     """
-    names = {option.name for option in taken}
-    return tuple(
-        replace(option, name=f"{owner}-{option.name}") if option.name in names else option for option in options
-    )
+    taken_names = {option.name for option in taken}
+    renamed = []
+    for option in options:
+        if option.name in taken_names:
+            option = replace(option, name=f"{owner}-{option.name}")
+        renamed.append(option)
+    return tuple(renamed)
 
 
 def own_options(options: Mapping[str, T], owner: str) -> dict[str, T]:
@@ -40,5 +43,6 @@ def own_options(options: Mapping[str, T], owner: str) -> dict[str, T]:
     >>> own_options({"read": 0.5, "etcd-read": "serializable"}, "etcd")["read"]
     'serializable'
     """
-    own = {name.removeprefix(f"{owner}-"): value for name, value in options.items() if name.startswith(f"{owner}-")}
+    prefix = f"{owner}-"
+    own = {name.removeprefix(prefix): value for name, value in options.items() if name.startswith(prefix)}
     return {**options, **own}

@@ -172,7 +172,6 @@ class Members:
     password: str = field(default="", repr=False)
 
     def __getitem__(self, name: str) -> Node:
-        """The node of that name."""
         return next(node for node in self.nodes if node.name == name)
 
     def find(self, host: str, port: int) -> Node | None:
@@ -185,7 +184,7 @@ class Members:
 
 @dataclass
 class Address:
-    """A node of an environment that only knows where its server listens."""
+    """A `Node` of which only the address is known. Running a command on it, or starting or killing it, raises."""
 
     name: str
     host: str
@@ -227,7 +226,8 @@ async def is_listening(host: str, port: int) -> bool:
 def members_at(addresses: Mapping[str, tuple[str, int]], ports: Mapping[str, int]) -> Members:
     """Build the members of a cluster from each node's host and client port, and the product's other ports."""
     members = Members(())
-    members.nodes = tuple(
-        Address(name, host, {**ports, "client": port}, members=members) for name, (host, port) in addresses.items()
-    )
+    nodes = []
+    for name, (host, port) in addresses.items():
+        nodes.append(Address(name=name, host=host, ports={**ports, "client": port}, members=members))
+    members.nodes = tuple(nodes)
     return members

@@ -1,6 +1,6 @@
 """Progress reports while an environment prepares a run; building images takes minutes.
 
-environment.tell = lambda step, line: print(step, line)     # "building x, step 2/4: RUN make", "gcc -c y.c"
+A command sets `Environment.tell`, and gets calls such as `tell("building x, step 2/4: RUN make", "gcc -c y.c")`.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
 """The protocols through which environments, systems, clients and faults work together.
 
-Facts are attributes with defaults, of the base classes `Cluster`, `Environment` and `System`. What can be done is a
-protocol: code asks for a capability (`Simulated`, `Net`, ...), never for a class.
+The base classes `Cluster`, `Environment` and `System` state facts as attributes with defaults. Optional behaviour is a
+protocol: code asks whether an object has a capability (`Simulated`, `Net`, ...), never which class it has.
 
-    Environment ──enters──▶ Cluster ──offers──▶ Net, Processes, Clocks, Disks      (fault interfaces; None where absent)
-    System ──opens───▶ Client  ──answers─▶ Op                                  (one per process)
-    Workload ─makes──▶ generator + checkers                                    (pure)
-    Nemesis ──acts on fault interfaces, never on an environment
+    Environment ──starts──▶ Cluster ──offers───▶ Net, Processes, Clocks, Disks    (fault interfaces; None where absent)
+    System ───────opens───▶ Client ───returns──▶ Op                               (one client per process)
+    Workload ─────makes───▶ generator + checkers                                  (pure)
+    Nemesis ──────acts on fault interfaces, never on an environment
 
 Each interface has a real and a simulated implementation; the same tests run on both.
 """
@@ -49,7 +49,8 @@ class Client(Protocol):
 
 # ── environments ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-Cut = tuple[str, str]  # (source, destination): destination drops whatever source sends
+Cut = tuple[str, str]
+"""One direction of a link, as (source, destination). If it is cut, the destination drops whatever the source sends."""
 ProcessState = Literal["running", "paused", "stopped", "partly running"]
 """A node is partly running if some of its programs run and others do not."""
 
@@ -70,22 +71,22 @@ class Net(Protocol):
 
 @runtime_checkable
 class Processes(Protocol):
-    """Fault interface: the programs of each node, with all their processes. All idempotent."""
+    """Fault interface: the programs of each node, with all their processes. Every method is idempotent."""
 
     async def kill(self, node: str) -> None:
-        """End it at once (SIGKILL); what it wrote, synced or not, stays in the machine's page cache."""
+        """End the node's programs at once (SIGKILL). What they wrote is kept, even if it was not synced."""
 
     async def start(self, node: str) -> None:
-        """Start it again on the data it left."""
+        """Start the node's programs again, on the data that they left."""
 
     async def pause(self, node: str) -> None:
-        """Stop it from running (SIGSTOP); its connections stay open."""
+        """Suspend the node's programs (SIGSTOP). Their connections stay open."""
 
     async def resume(self, node: str) -> None:
-        """Resume it (SIGCONT)."""
+        """Let paused programs continue (SIGCONT)."""
 
     async def state(self, node: str) -> ProcessState:
-        """Ask the operating system (evidence for a fault)."""
+        """Ask the operating system whether the node's programs run (evidence for a fault)."""
 
 
 @runtime_checkable
@@ -101,10 +102,10 @@ class Clocks(Protocol):
     """Fault interface: the wall clock of each node."""
 
     async def offset_ns(self, node: str) -> int:
-        """The node's wall clock minus that of the harness."""
+        """Return the node's wall clock minus that of the harness."""
 
     async def set_offset_ns(self, node: str, offset_ns: int) -> None:
-        """Jump the node's wall clock."""
+        """Set the node's wall clock to that of the harness plus `offset_ns`."""
 
 
 @runtime_checkable
@@ -112,7 +113,7 @@ class MayMissPrograms(Protocol):
     """Clocks that not every program follows."""
 
     async def why_missed(self, only: str = "") -> str:
-        """Look at the running servers, and say as "problem; remedy" why one keeps the right time; "" if none does.
+        """Explain why a running server ignores clock faults, as "problem; remedy". Returns "" if none does.
 
         Args:
             only: The node to look at; "" for all.
@@ -123,13 +124,14 @@ class Files(Protocol):
     """Fault interface: the calls that real servers make on their data folders (`FILE_CALLS` of `plan.script`)."""
 
     async def watch(self, node: str, points: Mapping[int, Trigger]) -> Sequence[int]:
-        """Arm exactly these crash points, and return within a second the numbers of those at which a thread is held.
+        """Arm exactly these crash points, by their numbers, and wait up to a second for a thread to reach one.
 
+        Returns the numbers of the crash points at which a thread is held.
         The thread stays held until it is killed, or until a later call leaves its crash point out.
         """
 
     async def count(self, node: str) -> Sequence[FileOperation]:
-        """The calls that have succeeded since the last count."""
+        """Return the file calls that have succeeded since the last count."""
 
 
 CRASH_POINTS: Final = "crash-points"
@@ -143,12 +145,12 @@ class LinkShape(msgspec.Struct, frozen=True):
     """How one direction of a link is degraded. Zero turns a field off.
 
     Attributes:
-        delay_ms: added one-way delay.
-        jitter_ms: the delay varies uniformly by up to this much, up or down.
-        loss: share of lost packets. On `sim`, the share of messages that a retransmission delays.
-        duplicate, reorder: share of datagrams that are duplicated or reordered.
-        corrupt: share of damaged packets. TCP drops them, so this looks like loss.
-        rate_kbit: bandwidth, in kilobits per second.
+        delay_ms: The added one-way delay.
+        jitter_ms: The delay varies uniformly by up to this much, up or down.
+        loss: The share of lost packets, from 0 to 1. On `sim`, the share of messages that a retransmission delays.
+        duplicate, reorder: The share of datagrams that are duplicated or reordered.
+        corrupt: The share of damaged packets. TCP drops them, so this looks like loss.
+        rate_kbit: The bandwidth, in kilobits per second.
     """
 
     delay_ms: float = 0.0
@@ -165,7 +167,7 @@ class ShapesLinks(Net, Protocol):
     """On `net`: links with delay, loss or limited bandwidth."""
 
     def shapes(self) -> frozenset[str]:
-        """The fields of LinkShape that this environment supports."""
+        """Return the fields of `LinkShape` that this environment supports."""
 
     async def shape(self, links: Mapping[Cut, LinkShape]) -> None:
         """Replace all active shapes with these; {} removes all."""
@@ -213,10 +215,10 @@ class ReadsFilters(Protocol):
     """On `net`: packet filters that can be read. That is much faster than a probe, which has to wait for silence."""
 
     async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Cut]:
-        """The links to these nodes on which the kernel now blocks packets, of all ports or of some."""
+        """Return the links to these nodes on which the kernel now blocks packets, of all ports or of some."""
 
     async def count_traffic(self) -> Mapping[Cut, Traffic]:
-        """What has arrived over each link since the first call, or since the last change of a link fault.
+        """Count what has arrived over each link since the first call, or since the last change of a link fault.
 
         Links to a node that cannot be asked are left out.
         """
@@ -227,7 +229,7 @@ class StopsProcesses(Processes, Protocol):
     """On `processes`: graceful shutdown."""
 
     async def stop(self, node: str) -> bool:
-        """Send SIGTERM, then SIGKILL after a few seconds. Returns, when the process is gone, whether it was killed."""
+        """Send SIGTERM, and SIGKILL after a few seconds. Waits for the exit, and returns whether it took SIGKILL."""
 
 
 @runtime_checkable
@@ -265,7 +267,7 @@ class TellsLimits(Protocol):
     """On `processes`: the limits as the operating system reports them (evidence for a fault)."""
 
     async def limits(self, node: str) -> Mapping[str, float]:
-        """`cpu_share` and `memory_mib` in force, 0 for none; `throttled_ms` so far; `frozen` 0 or 1."""
+        """Return "cpu_share" and "memory_mib" (0 for no limit), "throttled_ms" so far, and "frozen" (0 or 1)."""
 
 
 @runtime_checkable
@@ -273,7 +275,7 @@ class BreaksDisks(Disks, Protocol):
     """On `disks`: disks that fail in other ways than by loss of power."""
 
     def breakages(self) -> frozenset[str]:
-        """The supported kinds, out of "full", "read-only", "slow", "hung", "error" and "lying-fsync"."""
+        """Return the supported kinds, out of "full", "read-only", "slow", "hung", "error" and "lying-fsync"."""
 
     async def break_disk(self, node: str, kind: str) -> str:
         """Break the disk and return evidence as text, such as the error of a test write."""
@@ -282,9 +284,13 @@ class BreaksDisks(Disks, Protocol):
         """Lift whatever `break_disk` did; returns evidence. Idempotent."""
 
     async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
-        """Damage `amount` bytes of a file on `node` permanently, and return a description.
+        """Damage a file permanently, and return a description.
 
-        `kind` is "truncate" or "bitflip". `path` is a glob in the data folder; `seed` picks the file and the offset.
+        Args:
+            path: A glob pattern in the node's data folder.
+            kind: "truncate" or "bitflip".
+            amount: How many bytes to damage.
+            seed: Picks the file and the offset.
         """
 
 
@@ -293,7 +299,7 @@ class FindsUsedFiles(Protocol):
     """On `disks`: evidence that a disk fault touches what the server uses."""
 
     async def used_files(self, node: str) -> Sequence[str]:
-        """The non-empty files that the server has open or has written, relative to its data folder."""
+        """List the non-empty files that the server has open or has written, relative to its data folder."""
 
 
 @runtime_checkable
@@ -301,23 +307,19 @@ class DriftsClocks(Clocks, Protocol):
     """On `clocks`: wall clocks that run fast, slow, or not at all."""
 
     async def set_rate_ppm(self, node: str, ppm: int) -> None:
-        """The wall clock runs faster by `ppm` (1_000_000: twice as fast); 0 lifts."""
+        """Speed up the wall clock by `ppm` parts per million: 1_000_000 is twice as fast, and 0 is normal."""
 
     async def freeze_clock(self, node: str, on: bool) -> None:
         """Stop or restart the wall clock."""
 
 
 def capabilities(*interfaces: type) -> frozenset[str]:
-    """Return the names of the capabilities that these classes implement.
-
-    >>> sorted(capabilities())
-    []
-    """
-    return frozenset(
-        name
-        for name, capability in CAPABILITIES.items()
-        if any(issubclass(interface, capability) for interface in interfaces)
-    )
+    """Return the names in `CAPABILITIES` of the protocols that any of these classes implements."""
+    names = set()
+    for name, capability in CAPABILITIES.items():
+        if any(issubclass(interface, capability) for interface in interfaces):
+            names.add(name)
+    return frozenset(names)
 
 
 CAPABILITIES: Final[Mapping[str, type]] = {
@@ -364,7 +366,7 @@ class Cluster:
     offline: Set[str] = frozenset()
 
     def address(self, node: str) -> tuple[str, int]:
-        """Host and port where a client reaches the node's server."""
+        """Return the host and port where a client reaches the node's server."""
         raise NotImplementedError
 
     async def collect_logs(self, folder: Path) -> None:
@@ -372,11 +374,11 @@ class Cluster:
         raise NotImplementedError
 
     async def exited(self, node: str) -> str | None:
-        """The exit code and last log lines of a node's programs that do not run; None if all run, or nobody knows."""
+        """Describe a node's exited programs by exit code and last log lines; None if all run, or that is unknown."""
         return None
 
     def list_exits(self) -> list[ServerExit] | None:
-        """Every exit that the harness has noticed and had not asked for; None if this environment cannot see exits."""
+        """List the exits so far that the harness did not ask for; None if this environment cannot see exits."""
         return None
 
     async def notice_exits(self, node: str) -> None:
@@ -387,7 +389,7 @@ class Cluster:
         raise InfrastructureError(f"{node}: this environment cannot replace a server by another version.")
 
     async def run_in_upgrade_image(self, command: Sequence[str]) -> str:
-        """The output of a command in `upgrade_image`; "" if it fails, or there is no such image."""
+        """Run a command in `upgrade_image`, and return its output; "" if it fails, or there is no such image."""
         return ""
 
     def stop_preloading(self, node: str) -> bool:
@@ -395,11 +397,11 @@ class Cluster:
         return False
 
     def find_full_disk(self) -> str:
-        """A sentence if the machine that holds the nodes' data has run out of space; "" if not, or nobody knows."""
+        """Return a sentence if the machine that holds the nodes' data is out of space; "" if not, or unknown."""
         return ""
 
     def log_tail(self, node: str) -> str:
-        """The end of a server's log; "" if it cannot be read during the run. Called from another thread."""
+        """Return the end of a server's log; "" if it cannot be read during the run. Called from another thread."""
         return ""
 
 
@@ -481,9 +483,15 @@ class ConfiguresWorld(Protocol):
 
 
 class Option(msgspec.Struct, frozen=True):
-    """An option `--name` of a system or a workload. It has the type of `default`; `least` and `most` bound it.
+    """A command-line option of a system, a workload or an environment.
 
-    The help calls its value `metavar`, or else by its type.
+    Attributes:
+        name: With underscores: "heartbeat_ms" is typed as `--heartbeat-ms`.
+        default: Its type is the option's type. An integer whose name ends in "_ms" also takes times such as "2s".
+        help: One line for `--help`, which adds the default.
+        choices: The allowed values of a text; empty allows any.
+        most, least: The bounds of a number, inclusive.
+        metavar: What `--help` calls the value; by default, the name of its type.
     """
 
     name: str
@@ -499,28 +507,28 @@ class Disk(Protocol):
     """A node's files. The simulated implementation can lose unsynced data. Paths are relative and '/'-separated."""
 
     def read(self, path: str) -> bytes:
-        """The whole file; FileNotFoundError."""
+        """Return the whole file. Raises `FileNotFoundError` if there is none."""
 
     def append(self, path: str, data: bytes) -> None:
-        """Add to the end, creating the file; OSError(ENOSPC) when full."""
+        """Add to the end of a file, and create it if needed. Raises `OSError` with ENOSPC if the disk is full."""
 
     def write(self, path: str, data: bytes) -> None:
         """Replace the whole content (not atomic; write a temporary file, `sync`, then `rename`)."""
 
     def truncate(self, path: str, size: int) -> None:
-        """Shorten the file to `size` bytes; ValueError if it is shorter than that."""
+        """Shorten the file to `size` bytes. Raises `ValueError` if it is shorter than that."""
 
     def rename(self, old: str, new: str) -> None:
         """Atomically replace `new` by `old`."""
 
     def remove(self, path: str) -> None:
-        """Delete; FileNotFoundError."""
+        """Delete a file. Raises `FileNotFoundError` if there is none."""
 
     def sync(self, path: str) -> None:
-        """fsync the file (and its directory entry). Durable when it returns."""
+        """Make the file and its directory entry durable (fsync)."""
 
     def list(self) -> list[str]:
-        """All file names, sorted."""
+        """List all file names, sorted."""
 
 
 class Machine(Protocol):
@@ -528,24 +536,24 @@ class Machine(Protocol):
 
     @property
     def name(self) -> str:
-        """The node."""
+        """The name of the node, such as "n1"."""
 
     @property
     def disk(self) -> Disk:
-        """Its files."""
+        """The node's files, which outlive its process."""
 
     @property
     def random(self) -> Random:
-        """Its random generator."""
+        """The server's only source of randomness. In the simulation, it is derived from the run's seed."""
 
     def monotonic_ns(self) -> int:
-        """A clock that never jumps."""
+        """Read a clock that never jumps."""
 
     def wall_ns(self) -> int:
-        """The node's wall clock, which faults may set."""
+        """Read the node's wall clock, which faults may set."""
 
     def log(self, message: str) -> None:
-        """One line to the node's log."""
+        """Write one line to the node's log."""
 
 
 @runtime_checkable
@@ -570,7 +578,7 @@ class ChangesMembers(Protocol):
     """A system whose nodes can be taken out of the cluster, and added again, while it runs."""
 
     async def members(self, cluster: Cluster) -> tuple[str, ...] | None:
-        """The members according to the leader; None while there is no leader."""
+        """Return the members according to the leader; None while there is no leader."""
 
     async def remove_node(self, cluster: Cluster, node: str) -> str | None:
         """Remove a node from the cluster. Returns None on success, else the system's error message."""
@@ -586,7 +594,7 @@ class Nemesis(Protocol):
     """Injects and lifts faults."""
 
     async def invoke(self, op: Op) -> Op:
-        """Inject or lift; completes `ok` with evidence in the value, or `info` with an error."""
+        """Inject or lift a fault. The completion is an `ok` with evidence in its value, or else has an error."""
 
 
 Progress = Callable[[str], None]

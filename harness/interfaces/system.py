@@ -93,6 +93,10 @@ class Recipe:
 class System:
     """The base class of every system under test. Every attribute has a default.
 
+    A subclass implements `start`, `status` and `client`. A run calls its methods in this order: `check_plan`, `start`
+    for each node, `form`, `status` until the cluster serves, `prepare`, `client` for each process, `close_clients`.
+    After a fault has killed a node, it calls `start` again.
+
     A system with `start` runs on docker, and on local and ssh where its executables are installed. A system with
     `program` (`protocols.Simulated`) runs in the simulation.
 
@@ -186,18 +190,28 @@ class System:
         Called before every start of any program. It may ask the other nodes who leads.
 
         Args:
-            node: The node that is about to start.
+            node: Its `has_data` tells a restart from a first start.
             cluster: All members, and whether they have served before.
-            options: The system's options, by name.
+            options: The value of each of `System.options`, by name.
         """
         raise NotImplementedError
 
     def status(self, node: Node) -> Status | Awaitable[Status]:
-        """Return what the node reports about itself (`Status`). An exception means that it does not answer."""
+        """Ask a node whether it leads, and what keeps it from serving.
+
+        An exception, or taking longer than `STATUS_S`, means that the node does not answer.
+        """
         raise NotImplementedError(f"{type(self).__name__} has no method `status`")
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
-        """Return a client of `cluster` that prefers the node `home`, follows `options` and draws from `seed`."""
+        """Create the client of one process. It must not connect yet.
+
+        Args:
+            home: The name of the node to ask, unless an operation names another.
+            options: The value of each of `System.options`, by name, and "deadline_s": the seconds that one operation
+                may take.
+            seed: For any random choice of the client, so that a simulated run can be repeated.
+        """
         raise NotImplementedError
 
     def check_plan(self, plan: Plan) -> None:
@@ -228,7 +242,7 @@ class System:
         return self._overrides("start")
 
     def find_operations(self) -> frozenset[str] | None:
-        """The `f` values that its clients understand; None if they are programs that have not said so."""
+        """Return the `f` values that its clients understand; None if they are programs that have not said so."""
         return self.operations
 
     def are_nodes_assumed(self) -> bool:
@@ -243,7 +257,11 @@ class System:
         """
         if name and name not in self.ports:
             raise PlanError(f"{self.name} has no port {name!r}.{nearest(name, self.ports)}")
-        return self.ports[name or ("peer" if "peer" in self.ports else "client")]
+        if name:
+            return self.ports[name]
+        if "peer" in self.ports:
+            return self.ports["peer"]
+        return self.ports["client"]
 
     def at(self, version: str) -> Self:
         """Return a copy for another version: the newest known one with this prefix, or else exactly this one.
@@ -258,18 +276,8 @@ class System:
         known = [name for name in self.versions if name == version or name.startswith(f"{version}.")]
         newest = max(known, key=parse_version, default=version)
         if version not in (*self.versions, self.version):
-            is_number = version[:1].isdecimal()
-            # A registry's tag "7" is 7.0 one year and 7.4 the next. But PostgreSQL's "17" is one series of releases.
-            has_minor_series = bool(known) or "." in self.version
-            spans_series = len(parse_version(version)) == 1 and has_minor_series and bool(self.image)
-            if version and (spans_series or not (is_number or known)):
-                example = max(known or self.versions or [self.version], key=parse_version)
-                raise PlanError(
-                    f"{self.name}@{version} does not say which release to test:"
-                    f" name one, such as {self.name}@{example}."
-                )
-            if not version or not (known or self.image):
-                raise PlanError(f"There is no {self.name} {version!r}. Known: {', '.join(self.versions)}.")
+            self._check_names_a_release(version, known)
+        # "3.4" stands for its newest patch release, so compare only the parts that are given.
         numbers = parse_version(newest)
         if numbers < parse_version(self.oldest_version)[: len(numbers)]:
             raise PlanError(
@@ -281,7 +289,7 @@ class System:
         return chosen
 
     def recipe(self) -> Recipe | None:
-        """How this version is built where its official image cannot be pulled."""
+        """Return how to build this version if its official image cannot be pulled; None if that is unknown."""
         return self.versions.get(self.version)
 
     async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
@@ -309,7 +317,8 @@ class System:
 
         if not members.formed and await self.needs_forming(cluster):
             await wait_for(lambda: _find_silent_nodes(members))
-            await self._form(cluster, options, timeout_s - (loop.time() - began_s))
+            left_s = timeout_s - (loop.time() - began_s)
+            await self._form(cluster, options, left_s)
         await wait_for(lambda: self.find_missing(cluster))
         if not members.formed:
             try:
@@ -366,21 +375,28 @@ class System:
         return await self._situation_from_statuses(cluster)
 
     def find_leaders(self, statuses: Mapping[str, Status]) -> Situation:
-        """Of the nodes that claim to lead, the one with the highest term does. `statuses` are by node."""
+        """Find the leader: of the nodes that claim to lead, the one with the highest term. `statuses` are by node."""
         claims = sorted((status.term, name) for name, status in statuses.items() if status.leads)
         if not claims:
             return Situation(None)
         *replaced, leader = [name for _, name in claims]
-        return Situation(leader, frozenset(replaced))
+        return Situation(leader=leader, claimants=frozenset(replaced))
 
     async def leader(self, cluster: Cluster) -> str | None:
-        """The node that leads in the newest generation; None if there is none."""
+        """Return the node that leads in the newest generation; None if there is none."""
         if self._overrides("situation"):
-            return (await self.situation(cluster)).leader
-        return (await self._situation_from_statuses(cluster)).leader
+            situation = await self.situation(cluster)
+        else:
+            situation = await self._situation_from_statuses(cluster)
+        return situation.leader
 
     async def identity(self, cluster: Cluster) -> dict[str, str]:
-        """The version that the servers report, and the image that they run; what is unknown is left out.
+        """Find out what exactly is tested, for `product.json`.
+
+        Returns:
+            "product", the "version" that the servers report, and the "image", its "digest" and "fall_back" (see
+            `Image`). The last three appear again, with the prefix "upgrade_", if an upgrade installs another image.
+            What is unknown is left out.
 
         Raises:
             SetupError: The user asked for one version, and another runs.
@@ -405,9 +421,10 @@ class System:
         return {name: value for name, value in known.items() if value}
 
     async def find_version(self, cluster: Cluster, node: str) -> str | None:
-        """The version that one node reports; "" if it answers without one, None if it does not answer."""
+        """Ask one node for its version. Returns "" if it answers without one, and None if it does not answer."""
         if not self._overrides("status"):
-            return "" if await is_listening(*cluster.address(node)) else None
+            is_up = await is_listening(*cluster.address(node))
+            return "" if is_up else None
         try:
             async with asyncio.timeout(STATUS_S):
                 status: Status = await call(self.status, self.members_of(cluster)[node])
@@ -419,7 +436,7 @@ class System:
         return status.version
 
     def members_of(self, cluster: Cluster) -> Members:
-        """The nodes of a cluster, as this system sees them."""
+        """Return the nodes of a cluster, as this system sees them."""
         if cluster.members is not None:
             return cluster.members
         members = members_at({node: cluster.address(node) for node in cluster.nodes}, self.ports)
@@ -454,6 +471,22 @@ class System:
 
     # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
+    def _check_names_a_release(self, version: str, known: Sequence[str]) -> None:
+        """Raise `PlanError` unless a version says which release runs. `known` are the versions that begin with it."""
+        is_number = version[:1].isdecimal()
+        is_tag = not is_number and not known  # such as "latest"
+        # A registry's tag "7" is 7.0 one year and 7.4 the next. But PostgreSQL's "17" is one series of releases.
+        has_minor_series = bool(known) or "." in self.version
+        spans_series = len(parse_version(version)) == 1 and has_minor_series and bool(self.image)
+        if version and (is_tag or spans_series):
+            example = max(known or self.versions or [self.version], key=parse_version)
+            raise PlanError(
+                f"{self.name}@{version} does not say which release to test: name one, such as {self.name}@{example}."
+            )
+        is_available = bool(known or self.image)
+        if not version or not is_available:
+            raise PlanError(f"There is no {self.name} {version!r}. Known: {', '.join(self.versions)}.")
+
     def _overrides(self, method: str) -> bool:
         return getattr(type(self), method) is not getattr(System, method)
 
@@ -475,7 +508,7 @@ class System:
         return self.find_leaders(await self.statuses(self.members_of(cluster)))
 
     def _check_versions(self, reported: Sequence[str]) -> None:
-        """What is installed, or in the user's image, may be any version. The run must not carry the name of another."""
+        """Raise `SetupError` if the servers are not the requested version, as can happen with the user's own image."""
         if not self.requested_version[:1].isdecimal():
             return
         for text in reported:

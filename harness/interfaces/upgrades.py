@@ -14,7 +14,7 @@ from typing import Final, Literal
 from splitbrain.harness.interfaces.protocols import Option
 
 UPGRADE_TO: Final = Option(
-    "upgrade_to", "", "replace node after node by this version during the run", metavar="VERSION"
+    name="upgrade_to", default="", help="replace node after node by this version during the run", metavar="VERSION"
 )
 Numbers = tuple[int, ...]
 
@@ -30,7 +30,7 @@ class Upgrades:
         jumps: By series, one beyond `reach` to which it may be upgraded all the same: {"8.0": "8.4"}.
         lacks: The step that a further upgrade needs and that splitbrain does not take, such as "pg_upgrade".
         version_command: Prints the version of the programs in an image. Without it, the version of `--upgrade-image`
-            is known only once a server answers, and an old one that refuses newer files is accused.
+            is known only once a server answers, so an old one that refuses newer files looks like a crash.
     """
 
     reach: Literal["same-minor", "next-minor", "same-major", "any"] = "any"
@@ -77,7 +77,7 @@ class Upgrades:
 
 
 def parse_version(text: str) -> Numbers:
-    """The parts of the first version number in a text; () if there is none.
+    """Return the parts of the first version number in a text; () if there is none.
 
     >>> parse_version("v10.11.6-MariaDB"), parse_version("nightly")
     ((10, 11, 6), ())
@@ -89,7 +89,7 @@ def parse_version(text: str) -> Numbers:
 
 
 def is_version(reported: str, wanted: str) -> bool:
-    """Whether a server that reports the first is the second.
+    """Whether a reported version is the wanted one, or one of its releases.
 
     >>> is_version("3.7.4", "3.7"), is_version("3.70.1", "3.7")
     (True, False)

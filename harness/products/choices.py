@@ -25,6 +25,7 @@ ARROW: Final = "->"
 CHOICE_START: Final = re.compile(r"(?<!\$)\{choose:")
 CHOICE: Final = re.compile(r"(?<!\$)\{choose:([^{}]*)\}")
 LIKE_A_CHOICE: Final = re.compile(r"(?<![$%{])\{([A-Za-z]+)[:=][^{}]*,[^{}]*\}")
+"""Matches what may be a mistyped choice, such as {chose:1,2}."""
 SIMILARITY_MIN: Final = 0.8
 LAST_WORD: Final = re.compile(r"([A-Za-z][\w.-]*)[\s\"'=:]*$")
 
@@ -48,7 +49,7 @@ class ChoicePlaceholder:
 
 
 def find_choices(plan: Plan) -> list[ChoicePlaceholder]:
-    """The choices in all commands of a plan, in order.
+    """Find the choices in all commands of a plan, in order.
 
     Raises:
         PlanError: A choice is malformed.
@@ -74,11 +75,12 @@ def _parse(option: str, command: str) -> Iterator[ChoicePlaceholder]:
             raise PlanError(f"{flag(option)}: {match[0]} leaves nothing to choose. {advice}")
         if arrow and drawn not in values:
             raise PlanError(f"{flag(option)}: in {match[0]}, {drawn!r} is none of the values.")
-        word = LAST_WORD.search(command[: match.start()])
+        preceding_word = LAST_WORD.search(command[: match.start()])
+        name = preceding_word[1] if preceding_word else forget_values(match[0])
         yield ChoicePlaceholder(
             option=option,
             start=match.start(),
-            name=word[1] if word else forget_values(match[0]),
+            name=name,
             values=values,
             drawn=drawn if arrow else None,
         )
@@ -125,8 +127,9 @@ def with_commands(stored: Plan, commands: Mapping[str, Setting]) -> Plan:
     for old, new in zip(find_choices(stored), find_choices(plan), strict=False):
         is_same = old.name == new.name and len(old.values) == len(new.values)
         if is_same and new.drawn is None and old.drawn is not None:
-            # By its place, since the old value may be masked.
-            candidates = {value for was, value in zip(old.values, new.values, strict=True) if was == old.drawn}
+            # Match the values by their position, since the old ones may be masked.
+            pairs = zip(old.values, new.values, strict=True)
+            candidates = {new_value for old_value, new_value in pairs if old_value == old.drawn}
             if len(candidates) > 1:
                 raise PlanError("The run does not say which value it drew. Add ->VALUE to the choice.")
             values[new] = candidates.pop()
@@ -139,7 +142,12 @@ def insert_values(command: str) -> str:
     >>> insert_values("db --every {choose:20,5000->20} {choose:,--fast->}")
     'db --every 20 '
     """
-    return CHOICE.sub(lambda match: match[1].partition(ARROW)[2], command)
+
+    def select_drawn(choice: re.Match[str]) -> str:
+        _, _, drawn = choice[1].partition(ARROW)
+        return drawn
+
+    return CHOICE.sub(select_drawn, command)
 
 
 def forget_values(command: str) -> str:
@@ -148,4 +156,9 @@ def forget_values(command: str) -> str:
     >>> forget_values("db --every {choose:20,5000->20}")
     'db --every {choose:20,5000}'
     """
-    return CHOICE.sub(lambda match: f"{{choose:{match[1].partition(ARROW)[0]}}}", command)
+
+    def drop_drawn(choice: re.Match[str]) -> str:
+        listed, _, _ = choice[1].partition(ARROW)
+        return "{choose:" + listed + "}"
+
+    return CHOICE.sub(drop_drawn, command)

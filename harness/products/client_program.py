@@ -31,6 +31,7 @@ LOG_LINE_BYTES_MAX: Final = 2_000
 GRACE_S: Final = 1.0
 """How long after the plan's timeout a program that has not answered is killed."""
 EXIT_S: Final = 2.0
+"""How long a program may take to exit after its stdin was closed."""
 DRAIN_S: Final = 0.2
 """How long to read the pipes after an exit. A child may hold them open for ever."""
 TIMEOUT_SHARE: Final = 0.9
@@ -42,6 +43,7 @@ NOT_QUOTED: Final = re.compile(r"[\s^~]*|\s+at .*")
 WITH_RESULT: Final = frozenset({"txn", "increment", "acquire", "contains"})
 """Operations whose argument must not be mistaken for their result."""
 WITHOUT_RESULT: Final = frozenset({"write", "append", "enqueue", "release"})
+"""Operations whose completion keeps the argument, whatever the program answers."""
 LOG: Final = logging.getLogger("client program")
 
 
@@ -138,10 +140,15 @@ class ClientProgram(asyncio.SubprocessProtocol):
 
     def quote(self) -> str:
         """Format the program's latest output as the end of an error message."""
-        unfinished = _decode(self._buffers[STDERR])
-        stderr = " / ".join(filter(None, [*self._last_lines, unfinished]))[-QUOTE_MAX:]
+        unfinished_line = _decode(self._buffers[STDERR])
+        stderr = " / ".join(line for line in [*self._last_lines, unfinished_line] if line)
         stdout = self._stray_line or _decode(self._buffers[STDOUT])[:QUOTE_MAX]
-        return "".join(f"; {name}: {text}" for name, text in (("stdout", stdout), ("stderr", stderr)) if text)
+        quotation = ""
+        if stdout:
+            quotation += f"; stdout: {stdout}"
+        if stderr:
+            quotation += f"; stderr: {stderr[-QUOTE_MAX:]}"
+        return quotation
 
     def describe_exit(self) -> str:
         """Format the exit status and the latest output as the error of an operation."""
@@ -158,7 +165,10 @@ class ClientProgram(asyncio.SubprocessProtocol):
         buffer = self._buffers[fd]
         *line_ends, rest = data.split(b"\n")
         for end in line_ends:
-            (self._read_answer if fd == STDOUT else self._log_stderr)(buffer + end)
+            if fd == STDOUT:
+                self._read_answer(buffer + end)
+            else:
+                self._log_stderr(buffer + end)
             buffer.clear()
         buffer += rest[: LINE_BYTES_MAX - len(buffer)]
         if len(buffer) == LINE_BYTES_MAX:
@@ -193,7 +203,8 @@ class ClientProgram(asyncio.SubprocessProtocol):
             fields = msgspec.json.decode(line, type=dict[str, Any])
             if fields.get("id") != self._request_id or self._answer.done():
                 raise ValueError("no open request has this id")
-            if (name := find_repeated_name(line)) is not None:
+            name = find_repeated_name(line)
+            if name is not None:
                 raise ValueError(f"it has the field {name!r} twice")
             self._answer.set_result(msgspec.convert(fields, ProgramAnswer))
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
@@ -219,7 +230,8 @@ def _decode(line: bytearray) -> str:
 
 def lacks_result(op: Op, answer: ProgramAnswer) -> bool:
     """Whether the program answered `ok` without the result that the operation must return."""
-    return answer.type == "ok" and answer.value is msgspec.UNSET and (op.value is None or op.f in WITH_RESULT)
+    needs_result = op.value is None or op.f in WITH_RESULT
+    return needs_result and answer.type == "ok" and answer.value is msgspec.UNSET
 
 
 def complete(op: Op, answer: ProgramAnswer, home: str) -> Op:
@@ -232,8 +244,11 @@ def complete(op: Op, answer: ProgramAnswer, home: str) -> Op:
     """
     is_result = answer.type == "ok" and op.f in WITH_RESULT
     keeps_argument = op.f in WITHOUT_RESULT or (answer.value is None and not is_result)
-    completion = op.ok(op.value if keeps_argument else answer.value, answer.version, answer.node or home)
-    error = None if answer.type == "ok" else (answer.error or answer.type)[:QUOTE_MAX]
+    value = op.value if keeps_argument else answer.value
+    completion = op.ok(value, version=answer.version, node=answer.node or home)
+    error = None
+    if answer.type != "ok":
+        error = (answer.error or answer.type)[:QUOTE_MAX]
     return msgspec.structs.replace(
         completion, type=answer.type, error=error, token=answer.token, applied=answer.applied
     )

@@ -31,6 +31,7 @@ OPEN_S: Final = 30.0
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can quote the program's stderr."""
 STARTS_MAX: Final = 3
+"""How many programs may exit at one `open` before it fails."""
 PROGRAMS_PER_WORKER: Final = 3
 POLL_S: Final = 0.02
 KINDS_QUOTED: Final = 4
@@ -59,6 +60,7 @@ class ClientPrograms:
     Attributes:
         offered: The operations that the first program named in its answer to `open`; None if it has named none.
         has_named_a_node: Whether any program has said which node answered an operation.
+        patient_s: The plan's timeout. A program is not blamed for missing a shorter one.
     """
 
     def __init__(self, plan: Plan, workload: NamesOperations) -> None:
@@ -67,7 +69,6 @@ class ClientPrograms:
         self._command = insert_values(str(plan.options[CLIENT.name]))
         self._concurrency = plan.concurrency
         self.patient_s = plan.op_timeout_s
-        """A program is not blamed for missing a shorter timeout than this."""
         self._needed = workload.find_needed(plan)
         self._idle: list[ClientProgram] = []
         self._all: set[ClientProgram] = set()
@@ -89,24 +90,36 @@ class ClientPrograms:
         homes = [cluster.nodes[worker % len(cluster.nodes)] for worker in range(self._concurrency)]
         requests = [_open_request(cluster, options, process, home) for process, home in enumerate(homes)]
         first = await self.open(requests[0])  # alone, so that a broken command fails once and not for every worker
-        offered = first.operations
-        self.offered = offered
-        if offered is not None and (missing := sorted(self._needed - offered)):
+        self.offered = first.operations
+        self._check_offer()
+        if not await self._set_up(first):
+            first = await self.open(requests[0])
+        others = await asyncio.gather(*map(self.open, requests[1:]))
+        self._idle = [first, *others]
+
+    def _check_offer(self) -> None:
+        if self.offered is None:
+            return
+        missing = sorted(self._needed - self.offered)
+        if missing:
             raise UnsupportedWorkloadError(
                 f"The workload needs {', '.join(missing)}, which the client program does not offer: implement it, and"
                 ' list it under "operations" in the answer to `open` (docs/reference/client-protocol.md).'
             )
+
+    async def _set_up(self, program: ClientProgram) -> bool:
+        """Send `setup`. Returns whether the program survived: it may crash at a request that it never offered."""
         try:
-            answer = await first.ask(OPEN_S, f="setup")
+            answer = await program.ask(OPEN_S, f="setup")
         except NoAnswerError as error:
-            # A program may crash at a request that it never offered to handle.
-            if not first.exited.done() or offered is None or "setup" in offered:
-                raise SetupError(f"The client program failed at `setup`: {error}.") from error
-            first = await self.open(requests[0])
-        else:
-            if answer.type != "ok" and not (answer.error or "").startswith("unsupported"):
-                raise SetupError(f"The client program failed at `setup`: {answer.error or answer.type}{first.quote()}.")
-        self._idle = [first, *await asyncio.gather(*map(self.open, requests[1:]))]
+            may_crash = self.offered is not None and "setup" not in self.offered
+            if may_crash and program.exited.done():
+                return False
+            raise SetupError(f"The client program failed at `setup`: {error}.") from error
+        is_unsupported = (answer.error or "").startswith("unsupported")
+        if answer.type != "ok" and not is_unsupported:
+            raise SetupError(f"The client program failed at `setup`: {answer.error or answer.type}{program.quote()}.")
+        return True
 
     def open(self, request: dict[str, Any]) -> asyncio.Task[ClientProgram]:
         """Send `open` to an idle or new program. The task raises `SetupError` if no program accepts it."""
@@ -127,16 +140,19 @@ class ClientPrograms:
         self._start_task(recycle())
 
     def note_failure(self, error: str) -> str:
-        """Count an error for the report, and return it. Errors are of one kind if first word and last line agree."""
+        """Count an error for the report, and return it."""
+        # Two errors are of one kind if their codes and their last lines agree, apart from numbers.
+        code, _, _ = error.partition(":")
         last_line = re.split(" / |stderr: ", error)[-1]
-        kind = error.partition(":")[0] + re.sub(r"\d+", "", last_line)
+        kind = code + re.sub(r"\d+", "", last_line)
         self._failure_counts[kind] += 1
         self._first_failures.setdefault(kind, error)
         return error
 
     async def close(self) -> None:
         """End every program, and log the summary of their failures that reports show."""
-        if counts := self._failure_counts:
+        counts = self._failure_counts
+        if counts:
             examples = list(self._first_failures.items())[:KINDS_QUOTED]
             quotes = ", ".join(f"{counts[kind]:,} like `{error}`" for kind, error in examples)
             LOG.error("Operations without an answer: %d, of them %s.", counts.total(), quotes)
@@ -151,7 +167,10 @@ class ClientPrograms:
                 self._idle.remove(program)
                 return program
         for _ in range(STARTS_MAX):
-            program = self._idle.pop() if self._idle else await ClientProgram.start(self._command)
+            if self._idle:
+                program = self._idle.pop()
+            else:
+                program = await ClientProgram.start(self._command)
             self._all.add(program)
             try:
                 answer = await program.ask(OPEN_S, f="open", **request)
@@ -163,7 +182,8 @@ class ClientPrograms:
                 reason = f"{error}. It must flush stdout after each line"
             else:
                 if answer.type == "ok":
-                    program.opened_with, program.operations = request, answer.operations
+                    program.opened_with = request
+                    program.operations = answer.operations
                     return program
                 reason = f"{answer.error or answer.type}{program.quote()}"
             await program.kill()
@@ -206,7 +226,7 @@ def format_address(host: str, port: int) -> str:
 
 
 class ProgramClient:
-    """Implements `Client` of `harness.interfaces.protocols` on a program."""
+    """A `Client` that borrows a program from `ClientPrograms`, and passes each operation on to it."""
 
     def __init__(self, programs: ClientPrograms, cluster: Cluster, home: str, options: Mapping[str, Any]) -> None:
         self._programs = programs
@@ -219,19 +239,23 @@ class ProgramClient:
 
     async def invoke(self, op: Op) -> Op:
         """Send the operation to the program. It fails if it was never sent, and is indeterminate without an answer."""
-        loop = asyncio.get_running_loop()
         programs = self._programs
-        deadline_s = loop.time() + self._timeout_s
+        deadline_s = asyncio.get_running_loop().time() + self._timeout_s
+
         # A program may know only the node of `open`, so it is opened anew to reach another one. That would end
         # its session and may release its locks, so sessions that hop and acquires rely on the field `node`.
         must_stay = self._options.get("hops") or op.f == "acquire"
-        home = self._home if must_stay else op.node or self._home
+        home = self._home
+        if op.node and not must_stay:
+            home = op.node
         if self._opening is not None and self._opened_at != home:
             await self.close()
         if self._opening is None:
             self._opened_at = home
             self._opening = programs.open(_open_request(self._cluster, self._options, op.process, home))
         await asyncio.wait([self._opening], timeout=self._timeout_s / 2)  # the other half is for the operation
+
+        # Until the operation is sent, every problem is a `fail`.
         if not self._opening.done():
             return op.fail("starting: the client program has not answered `open` yet", node=home)
         try:
@@ -245,12 +269,19 @@ class ProgramClient:
         if program.opened_with["addresses"] != _format_addresses(self._cluster):
             await self.close()
             return op.fail("moved: a node has a new address, so the client program gets `open` again", node=home)
+        return await self._send(op, program, home, deadline_s)
+
+    async def _send(self, op: Op, program: ClientProgram, home: str, deadline_s: float) -> Op:
+        """Send the operation, and build its completion. `deadline_s` is a time on the event loop's clock."""
+        programs = self._programs
+        left_s = max(0.001, deadline_s - asyncio.get_running_loop().time())
         try:
-            left_s = max(0.001, deadline_s - loop.time())
             answer = await program.ask(left_s, f=op.f, key=op.key, value=op.value, node=op.node)
         except NoAnswerError as error:
             was_impatient = self._options["deadline_s"] < programs.patient_s and not program.exited.done()
-            return op.info(str(error) if was_impatient else programs.note_failure(str(error)), node=home)
+            if not was_impatient:
+                programs.note_failure(str(error))
+            return op.info(str(error), node=home)
         if lacks_result(op, answer):
             problem = f'{MALFORMED}"ok" to {op.f} needs a value{program.quote()}'
             return op.info(programs.note_failure(problem), node=home)
@@ -297,6 +328,7 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
     def client(cluster: Cluster, home: str, options: Mapping[str, Any], _seed: int) -> ProgramClient:
         return ProgramClient(programs, cluster, home, options)
 
+    # The system may be of any class, so the copy gets attributes of its own, which hide those of the class.
     vars(changed).update(
         operations=workload.operations,
         follows_node=True,

@@ -38,11 +38,18 @@ def product_fault(
         target: Which nodes it hits, as for `--target`; "" leaves that to the user.
         isolated: Whether the nodes are cut off from all others meanwhile, from before `inject` until before `lift`.
     """
-    needs = {f"system {product}", "net"} if isolated else {f"system {product}"}
+    needs = {f"system {product}"}
+    if isolated:
+        needs.add("net")
+
+    def make(context: FaultContext) -> Command:
+        net = context.interface(Net) if isolated else None
+        return Command(context, inject, lift, net)
+
     return FaultKind(
-        summary,
-        needs,
-        lambda context: Command(context, inject, lift, context.interface(Net) if isolated else None),
+        summary=summary,
+        needs=needs,
+        make=make,
         slot="cut" if isolated else "",
         target=target,
     )
@@ -78,22 +85,26 @@ class Command:
         passing = [link for link in links if await self._net.reaches(*link)]
         evidence = await self._call(self._inject, nodes)
         cut = f"still passing: {passing}" if passing else f"{len(links)} links are cut"
-        return Evidence(f"{cut}; {evidence.text}", evidence.proven and not passing)
+        return Evidence(f"{cut}; {evidence.text}", proven=evidence.proven and not passing)
 
     async def lift(self, nodes: Nodes) -> Evidence:
         if self._net is not None:
             await self._net.heal()
-        return Evidence("nothing to undo", proven=True) if self._lift is None else await self._call(self._lift, nodes)
+        if self._lift is None:
+            return Evidence("nothing to undo", proven=True)
+        return await self._call(self._lift, nodes)
 
     async def _call(self, action: Callable[..., Any], nodes: Nodes) -> Evidence:
         members = self._product.members_of(self._cluster)
 
-        async def call_on(node: str) -> tuple[bool, str]:
+        async def call_on(node: str) -> Evidence:
             try:
                 answer = str(await call(action, self._product, members, members[node]))
             except Exception as error:  # a product's code may raise anything
-                return False, f"{node}: {type(error).__name__}: {error}"
-            return True, f"{node}: {' '.join(answer.split()) or 'done'}"
+                return Evidence(f"{node}: {type(error).__name__}: {error}", proven=False)
+            one_line = " ".join(answer.split()) or "done"
+            return Evidence(f"{node}: {one_line}", proven=True)
 
         results = await on_each_node(nodes, call_on)
-        return Evidence("; ".join(text for _, text in results), proven=all(worked for worked, _ in results))
+        text = "; ".join(result.text for result in results)
+        return Evidence(text, proven=all(result.proven for result in results))

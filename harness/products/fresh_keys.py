@@ -18,7 +18,7 @@ UNSUPPORTED: Final = frozenset({"watch", "poll"})
 
 
 class FreshKeys:
-    """Implements `Client` of `harness.interfaces.protocols`."""
+    """A `Client` that wraps another one, and puts a prefix before every key."""
 
     def __init__(self, client: Client, prefix: str) -> None:
         self._client = client
@@ -27,7 +27,9 @@ class FreshKeys:
     async def invoke(self, op: Op) -> Op:
         """Add the prefix to every key, also inside a transaction, and remove it from the completion."""
         is_txn = op.f == "txn"
-        steps = [self._rename_step(*step) for step in op.value] if is_txn else op.value
+        steps = op.value
+        if is_txn:
+            steps = [self._rename_step(*step) for step in steps]
         sent = replace(op, key=self._rename(op.key), value=steps)
         completion = await self._client.invoke(sent)
         # What does not fit the request keeps its prefix, so that `AnswerCheck` still sees the misfit.
@@ -43,17 +45,23 @@ class FreshKeys:
     def _rename_step(self, f: str, key: Any, argument: Any) -> list[Any]:
         if f == "rr":
             return [f, [self._rename(bound) for bound in key], argument]
-        return [f, key if f == "rp" else self._rename(key), argument]
+        if f == "rp":  # a predicate names no key
+            return [f, key, argument]
+        return [f, self._rename(key), argument]
 
     def _restore_step(self, step: list[Any], key: Any) -> list[Any]:
         """Remove the prefix from a completed step. A predicate also finds rows of earlier runs, which are dropped."""
-        if step[0] not in SCANS or not isinstance(rows := step[-1], dict):
-            return [step[0], key, *step[2:]]
-        own = {name.removeprefix(self._prefix): rows[name] for name in rows if name.startswith(self._prefix)}
-        return [step[0], key, own]
+        f = step[0]
+        rows = step[-1]
+        if f not in SCANS or not isinstance(rows, dict):
+            return [f, key, *step[2:]]
+        own_rows = {name.removeprefix(self._prefix): rows[name] for name in rows if name.startswith(self._prefix)}
+        return [f, key, own_rows]
 
     def _rename(self, key: Any) -> str:
-        return f"{self._prefix}{'' if key is None else key}"
+        if key is None:
+            return self._prefix
+        return f"{self._prefix}{key}"
 
 
 def _list_heads(steps: Any) -> list[list[Any]] | None:

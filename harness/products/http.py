@@ -38,7 +38,6 @@ def open_http(
     """Return a pool of urllib3 that never retries. It connects when first used, and closes with its last reference.
 
     Args:
-        node: Whom to ask.
         timeout_s: How long to wait for a connection, and for each piece of an answer.
         port: A name in `node.ports`.
         headers: Sent with every request.

@@ -20,12 +20,12 @@ import asyncio
 import json
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
 from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.op import Op, Version
 from splitbrain.harness.history.scans import SCANS, WRITES, select_rows
 from splitbrain.harness.interfaces.product_protocol import Members
 from splitbrain.harness.interfaces.protocols import Cluster
@@ -35,6 +35,7 @@ MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can still tell `fail` from `info`."""
 ERROR_MAX: Final = 200
 ALL_KEYS: Final = ("\0", "\U0010ffff")
+"""The range that a predicate has to scan."""
 
 
 class Refused(Exception):  # noqa: N818 (it is an answer, not a failure)
@@ -71,16 +72,26 @@ class KeyValue(System):
     has_versions: bool = True
 
     def connect(self, node: Any, options: Mapping[str, Any], deadline_s: float) -> Any:
-        """Connect to `node` with the run's `options`, and return a `Store`. Calls should end within `deadline_s`."""
+        """Connect to `node` with the run's `options`, and return a `Store`. Calls should end within `deadline_s`.
+
+        This may be a coroutine or a plain function. If it raises, the operation that needed the connection fails.
+        """
         raise NotImplementedError
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KeyValueClient:
-        """A client of the node `home`."""
         return KeyValueClient(self, self.members_of(cluster), home, options)
 
 
+class _ScannedRange(NamedTuple):
+    """A range of keys that a transaction has read, and the highest version that it found there."""
+
+    first: str
+    last: str
+    version: int
+
+
 class KeyValueClient:
-    """Implements `harness.interfaces.protocols.Client` on `Store`."""
+    """A `Client` that builds each operation from the calls of a `Store`. The method `_cas` runs `cas`, and so on."""
 
     def __init__(self, product: KeyValue, members: Members, home: str, options: Mapping[str, Any]) -> None:
         self._product = product
@@ -89,9 +100,9 @@ class KeyValueClient:
         self._options = options
         self._deadline_s = float(options.get("deadline_s", 2.0)) - MARGIN_S
         self._hops = bool(options.get("hops"))
-        self._stores: dict[tuple[str, bool], Any] = {}
-        self._threads = ThreadPoolExecutor(1, thread_name_prefix=f"{product.name}-client")
-        self._is_writing = False
+        self._stores: dict[tuple[str, bool], Any] = {}  # by the arguments of `_connect`
+        self._threads = self._make_thread()
+        self._is_writing = False  # whether a write may be on its way, so that an error leaves its outcome open
 
     async def invoke(self, op: Op) -> Op:
         """Run one operation on the node that it names, or else on the client's own node."""
@@ -100,37 +111,43 @@ class KeyValueClient:
         self._is_writing = False
         try:
             async with asyncio.timeout(self._deadline_s):
-                store = await self._store(node, chosen=op.node is not None and self._hops)
-                done: Op = await getattr(self, f"_{op.f}")(op, store)
-            return msgspec.structs.replace(done, node=getattr(store, "served_by", node))
+                store = await self._connect(node, chosen=op.node is not None and self._hops)
+                perform = getattr(self, f"_{op.f}")
+                completion: Op = await perform(op, store)
+            return msgspec.structs.replace(completion, node=getattr(store, "served_by", node))
         except (Refused, ConnectionRefusedError) as error:
             return op.fail(_describe(error), node=getattr(store, "served_by", node))
         except Exception as error:  # whatever a client library raises
-            self._drop()
-            return (op.info if self._is_writing else op.fail)(_describe(error), node=getattr(store, "served_by", node))
+            self._drop_connections()
+            served_by = getattr(store, "served_by", node)
+            if self._is_writing:
+                return op.info(_describe(error), node=served_by)
+            return op.fail(_describe(error), node=served_by)
 
     async def close(self) -> None:
         """Close every connection, without waiting for it."""
-        self._drop()
+        self._drop_connections()
         self._threads.shutdown(wait=False)
 
     # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
 
     async def _read(self, op: Op, store: Store) -> Op:
         text, version = await self._call(store.get, str(op.key))
-        return op.ok(value=json.loads(text or "null"), version=self._version(version))
+        return op.ok(value=_parse(text), version=self._version(version))
 
     async def _write(self, op: Op, store: Store) -> Op:
-        return op.ok(version=self._version(await self._save(store, op.key, op.value)))
+        version = await self._save(store, op.key, op.value)
+        return op.ok(version=self._version(version))
 
     async def _cas(self, op: Op, store: Store) -> Op:
         old, new = op.value
-        while True:
-            text, version = await self._call(getattr(store, "get_latest", store.get), str(op.key))
-            if (current := json.loads(text or "null")) != old:
+        while True:  # again if another client writes between the read and the write
+            current, version = await self._load_latest(store, op.key)
+            if current != old:
                 return op.fail("mismatch", value=[old, new, current], version=self._version(version))
-            if (written := await self._save(store, op.key, new, version)) is not None:
-                return op.ok(version=self._version(written))
+            new_version = await self._save(store, op.key, new, version)
+            if new_version is not None:
+                return op.ok(version=self._version(new_version))
 
     async def _append(self, op: Op, store: Store) -> Op:
         _, version = await self._change(store, op.key, lambda elements: [*(elements or []), op.value])
@@ -139,7 +156,10 @@ class KeyValueClient:
     _add = _append
 
     async def _remove(self, op: Op, store: Store) -> Op:
-        _, version = await self._change(store, op.key, lambda old: [one for one in old or () if one != op.value])
+        def remove(elements: Any) -> list[Any]:
+            return [element for element in elements or () if element != op.value]
+
+        _, version = await self._change(store, op.key, remove)
         return op.ok(version=version)
 
     async def _contains(self, op: Op, store: Store) -> Op:
@@ -159,32 +179,52 @@ class KeyValueClient:
             self._is_writing = any(f in WRITES for f, _, _ in op.value)
             return op.ok(value=await self._call(store.transact, op.value))
         while True:
-            rows = {str(key): await self._call(store.get, str(key)) for f, key, _ in op.value if f not in SCANS}
-            ranges = []
-            for first, last in (query if f == "rr" else ALL_KEYS for f, query, _ in op.value if f in SCANS):
-                scanned = await self._call(store.scan, first, last)
-                ranges.append((first, last, max((version for _, version in scanned.values()), default=0)))
-                rows |= scanned
+            rows, ranges = await self._load_rows(store, op.value)
             # A deleted key leaves no version in its range, so the scanned rows are compared one by one as well.
             versions = {key: version for key, (_, version) in rows.items()}
-            values = {key: json.loads(text or "null") for key, (text, _) in rows.items()}
-            steps, changed = run_steps(op.value, values)
-            deleted = {key for key in changed if values[key] is None and hasattr(store, "scan")}
-            texts = {key: None if key in deleted else json.dumps(values[key]) for key in changed}
+            values = {key: _parse(text) for key, (text, _) in rows.items()}
+            steps, changed_keys = run_steps(op.value, values)
+            texts: dict[str, str | None] = {}
+            for key in changed_keys:
+                is_deleted = values[key] is None and hasattr(store, "scan")
+                texts[key] = None if is_deleted else json.dumps(values[key])
             self._is_writing = bool(texts)
             if await self._call(store.commit, versions, texts, *ranges) is not None:
                 return op.ok(value=steps)
             self._is_writing = False
 
-    # ── connections ──────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── reading and writing ──────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _change(self, store: Store, key: Any, change: Callable[[Any], Any]) -> tuple[Any, tuple[int, int] | None]:
+    async def _load_rows(self, store: Any, steps: list[Any]) -> tuple[dict[str, Any], list[_ScannedRange]]:
+        """Read all that a transaction touches. Returns (text, version) by key, and the ranges that were scanned."""
+        rows = {}
+        for f, key, _ in steps:
+            if f not in SCANS:
+                rows[str(key)] = await self._call(store.get, str(key))
+        ranges = []
+        for f, query, _ in steps:
+            if f in SCANS:
+                first, last = query if f == "rr" else ALL_KEYS
+                scanned = await self._call(store.scan, first, last)
+                newest = max((version for _, version in scanned.values()), default=0)
+                ranges.append(_ScannedRange(first=first, last=last, version=newest))
+                rows |= scanned
+        return rows, ranges
+
+    async def _load_latest(self, store: Store, key: Any) -> tuple[Any, int]:
+        """Read the value and the version that an update builds on."""
+        get_latest = getattr(store, "get_latest", store.get)
+        text, version = await self._call(get_latest, str(key))
+        return _parse(text), version
+
+    async def _change(self, store: Store, key: Any, change: Callable[[Any], Any]) -> tuple[Any, Version | None]:
         """Read, apply `change`, and write back. Start over if another client wrote in between."""
         while True:
-            text, version = await self._call(getattr(store, "get_latest", store.get), str(key))
-            changed = change(json.loads(text or "null"))
-            if (written := await self._save(store, key, changed, version)) is not None:
-                return changed, self._version(written)
+            old_value, version = await self._load_latest(store, key)
+            new_value = change(old_value)
+            new_version = await self._save(store, key, new_value, version)
+            if new_version is not None:
+                return new_value, self._version(new_version)
 
     async def _save(self, store: Store, key: Any, value: Any, version: int | None = None) -> Any:
         """Write a value. While this runs, the operation is indeterminate."""
@@ -193,10 +233,13 @@ class KeyValueClient:
         self._is_writing = False
         return written
 
-    def _version(self, number: int) -> tuple[int, int] | None:
+    def _version(self, number: int) -> Version | None:
+        """Convert a store's version to (generation, index). A store counts on across leaders, so the first is fixed."""
         return (1, number) if self._product.has_versions else None
 
-    async def _store(self, node: str, *, chosen: bool) -> Any:
+    # ── connections ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _connect(self, node: str, *, chosen: bool) -> Any:
         """Return a cached connection to a node. `chosen` tells the product that a session hops to this node."""
         if (node, chosen) not in self._stores:
             options = {**self._options, "node_chosen": chosen}
@@ -208,15 +251,20 @@ class KeyValueClient:
     async def _call(self, function: Any, *arguments: Any) -> Any:
         return await call(function, *arguments, threads=self._threads)
 
-    def _drop(self) -> None:
+    def _make_thread(self) -> ThreadPoolExecutor:
+        """Create the one thread on which the plain functions of the stores run."""
+        return ThreadPoolExecutor(1, thread_name_prefix=f"{self._product.name}-client")
+
+    def _drop_connections(self) -> None:
         """Forget all connections. Their thread may still wait for an answer; it closes them when it is done."""
         stores = self._stores
         self._stores = {}
         threads = self._threads
-        self._threads = ThreadPoolExecutor(1, thread_name_prefix=f"{self._product.name}-client")
+        self._threads = self._make_thread()
         for store in stores.values():
             if asyncio.iscoroutinefunction(store.close):
                 closing = asyncio.ensure_future(store.close())
+                # Retrieve any exception, so that asyncio does not log it.
                 closing.add_done_callback(lambda done: done.cancelled() or done.exception())
             else:
                 threads.submit(store.close)
@@ -237,13 +285,24 @@ def run_steps(steps: list[Any], values: dict[str, Any]) -> tuple[list[Any], set[
     changed = set()
     for f, key, argument in steps:
         name = str(key)
-        if f not in WRITES:
-            results.append([f, key, select_rows((f, key), values) if f in SCANS else values[name]])
+        if f in SCANS:
+            results.append([f, key, select_rows((f, key), values)])
             continue
-        values[name] = [*(values[name] or []), argument] if f == "append" else argument
+        if f not in WRITES:
+            results.append([f, key, values[name]])
+            continue
+        if f == "append":
+            values[name] = [*(values[name] or []), argument]
+        else:
+            values[name] = argument
         changed.add(name)
         results.append([f, key, argument])
     return results, changed
+
+
+def _parse(text: str | None) -> Any:
+    """Parse a stored text. A missing key has the value None."""
+    return json.loads(text or "null")
 
 
 def _describe(error: BaseException) -> str:

@@ -12,7 +12,11 @@ from splitbrain.harness.interfaces.system import System
 
 
 class Elastic(System):
-    """Implements `ChangesMembers` of `harness.interfaces.protocols`."""
+    """A product whose members can change while it runs; it implements `ChangesMembers`.
+
+    A subclass implements the first three methods, as coroutines or plain functions. If removing or adding raises, the
+    change counts as refused.
+    """
 
     def list_members(self, leader: Node) -> Any:
         """Ask the leader for the members, and return the names of their nodes, in any collection."""

@@ -17,7 +17,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, Final, Self
+from typing import Any, Final, NamedTuple, Self
 
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError
@@ -71,13 +71,13 @@ def find_named_node(output: str, names: Mapping[str, Sequence[str]]) -> str | No
     'n2'
     """
     uses = Counter(name for aliases in names.values() for name in set(aliases))  # nodes may share a host
-    named = {
-        node
-        for node, aliases in names.items()
-        for name in aliases
-        if uses[name] == 1 and re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w-])", output)
-    }
-    return named.pop() if len(named) == 1 else None
+    named_nodes = set()
+    for node, aliases in names.items():
+        for name in aliases:
+            as_whole_word = rf"(?<![\w.-]){re.escape(name)}(?![\w-])"
+            if uses[name] == 1 and re.search(as_whole_word, output):
+                named_nodes.add(node)
+    return named_nodes.pop() if len(named_nodes) == 1 else None
 
 
 class OwnServer(System):
@@ -116,15 +116,17 @@ class OwnServer(System):
         settings = {**self.settings, **plan.options}
         if not settings.get("client"):
             raise PlanError("Say how clients talk to your server: --client CMD (docs/how-to/test-your-system.md).")
-        if not settings["server"] and not environment_traits(plan.on).attaches:
+        environment = environment_traits(plan.on)
+        if not settings["server"] and not environment.attaches:
             raise PlanError("Say how a node starts: --server CMD; or name a product, as in `splitbrain run etcd`.")
-        if settings["server"] and environment_traits(plan.on).attaches:
+        if settings["server"] and environment.attaches:
             raise PlanError(f"--on {plan.on} uses servers that already run: leave out --server.")
-        needs_image = any(option.name == "image" for option in environment_traits(plan.on).options)
+        needs_image = any(option.name == "image" for option in environment.options)
         if needs_image and not settings.get("image"):
             raise PlanError("Say which image your server runs in: --image IMAGE, such as python:3.12.")
         for name in COMMAND_OPTIONS:
             refuse_typos(flag(name), settings[name])
+
         system = copy.copy(self)
         system.settings = settings
         system.ports = {"client": int(settings["server_port"]) or DEFAULT_PORT}
@@ -132,20 +134,22 @@ class OwnServer(System):
         system.normal_exits = _parse_statuses(settings["normal_exits"])
         # Outside a container, a server that is not given our folder may have one of its own.
         system.may_hold_old_data = not needs_image and "{data}" not in insert_values(settings["server"])
-        if not needs_image and not environment_traits(plan.on).is_remote:
+        if not needs_image and not environment.is_remote:
             system._current_folder = str(Path.cwd())
-        system.files()
+        system.files()  # raises now if one is missing
         return system
 
     # ── starting servers ─────────────────────────────────────────────────────────────────────────────────────────────
 
     def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Start:
         """On this machine, the server runs in the current folder. Elsewhere it runs among its files, if it has any."""
-        command = ["sh", "-c", fill_in(options["server"], node.name, _addresses(cluster), node.data)]
+        command = ["sh", "-c", fill_in(options["server"], node.name, _collect_addresses(cluster), node.data)]
         if self._current_folder:
             return Start(command, working_directory=self._current_folder)
         files = self.files()
-        return Start(command, files, working_directory=node.files if files else "")
+        if not files:
+            return Start(command)
+        return Start(command, files=files, working_directory=node.files)
 
     def files(self) -> Mapping[str, Path]:
         """Return the files of `--server-files` by their path on a node.
@@ -159,9 +163,11 @@ class OwnServer(System):
             if not path.exists():
                 raise PlanError(f"--server-files: there is no {name!r}.")
             if path.is_absolute() or ".." in path.parts:
-                path = path.resolve() if path.name == ".." else path
+                if path.name == "..":
+                    path = path.resolve()
                 root = path.parent
-            for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
+            contents = sorted(path.rglob("*")) if path.is_dir() else [path]
+            for file in contents:
                 if file.is_file():
                     files[file.relative_to(root).as_posix()] = file
         return files
@@ -177,7 +183,7 @@ class OwnServer(System):
     async def form(self, cluster: Members, options: Mapping[str, Any]) -> None:
         """Run the init command once, with the placeholders of the first node."""
         first = cluster.nodes[0]
-        command = fill_in(self.settings["init_command"], first.name, _addresses(cluster), first.data)
+        command = fill_in(self.settings["init_command"], first.name, _collect_addresses(cluster), first.data)
         succeeded, output = await _run("--init-command", command, INIT_COMMAND_S, lines=INIT_LINES)
         if not succeeded:
             raise SetupError(f"--init-command failed: {output}")
@@ -186,48 +192,66 @@ class OwnServer(System):
         """Return the leader that most nodes name."""
         if not self.settings["leader_command"]:
             return Situation(None, is_known=False)
-        return Situation((await self._ask_for_leader(cluster))[0])
+        leader, _ = await self._ask_for_leader(cluster)
+        return Situation(leader)
 
     async def _ask_for_leader(self, cluster: Cluster) -> tuple[str | None, str]:
         """Run the leader command for each node, or once if it has no placeholders. Returns the leader and an output."""
-        addresses = _addresses(self.members_of(cluster))
-        lines = dict.fromkeys(fill_in(self.settings["leader_command"], node, addresses) for node in addresses)
-        aliases = cluster.aliases
-        taken = {alias for names in aliases.values() for alias in names}  # the user's "n1" may be our "n2"
-        names = {
-            node: [*{node} - taken, host, format_address(host, port), *aliases.get(node, ())]
-            for node, (host, port) in addresses.items()
-        }
-        tasks = [asyncio.create_task(_run("--leader-command", line, LEADER_COMMAND_S)) for line in lines]
+        addresses = _collect_addresses(self.members_of(cluster))
+        distinct_commands = dict.fromkeys(
+            fill_in(self.settings["leader_command"], node, addresses) for node in addresses
+        )
+        names = _list_names(addresses, cluster.aliases)
+        tasks = [
+            asyncio.create_task(_run("--leader-command", command, LEADER_COMMAND_S)) for command in distinct_commands
+        ]
         votes: Counter[str] = Counter()
         try:
             for answer in asyncio.as_completed(tasks):
                 succeeded, output = await answer
-                if succeeded and (named := find_named_node(output, names)):
-                    votes[named] += 1
-                    if 2 * votes[named] > len(tasks):
-                        return named, output  # a paused node would take seconds to answer
+                node = find_named_node(output, names) if succeeded else None
+                if not node:
+                    continue
+                votes[node] += 1
+                if 2 * votes[node] > len(tasks):
+                    return node, output  # don't wait for the rest: a paused node would take seconds to answer
         finally:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-        return votes.most_common(1)[0][0] if votes else None, tasks[0].result()[1]
+        leader = max(votes, key=votes.__getitem__, default=None)
+        return leader, tasks[0].result().output
 
     async def find_version(self, cluster: Cluster, node: str) -> str | None:
         """Commands report no version, so this says only whether the node is ready."""
-        addresses = _addresses(self.members_of(cluster))
-        return None if await _why_not_ready(self.settings["ready_command"], node, addresses) else ""
+        addresses = _collect_addresses(self.members_of(cluster))
+        if await _why_not_ready(self.settings["ready_command"], node, addresses):
+            return None
+        return ""
 
     async def find_missing(self, cluster: Cluster) -> str:
         """The cluster is ready once every node is, and the leader command, if there is one, names a leader."""
-        addresses = _addresses(self.members_of(cluster))
+        addresses = _collect_addresses(self.members_of(cluster))
         command = self.settings["ready_command"]
         reasons = await asyncio.gather(*(_why_not_ready(command, node, addresses) for node in addresses))
         missing = "; ".join(f"{node}: {reason}" for node, reason in zip(addresses, reasons, strict=True) if reason)
         if missing or not self.settings["leader_command"]:
             return missing
         leader, output = await self._ask_for_leader(cluster)
-        return "" if leader else f"--leader-command must print the name or address of one node, but gave {output!r}"
+        if leader:
+            return ""
+        return f"--leader-command must print the name or address of one node, but gave {output!r}"
+
+
+def _list_names(addresses: Addresses, aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
+    """List, for each node, the names by which a command's output may refer to it."""
+    all_aliases = {alias for node_aliases in aliases.values() for alias in node_aliases}
+    names = {}
+    for node, (host, port) in addresses.items():
+        names[node] = [host, format_address(host, port), *aliases.get(node, ())]
+        if node not in all_aliases:  # the user's "n1" may be our "n2"
+            names[node].append(node)
+    return names
 
 
 def _parse_statuses(text: str) -> Collection[int]:
@@ -249,17 +273,28 @@ async def _why_not_ready(command: str, node: str, addresses: Addresses) -> str:
     return f"nothing listens at {format_address(*addresses[node])}"
 
 
-async def _run(option: str, command: str, timeout_s: float, lines: int = 1) -> tuple[bool, str]:
-    """Run a shell command. Returns whether it succeeded, and its last `lines` of output or else how it failed."""
+class _ShellResult(NamedTuple):
+    succeeded: bool
+    output: str
+
+
+async def _run(option: str, command: str, timeout_s: float, lines: int = 1) -> _ShellResult:
+    """Run a shell command. The result's output is its last `lines`, or else says how it failed."""
     result = await _run_in_group(["sh", "-c", command], timeout_s)
     status = result.returncode
-    output = result.stdout if status == 0 else result.stdout.rstrip() + b"\n" + result.stderr
-    quote = " / ".join(output.decode(errors="replace").strip().splitlines()[-lines:])
+    output = result.stdout
+    if status != 0:
+        output = output.rstrip() + b"\n" + result.stderr
+    last_lines = output.decode(errors="replace").strip().splitlines()[-lines:]
+    quote = " / ".join(last_lines)
     if status in CANNOT_RUN:
         raise SetupError(f"{option} cannot be run on this machine: {quote}.")
-    if status < 0:
-        return False, f"no answer within {timeout_s:g} s" + (f": {quote}" if quote else "")
-    return status == 0, quote or f"no output, exit status {status}"
+    if status < 0:  # it was killed
+        problem = f"no answer within {timeout_s:g} s"
+        if quote:
+            problem += f": {quote}"
+        return _ShellResult(succeeded=False, output=problem)
+    return _ShellResult(succeeded=status == 0, output=quote or f"no output, exit status {status}")
 
 
 async def _run_in_group(words: Sequence[str], timeout_s: float) -> subprocess.CompletedProcess[bytes]:
@@ -296,7 +331,7 @@ def _read_and_close(process: subprocess.Popen[bytes], timeout_s: float) -> tuple
                 pipe.close()
 
 
-def _addresses(cluster: Members) -> dict[str, tuple[str, int]]:
+def _collect_addresses(cluster: Members) -> dict[str, tuple[str, int]]:
     return {node.name: (node.host, node.ports["client"]) for node in cluster.nodes}
 
 

@@ -27,7 +27,10 @@ def refuse_typos(flag: str, command: str) -> None:
             if word in _swap_neighbours(name):
                 raise PlanError(f"{flag}: {{{word}}} is no placeholder. Did you mean {{{name}}}?")
     for word in _find_unquoted(command):
-        if word not in NAMES and (meant := _find_similar(word)):
+        if word in NAMES:
+            continue
+        meant = _find_similar(word)
+        if meant:
             raise PlanError(
                 f"{flag}: {{{word}}} is no placeholder. Did you mean {{{meant}}}?"
                 f" To pass it on as it is, quote it: '{{{word}}}'."
@@ -45,18 +48,18 @@ def refuse_in_client(command: str) -> None:
 
 
 def _find_unquoted(command: str) -> list[str]:
-    """The words in braces that are outside the shell's quotes."""
+    """Find the words in braces that are outside the shell's quotes."""
     return WORD_IN_BRACES.findall(QUOTED.sub(" ", command))
 
 
 def _swap_neighbours(name: str) -> set[str]:
-    """The other words that arise if two neighbouring letters change places."""
+    """Return the misspellings of a name in which two neighbouring letters have changed places."""
     swapped = {name[:at] + name[at + 1] + name[at] + name[at + 2 :] for at in range(len(name) - 1)}
     return swapped - {name}
 
 
 def _find_similar(word: str) -> str | None:
-    """The placeholder that a word such as "PORT", "peer" or "data_dir" stands for."""
+    """Find the placeholder that a word such as "PORT", "peer" or "data_dir" probably means."""
     word = word.lower()
     for name in NAMES:
         if word.startswith(name):

@@ -47,11 +47,11 @@ class Break:
 
     def applies(self, configuration: Configuration, faults: Faults, guarantee: str) -> bool:
         """Whether `guarantee` may break in this `configuration` (options by name), under these kinds of `faults`."""
-        return (
-            guarantee in self._guarantees
-            and (not self.faults or bool(self.faults & faults))
-            and all(configuration[name] in values for name, values in self._options.items())
-        )
+        if guarantee not in self._guarantees:
+            return False
+        if self.faults and self.faults.isdisjoint(faults):
+            return False
+        return all(configuration[name] in values for name, values in self._options.items())
 
     def explains(self, anomaly: str) -> bool:
         """Whether it can cause an anomaly of this kind."""
@@ -99,8 +99,9 @@ class PromiseTable:
         self.guarantees = guarantees
         self.breaks = breaks
         self._isolation = isolation
-        named = sorted(kind for exception in breaks for kind in exception.faults)
-        self.faults = tuple(frozenset(kinds.split("+")) - {""} for kinds in dict.fromkeys((*FAULTS, *faults, *named)))
+        named_by_breaks = sorted(kind for exception in breaks for kind in exception.faults)
+        combinations = dict.fromkeys([*FAULTS, *faults, *named_by_breaks])  # without repetitions, in order
+        self.faults = tuple(frozenset(kinds.split("+")) - {""} for kinds in combinations)
         for value in dimensions.get("isolation", ("",)):
             level = isolation if isinstance(isolation, str) else isolation.get(str(value), "")
             if level_of(level) is None:
@@ -117,14 +118,15 @@ class PromiseTable:
 
     def promise(self, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
         """The guarantee holds unless a break applies; the first one that explains the anomaly gives the reason."""
+        # A checker of transactions names the isolation level that was broken, instead of a guarantee.
         broken = None if guarantee in self.guarantees else level_of(guarantee)
         if broken is not None:
             kept = level_of(self.level(configuration))
             assert kept is not None, "checked when the table was made"
             if not is_forbidden(kept, broken, anomaly):
-                return Promise(False, f"transactions keep only the level {kept.name}")
+                return Promise(holds=False, reason=f"transactions keep only the level {kept.name}")
             guarantee = "transactions"
         for exception in self.breaks:
             if exception.applies(configuration, faults, guarantee) and (not anomaly or exception.explains(anomaly)):
-                return Promise(False, exception.reason)
-        return Promise(True, "nothing in the product's documentation excludes it")
+                return Promise(holds=False, reason=exception.reason)
+        return Promise(holds=True, reason="nothing in the product's documentation excludes it")

@@ -35,15 +35,27 @@ READ_NUMBERS: Final = (
     " WHEN substr(v, 1, 1) IN ('-', '0', '1', '2', '3', '4', '5', '6', '7', '8', '9') THEN CAST(v AS decimal) END"
 )
 READ_MATCHING: Final = {sign: f"{READ_NUMBERS} {sign} %s" for sign in COMPARISONS}
+
+# SQLSTATE codes, and their classes, which are the first two characters.
 DUPLICATE: Final = "23"
+"""The class of violated constraints. Our table has only its primary key to violate."""
+ROLLBACK: Final = "40"
 READ_ONLY: Final = "25006"
 UNKNOWN: Final = "40003"
 """The server does not know whether the statement happened. All other codes of class 40 are rollbacks."""
+
+PREPARE_S: Final = 10.0
 LEVELS: Final = ("read-committed", "repeatable-read", "serializable")
 READ_OPTION: Final = Option(
-    "read", "auto", "which node serves reads (auto: the primary, but for sessions any)", ("auto", "primary", "replica")
+    name="read",
+    default="auto",
+    help="which node serves reads (auto: the primary, but for sessions any)",
+    choices=("auto", "primary", "replica"),
 )
-SQL_OPTIONS: Final = (READ_OPTION, Option("isolation", "read-committed", "isolation level of transactions", LEVELS))
+ISOLATION_OPTION: Final = Option(
+    name="isolation", default="read-committed", help="isolation level of transactions", choices=LEVELS
+)
+SQL_OPTIONS: Final = (READ_OPTION, ISOLATION_OPTION)
 
 
 class Sql(KeyValue):
@@ -71,11 +83,10 @@ class Sql(KeyValue):
     )
 
     def open(self, node: Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Any:
-        """Open a connection to the database.
+        """Open a DB-API connection in autocommit mode.
 
         Args:
             node: The client's own node.
-            options: The system's options, by name.
             deadline_s: How long a call may take.
             writable: Connect to whichever node takes writes instead.
         """
@@ -93,7 +104,7 @@ class Sql(KeyValue):
 
     def prepare(self, cluster: Members, options: Mapping[str, Any]) -> None:
         """Create the table."""
-        with contextlib.closing(self.open(cluster.nodes[0], options, 10.0, writable=True)) as connection:
+        with contextlib.closing(self.open(cluster.nodes[0], options, PREPARE_S, writable=True)) as connection:
             connection.execute(TABLE)
 
     def connect(self, node: Node, options: Mapping[str, Any], deadline_s: float) -> SqlStore:
@@ -113,7 +124,7 @@ class SqlStore:
         self._node = node
         self._options = options
         self._deadline_s = deadline_s
-        self._connections: dict[bool, Any] = {}
+        self._connections: dict[bool, Any] = {}  # by whether they are writable
         self.served_by = node.name
         mode = options["read"]
         self._reads_replica = mode == "replica" or (mode == "auto" and bool(options.get("node_chosen")))
@@ -132,7 +143,9 @@ class SqlStore:
             self._execute(self._product.upsert, (key, text, text))
             return 0
         if version:
-            return (version + 1) if self._execute(REPLACE, (text, key, version)).rowcount else None
+            cursor = self._execute(REPLACE, (text, key, version))
+            return version + 1 if cursor.rowcount else None
+        # Version 0 means that there was no row.
         try:
             self._execute(INSERT, (key, text))
         except Refused as refusal:
@@ -145,7 +158,10 @@ class SqlStore:
         """Run the steps as one transaction at the chosen isolation level. A read-only one follows `--read`."""
         on_replica = self._reads_replica and not any(f in WRITES for f, _, _ in steps)
         connection = self._connect(writable=not on_replica)
-        level = "REPEATABLE READ" if on_replica else str(self._options["isolation"]).replace("-", " ").upper()
+        if on_replica:
+            level = "REPEATABLE READ"
+        else:
+            level = str(self._options["isolation"]).replace("-", " ").upper()
         try:
             for statement in self._product.begin:
                 connection.execute(statement.format(level=level))  # one of LEVELS
@@ -166,8 +182,11 @@ class SqlStore:
     def _run_step(self, connection: Any, f: str, key: Any, argument: Any) -> Any:
         """Run one step of a transaction, and return the value to record for it."""
         if f in SCANS:
-            statement, parameters = (READ_RANGE, key) if f == "rr" else (READ_MATCHING[key[0]], key[1:])
-            return {name: json.loads(text) for name, text in connection.execute(statement, parameters).fetchall()}
+            if f == "rr":  # the key is [first, last]
+                cursor = connection.execute(READ_RANGE, key)
+            else:  # it is a predicate, such as [">", 100]
+                cursor = connection.execute(READ_MATCHING[key[0]], key[1:])
+            return {name: json.loads(text) for name, text in cursor.fetchall()}
         if f == "r":
             row = connection.execute(READ, (str(key),)).fetchone()
             return json.loads(row[0]) if row else None
@@ -182,7 +201,7 @@ class SqlStore:
 
     def _abort(self, connection: Any, error: Exception) -> None:
         """Roll back after a conflict, which is routine. After other errors, reconnect: the primary may have moved."""
-        if _sqlstate(error).startswith("40"):
+        if _sqlstate(error).startswith(ROLLBACK):
             with contextlib.suppress(Exception):
                 connection.execute("ROLLBACK")
                 return
@@ -190,7 +209,10 @@ class SqlStore:
 
     def _read(self, key: str, *, writable: bool) -> tuple[str | None, int]:
         row = self._connect(writable=writable).execute(READ, (key,)).fetchone()
-        return (row[0], int(row[1])) if row else (None, 0)
+        if not row:
+            return None, 0
+        text, version = row
+        return text, int(version)
 
     def _execute(self, statement: str, parameters: Sequence[Any]) -> Any:
         connection = self._connect(writable=True)
@@ -211,8 +233,9 @@ class SqlStore:
     def _classify(self, error: Exception) -> Exception:
         """Convert the error to `Refused` if its SQLSTATE says that nothing happened."""
         code = _sqlstate(error)
-        refused = code[:2] in self._product.refusals and code != UNKNOWN
-        return Refused(describe(error)) if refused else error
+        if code[:2] in self._product.refusals and code != UNKNOWN:
+            return Refused(describe(error))
+        return error
 
     def _connect(self, *, writable: bool) -> Any:
         if writable not in self._connections:
@@ -221,8 +244,12 @@ class SqlStore:
             except Exception as error:  # nothing was sent
                 raise Refused(describe(error)) from error
             self._connections[writable] = opened
-        self.served_by = self._product.node_of(self._connections[True], self._node) if writable else self._node.name
-        return self._connections[writable]
+        connection = self._connections[writable]
+        if writable:
+            self.served_by = self._product.node_of(connection, self._node)
+        else:
+            self.served_by = self._node.name
+        return connection
 
 
 def _sqlstate(error: BaseException | None) -> str:
@@ -231,4 +258,6 @@ def _sqlstate(error: BaseException | None) -> str:
 
 def describe(error: Exception) -> str:
     """Format the type and the first line of a driver's error."""
-    return f"{type(error).__name__}: {str(error).strip().splitlines()[0] if str(error).strip() else ''}"
+    lines = str(error).strip().splitlines()
+    first_line = lines[0] if lines else ""
+    return f"{type(error).__name__}: {first_line}"

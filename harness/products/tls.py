@@ -72,11 +72,11 @@ def _make_certificate(password: str, hosts: tuple[str, ...]) -> TlsCertificate:
 
 @lru_cache(maxsize=4)
 def _make_context(password: str, hosts: tuple[str, ...]) -> SSLContext:
-    pair = _make_certificate(password, hosts)
+    identity = _make_certificate(password, hosts)
     context = SSLContext(PROTOCOL_TLS_CLIENT)
-    context.load_verify_locations(cadata=pair.certificate.decode())
+    context.load_verify_locations(cadata=identity.certificate.decode())
     with NamedTemporaryFile() as file:  # `ssl` reads keys only from files; this one is private
-        file.write(pair.key + pair.certificate)
+        file.write(identity.key + identity.certificate)
         file.flush()
         context.load_cert_chain(file.name)
     return context

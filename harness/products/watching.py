@@ -24,7 +24,7 @@ class WatchingClient(KeyValueClient):
     """
 
     _stream: JsonStream | None = None
-    _ending = "closed"
+    _end_reason = "closed"
     """Why there is no stream."""
 
     async def invoke(self, op: Op) -> Op:
@@ -65,7 +65,8 @@ class WatchingClient(KeyValueClient):
         responses: list[Any] = []
         try:
             while self._stream is not None and len(responses) < RESPONSES_MAX:
-                async with asyncio.timeout(NEXT_RESPONSE_S if responses else self._deadline_s / 2):
+                wait_s = NEXT_RESPONSE_S if responses else self._deadline_s / 2
+                async with asyncio.timeout(wait_s):
                     line = await self._stream.read()
                 responses.append(self.parse_response(line))
         except TimeoutError:
@@ -76,10 +77,12 @@ class WatchingClient(KeyValueClient):
             self._end_stream()
         if responses:  # if the stream has ended too, the next operation reports that
             return op.ok(responses)
-        return op.fail(self._ending if self._stream is None else "timeout")
+        if self._stream is None:
+            return op.fail(self._end_reason)
+        return op.fail("timeout")
 
     def _end_stream(self, reason: str = "closed") -> None:
         if self._stream is not None:
             self._stream.close()
         self._stream = None
-        self._ending = reason
+        self._end_reason = reason

@@ -29,7 +29,10 @@ from splitbrain.harness.base.errors import PlanError
 
 MASK: Final = (1 << 64) - 1
 GOLDEN: Final = 0x9E3779B97F4A7C15
-FLOATS: Final = 1 << 53
+"""The increment of SplitMix64: 2**64 divided by the golden ratio."""
+FLOAT_BITS: Final = 53
+FLOATS: Final = 1 << FLOAT_BITS
+"""How many different floats `random` returns. One is recorded as its whole multiple of 1 / FLOATS."""
 
 Draws = dict[tuple[int, int], int]
 """One stream's values, keyed by (time in nanoseconds, number of earlier draws at that time)."""
@@ -42,15 +45,18 @@ class _RecordingRandom(Random):
 
     def __init__(self, seed: int, now_ns: Callable[[], int]) -> None:
         self._now_ns = now_ns
-        self._at = (-1, 0)
+        self._last_key = (-1, 0)
         self.drawn: Draws = {}
         super().__init__(seed)
 
     def _next_key(self) -> tuple[int, int]:
         now_ns = self._now_ns()
-        at_ns, turn = self._at
-        self._at = (now_ns, turn + 1 if now_ns == at_ns else 0)
-        return self._at
+        last_ns, turn = self._last_key
+        if now_ns == last_ns:
+            self._last_key = (now_ns, turn + 1)
+        else:
+            self._last_key = (now_ns, 0)
+        return self._last_key
 
 
 class InTurnRandom(_RecordingRandom):
@@ -62,7 +68,8 @@ class InTurnRandom(_RecordingRandom):
         return number
 
     def getrandbits(self, k: int, /) -> int:
-        bits = self.drawn[self._next_key()] = super().getrandbits(k)
+        bits = super().getrandbits(k)
+        self.drawn[self._next_key()] = bits
         return bits
 
 
@@ -79,7 +86,7 @@ class MomentRandom(_RecordingRandom):
         self._salt = int(a or 0) & MASK
 
     def random(self) -> float:
-        return self._draw(53) / FLOATS
+        return self._draw(FLOAT_BITS) / FLOATS
 
     def getrandbits(self, k: int, /) -> int:
         return self._draw(k) if k > 0 else 0
@@ -87,27 +94,30 @@ class MomentRandom(_RecordingRandom):
     def _draw(self, bits: int) -> int:
         key = self._next_key()
         number = self._remembered.get(key)
-        if number is None or number >> bits:
+        if number is None or number >> bits:  # a recorded value with too many bits was drawn for something else
             number = self._hash(key, bits)
         self.drawn[key] = number
         return number
 
     def _hash(self, key: tuple[int, int], bits: int) -> int:
-        """The finalizer of SplitMix64 (Steele, Lea and Flood, OOPSLA 2014) over seed, moment and turn."""
-        state = _mix(_mix(self._salt ^ key[0] * GOLDEN & MASK) + (key[1] + 1) * GOLDEN & MASK)
+        """Hash the seed, the time and the turn to a number of `bits` bits."""
+        at_ns, turn = key
+        state = _mix((self._salt ^ (at_ns * GOLDEN)) & MASK)
+        state = _mix((state + (turn + 1) * GOLDEN) & MASK)
         number = state
         width = 64
         while width < bits:
-            state = _mix(state + GOLDEN & MASK)
-            number = number << 64 | state
-            width = width + 64
-        return number >> width - bits
+            state = _mix((state + GOLDEN) & MASK)
+            number = (number << 64) | state
+            width += 64
+        return number >> (width - bits)
 
 
 def _mix(bits: int) -> int:
-    bits = (bits ^ bits >> 30) * 0xBF58476D1CE4E5B9 & MASK
-    bits = (bits ^ bits >> 27) * 0x94D049BB133111EB & MASK
-    return bits ^ bits >> 31
+    """Scramble 64 bits with the finalizer of SplitMix64 (Steele, Lea and Flood, OOPSLA 2014)."""
+    bits = ((bits ^ (bits >> 30)) * 0xBF58476D1CE4E5B9) & MASK
+    bits = ((bits ^ (bits >> 27)) * 0x94D049BB133111EB) & MASK
+    return bits ^ (bits >> 31)
 
 
 def format_memory(memory: Memory) -> str:
@@ -168,18 +178,27 @@ def with_skip(skips: Sequence[Skip], at_ns: int, skipped_ns: int) -> list[Skip]:
     [(100, 5), (200, 300), (600, 5)]
     """
     start_ns = at_ns - skipped_ns
-    moved = [(min(after_ns, max(start_ns, after_ns - skipped_ns)), skipped) for after_ns, skipped in skips]
-    return sorted([*moved, (start_ns, skipped_ns)])
+    moved = [(start_ns, skipped_ns)]
+    for after_ns, length_ns in skips:
+        if after_ns > start_ns:  # one inside the removed interval moves to its start
+            after_ns = max(start_ns, after_ns - skipped_ns)
+        moved.append((after_ns, length_ns))
+    return sorted(moved)
 
 
 def format_skips(skips: Sequence[Skip]) -> str:
-    """The inverse of `parse_skips`."""
+    """Format skips as `parse_skips` reads them."""
     return ",".join(f"{after_ns}+{skipped_ns}" for after_ns, skipped_ns in skips)
 
 
 def parse_skips(text: str) -> list[Skip]:
     """Parse "NANOSECONDS+NANOSECONDS,..."; raises PlanError if it is malformed."""
-    pairs = [part.partition("+")[::2] for part in text.split(",") if part]
-    if not all(after.isdecimal() and skipped.isdecimal() for after, skipped in pairs):
-        raise PlanError(f"The simulated world's skips must be NANOSECONDS+NANOSECONDS,..., found {text!r}.")
-    return [(int(after), int(skipped)) for after, skipped in pairs]
+    skips = []
+    for part in text.split(","):
+        if not part:
+            continue
+        after_ns, _, skipped_ns = part.partition("+")
+        if not after_ns.isdecimal() or not skipped_ns.isdecimal():
+            raise PlanError(f"The simulated world's skips must be NANOSECONDS+NANOSECONDS,..., found {text!r}.")
+        skips.append((int(after_ns), int(skipped_ns)))
+    return skips

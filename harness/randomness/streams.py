@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 __all__ = ["Random", "Streams"]
 
 NUMBERED = ("node/", "blows/")
+"""The prefixes of streams whose names may end with the number of a restart or a kill."""
 
 
 class Streams:
@@ -51,10 +52,11 @@ class Streams:
         self._now_ns = now_ns
 
     def memory(self) -> Memory:
-        """The draws that were recorded since `remember` or `by_moment`."""
+        """Return the draws that were recorded since `remember` or `by_moment`."""
         memory: dict[str, Draws] = {}
         for name, stream in self._streams.items():
-            if drawn := getattr(stream, "drawn", None):
+            drawn = getattr(stream, "drawn", None)
+            if drawn:
                 memory.setdefault(_strip_number(name), {}).update(drawn)
         return memory
 
@@ -63,11 +65,11 @@ class Streams:
         if self._remembered is not None:
             name = _strip_number(name)
         if name not in self._streams:
-            self._streams[name] = self._new_source(name)
+            self._streams[name] = self._create_stream(name)
         return self._streams[name]
 
-    def _new_source(self, name: str) -> Random:
-        seed = self._seed_of(name)
+    def _create_stream(self, name: str) -> Random:
+        seed = self._derive_seed(name)
         if self._now_ns is None:
             return random.Random(seed)
         from splitbrain.harness.randomness.moments import InTurnRandom, MomentRandom
@@ -76,7 +78,7 @@ class Streams:
             return InTurnRandom(seed, self._now_ns)
         return MomentRandom(seed, self._now_ns, self._remembered.get(name, {}))
 
-    def _seed_of(self, name: str) -> int:
+    def _derive_seed(self, name: str) -> int:
         digest = hashlib.sha256(f"{self.seed}/{name}".encode()).digest()
         return int.from_bytes(digest[:8], "big")
 
@@ -88,4 +90,6 @@ def _strip_number(name: str) -> str:
     removing one of them does not rename the streams of the others.
     """
     stem, _, number = name.rpartition("/")
-    return stem if name.startswith(NUMBERED) and number.isdecimal() else name
+    if name.startswith(NUMBERED) and number.isdecimal():
+        return stem
+    return name

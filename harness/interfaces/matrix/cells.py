@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from splitbrain.harness.interfaces.arguments import format_setting
 from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, NamedRow, Promise, Promises, Statement
 from splitbrain.harness.plan import Setting
 
@@ -56,11 +57,14 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
 
     def described(self, usual: Mapping[str, Setting]) -> str:
         """Describe how the configuration differs from the usual one."""
-        words = [_format_option(name, value) for name, value in self.configuration.items() if usual.get(name) != value]
+        words = []
+        for name, value in self.configuration.items():
+            if usual.get(name) != value:
+                words.append(f"{name}={format_setting(value)}")
         return " ".join(words) or "all as usual"
 
     def format_faults(self) -> str:
-        """The faults, in words."""
+        """Join the kinds of faults: "kill+partition", or "none"."""
         return "+".join(self.faults) or "none"
 
 
@@ -86,13 +90,19 @@ class Narrowed:
             kinds: The fault kinds that can be injected.
         """
         choices = {option.name: option.choices or (True, False) for option in options}
-        dimensions = {
-            name: tuple(value for value in values if value in choices[name])
-            for name, values in whole.dimensions.items()
-            if name in choices
-        }
-        faults = tuple(faults for faults in whole.faults if faults <= set(kinds))
-        return cls(whole, dimensions, faults, whole.workloads, whole.guarantees, whole.scenarios, whole.statements)
+        dimensions = {}
+        for name, values in whole.dimensions.items():
+            if name in choices:
+                dimensions[name] = tuple(value for value in values if value in choices[name])
+        return cls(
+            whole=whole,
+            dimensions=dimensions,
+            faults=tuple(faults for faults in whole.faults if faults.issubset(kinds)),
+            workloads=whole.workloads,
+            guarantees=whole.guarantees,
+            scenarios=whole.scenarios,
+            statements=whole.statements,
+        )
 
     def possible(self, configuration: Configuration) -> bool:
         return self.whole.possible(configuration)
@@ -106,10 +116,11 @@ class Narrowed:
 
 def covering(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
     """Choose rows that cover every pair and reason. `judged` lists the guarantees that each workload checks."""
-    cells = list(_all_cells(promises, judged))
-    numbers: dict[Any, int] = {}
-    masks = [_coverage_mask(cell, numbers) for cell in cells]
-    uncovered = (1 << len(numbers)) - 1
+    cells = list(_list_all_cells(promises, judged))
+    # This is greedy set cover. Each pair or reason is one bit, and a cell's mask has the bits that it covers.
+    bit_numbers: dict[Any, int] = {}
+    masks = [_coverage_mask(cell, bit_numbers) for cell in cells]
+    uncovered = (1 << len(bit_numbers)) - 1
     chosen: list[int] = []
     while uncovered:
         best = max(range(len(cells)), key=lambda index: (masks[index] & uncovered).bit_count())
@@ -123,17 +134,13 @@ def named_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list
     """Return the named rows whose options and faults are available."""
     known = {name: set(values) for name, values in promises.dimensions.items()}
     kinds = {kind for faults in promises.faults for kind in faults}
-    return [
-        msgspec.structs.replace(
-            cell_of(promises, judged[scenario.workload], scenario.workload, scenario.configuration, scenario.faults),
-            name=scenario.name,
-            settings=scenario.settings,
-            options=scenario.options,
-        )
-        for scenario in promises.scenarios
-        if kinds.issuperset(scenario.faults)
-        and all(value in known.get(name, ()) for name, value in scenario.configuration.items())
-    ]
+    cells = []
+    for row in promises.scenarios:
+        has_options = all(value in known.get(name, ()) for name, value in row.configuration.items())
+        if has_options and kinds.issuperset(row.faults):
+            cell = cell_of(promises, judged[row.workload], row.workload, row.configuration, row.faults)
+            cells.append(msgspec.structs.replace(cell, name=row.name, settings=row.settings, options=row.options))
+    return cells
 
 
 def cell_of(
@@ -143,13 +150,7 @@ def cell_of(
     configuration: Mapping[str, Setting],
     faults: Sequence[str],
 ) -> Cell:
-    """Build a cell and look up its promises.
-
-    Args:
-        promises: The system's promises.
-        guarantees: The guarantees that the workload checks.
-        workload, configuration, faults: As in `Cell`.
-    """
+    """Build a cell, and look up what is promised for each of the `guarantees` that its workload checks."""
     kinds = frozenset(faults)
     return Cell(
         workload=workload,
@@ -159,7 +160,7 @@ def cell_of(
     )
 
 
-def _all_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> Iterator[Cell]:
+def _list_all_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> Iterator[Cell]:
     names = list(promises.dimensions)
     for values in product(*promises.dimensions.values()):
         configuration = dict(zip(names, values, strict=True))
@@ -169,8 +170,8 @@ def _all_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> Itera
             yield cell_of(promises, guarantees, workload, configuration, sorted(faults))
 
 
-def _coverage_mask(cell: Cell, numbers: dict[Any, int]) -> int:
-    """Return the pairs and reasons that a cell covers as a bit mask. `numbers` assigns a bit to each new one."""
+def _coverage_mask(cell: Cell, bit_numbers: dict[Any, int]) -> int:
+    """Return the pairs and reasons that a cell covers as a bit mask. `bit_numbers` assigns a bit to each new one."""
     choices = [*cell.configuration.items(), ("faults", cell.faults), ("workload", cell.workload)]
     targets: list[Any] = list(combinations(choices, 2))
     if all(promise.holds for promise in cell.promises.values()):
@@ -178,9 +179,5 @@ def _coverage_mask(cell: Cell, numbers: dict[Any, int]) -> int:
     targets += [(guarantee, promise.reason) for guarantee, promise in cell.promises.items()]
     mask = 0
     for target in targets:
-        mask |= 1 << numbers.setdefault(target, len(numbers))
+        mask |= 1 << bit_numbers.setdefault(target, len(bit_numbers))
     return mask
-
-
-def _format_option(name: str, value: Setting) -> str:
-    return f"{name}={str(value).lower() if isinstance(value, bool) else value}"

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from statistics import median
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -56,17 +56,26 @@ class Figures(msgspec.Struct, frozen=True):
     broken: dict[str, int]
 
 
+class _Span(NamedTuple):
+    """The time of a write or of a fault."""
+
+    start_ns: int
+    end_ns: int
+
+
 def measure(history: History, result: Result) -> Figures:
-    """The figures of one judged run."""
+    """Measure one judged run."""
     writes, stale = _find_acknowledged(history.events)
     windows = [window for window in fault_windows(history.events) if window.stop_ns is not None]
     measures: dict[str, float] = {}
     lost = 0
     for verdict in result.verdicts:
-        measures |= verdict.measures if verdict.role == "measure" else {}
-        lost += verdict.counts.get("anomalies", 0) if "durability" in verdict.guarantees else 0
+        if verdict.role == "measure":
+            measures |= verdict.measures
+        if "durability" in verdict.guarantees:
+            lost += verdict.counts.get("anomalies", 0)
     starts = (op.time or 0 for op in history.events if op.type == "invoke" and op.is_client() and op.f in _WRITES)
-    inside, outside = _rates(writes, windows, max(starts, default=0))
+    inside, outside = _measure_rates(writes, windows, end_ns=max(starts, default=0))
     return Figures(
         runs=1,
         acked=len(writes),
@@ -83,7 +92,9 @@ def measure(history: History, result: Result) -> Figures:
 
 def together(figures: Sequence[Figures]) -> Figures:
     """Combine the runs of one cell: sum the counts, take the median of rates and latencies, and the longest outage."""
-    broken = sum((Counter(run.broken) for run in figures), Counter[str]())
+    broken = Counter[str]()
+    for run in figures:
+        broken += Counter(run.broken)
 
     def median_of(name: str) -> float:
         return float(median(getattr(run, name) for run in figures))
@@ -102,48 +113,61 @@ def together(figures: Sequence[Figures]) -> Figures:
     )
 
 
-def _find_acknowledged(events: Sequence[Op]) -> tuple[list[tuple[int, int]], list[int]]:
-    """Return (start, end) of every acknowledged write, and the starts of those that a replaced leader took, in ns."""
+def _find_acknowledged(events: Sequence[Op]) -> tuple[list[_Span], list[int]]:
+    """Return every acknowledged write, and the start times in ns of those that a replaced leader took."""
     newest = 0  # the highest generation that has acknowledged a write
-    calls: dict[int | str, tuple[int, int]] = {}
+    calls: dict[int | str, tuple[int, int]] = {}  # by process: when its write began, and `newest` at that time
     writes = []
     stale = []
     for op in events:
         if not op.is_client() or op.f not in _WRITES:
             continue
+        time_ns = op.time or 0
         if op.type == "invoke":
-            calls[op.process] = op.time or 0, newest
+            calls[op.process] = (time_ns, newest)
         elif op.type == "ok":
-            start_ns, newest_at_start = calls.get(op.process, (op.time or 0, 0))
-            writes.append((start_ns, op.time or 0))
+            start_ns, newest_at_start = calls.get(op.process, (time_ns, 0))
+            writes.append(_Span(start_ns, time_ns))
             if op.version is not None:
-                if op.version[0] < newest_at_start:
+                generation, _ = op.version
+                if generation < newest_at_start:
                     stale.append(start_ns)
-                newest = max(newest, op.version[0])
+                newest = max(newest, generation)
     return writes, stale
 
 
-def _rates(writes: Sequence[tuple[int, int]], windows: Sequence[FaultWindow], end_ns: int) -> tuple[float, float]:
+def _measure_rates(writes: Sequence[_Span], windows: Sequence[FaultWindow], end_ns: int) -> tuple[float, float]:
     """Return the acknowledged writes per second during faults and outside them.
 
     Clients stop writing at `end_ns`; what comes after it would only dilute the rates.
     """
-    spans = [(fault.start_ns, min(fault.stop_ns or end_ns, end_ns)) for fault in windows if fault.start_ns < end_ns]
-    inside = sum(any(start <= called and answered <= stop for start, stop in spans) for called, answered in writes)
-    clear = sum(all(answered < start or called > stop for start, stop in spans) for called, answered in writes)
-    faulty_s = _covered_ns(spans) / 1e9
+    faults = []
+    for window in windows:
+        if window.start_ns < end_ns:
+            faults.append(_Span(window.start_ns, min(window.stop_ns or end_ns, end_ns)))
+    inside = 0
+    outside = 0
+    for write in writes:
+        if any(fault.start_ns <= write.start_ns and write.end_ns <= fault.end_ns for fault in faults):
+            inside += 1
+        if all(write.end_ns < fault.start_ns or fault.end_ns < write.start_ns for fault in faults):
+            outside += 1
+    faulty_s = _measure_union_ns(faults) / 1e9
     healthy_s = end_ns / 1e9 - faulty_s
-    return (inside / faulty_s if faulty_s > 0 else 0.0, clear / healthy_s if healthy_s > 0 else 0.0)
+    return _per_second(inside, faulty_s), _per_second(outside, healthy_s)
 
 
-def _covered_ns(spans: Sequence[tuple[int, int]]) -> int:
-    """Return the length of the union of the spans."""
-    total = 0
-    reach = 0
-    for start, stop in sorted(spans):
-        total += max(0, stop - max(start, reach))
-        reach = max(reach, stop)
-    return total
+def _per_second(count: int, duration_s: float) -> float:
+    return count / duration_s if duration_s > 0 else 0.0
+
+
+def _measure_union_ns(spans: Sequence[_Span]) -> int:
+    total_ns = 0
+    covered_until_ns = 0
+    for span in sorted(spans):
+        total_ns += max(0, span.end_ns - max(span.start_ns, covered_until_ns))
+        covered_until_ns = max(covered_until_ns, span.end_ns)
+    return total_ns
 
 
 def _is_settled(time_ns: int, windows: Sequence[FaultWindow]) -> bool:

@@ -86,7 +86,13 @@ class Observation(msgspec.Struct, frozen=True):
 
 
 class MatrixRow(msgspec.Struct, frozen=True):
-    """One cell and what its runs showed. `troubles`: why runs proved nothing, each reason once."""
+    """One cell and what its runs showed.
+
+    Attributes:
+        observations: One for each guarantee, then one for each checker that found an unexplained violation.
+        figures: Those of all runs together; None if no run recorded a history.
+        troubles: Why runs proved nothing, each reason once.
+    """
 
     cell: Cell
     observations: tuple[Observation, ...]
@@ -96,7 +102,13 @@ class MatrixRow(msgspec.Struct, frozen=True):
 
 
 class CheckedStatement(msgspec.Struct, frozen=True):
-    """A statement, whether its rows confirm it (None if one wasn't run), and a summary of their figures."""
+    """A `Statement`, compared with the runs.
+
+    Attributes:
+        shown: Whether its rows confirm it; None if one of them wasn't run.
+        figures: A summary of their figures.
+        rows: Their names.
+    """
 
     sentence: str
     shown: bool | None
@@ -129,7 +141,7 @@ class MatrixTable(msgspec.Struct, frozen=True, kw_only=True):
     runs: int = 0
 
     def counts(self) -> dict[State, int]:
-        """How many observations there are in each state."""
+        """Count the observations in each state."""
         counts = Counter(observation.state for row in self.rows for observation in row.observations)
         return {state: counts[state] for state in STATES}
 
@@ -145,8 +157,10 @@ class MatrixTable(msgspec.Struct, frozen=True, kw_only=True):
             return 1
         if self.failures():
             return 255
-        undecided = (each for row in self.rows for each in row.observations if each.state == "untested")
-        return 2 if any(each.promise.holds for each in undecided) else 0
+        for row in self.rows:
+            if any(observation.state == "untested" and observation.promise.holds for observation in row.observations):
+                return 2
+        return 0
 
 
 def state_of(promise: Promise, broken: int, decided: int) -> State:
@@ -159,13 +173,14 @@ def state_of(promise: Promise, broken: int, decided: int) -> State:
 
 
 def row_of(cell: Cell, runs: Sequence[RunReport]) -> MatrixRow:
-    """The row of a cell."""
+    """Compare the promises of a cell with its runs."""
     figures = [run.figures for run in runs if run.figures is not None]
     troubles = dict.fromkeys(f"{run.outcome}: {run.reason}" for run in runs if run.reason)
     observations = tuple(_observe(guarantee, promise, runs) for guarantee, promise in cell.promises.items())
     unexplained = sorted({checker for run in runs for checker in run.unexplained})
     observations += tuple(_observe_unexplained(checker, runs) for checker in unexplained)
-    return MatrixRow(cell, observations, together(figures) if figures else None, tuple(runs), tuple(troubles))
+    combined = together(figures) if figures else None
+    return MatrixRow(cell=cell, observations=observations, figures=combined, runs=tuple(runs), troubles=tuple(troubles))
 
 
 def _observe_unexplained(checker: str, runs: Sequence[RunReport]) -> Observation:
@@ -185,15 +200,20 @@ def _observe(guarantee: str, promise: Promise, runs: Sequence[RunReport]) -> Obs
     broken = [run for run in runs if run.answers.get(guarantee) == "invalid"]
     held = [run for run in runs if run.answers.get(guarantee) == "valid" and _is_conclusive(run)]
     decided = len(broken) + len(held)
-    example = (broken or list(runs))[:1]
+    repeat = ""
+    sentence = ""
+    if runs:
+        example = broken[0] if broken else runs[0]
+        repeat = example.repeat
+        sentence = example.sentences.get(guarantee, "")
     return Observation(
-        guarantee,
-        promise,
-        state_of(promise, len(broken), decided),
-        len(broken),
-        decided,
-        example[0].repeat if example else "",
-        example[0].sentences.get(guarantee, "") if example else "",
+        guarantee=guarantee,
+        promise=promise,
+        state=state_of(promise, len(broken), decided),
+        broken=len(broken),
+        decided=decided,
+        repeat=repeat,
+        sentence=sentence,
     )
 
 

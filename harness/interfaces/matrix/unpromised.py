@@ -1,12 +1,12 @@
 """Explains that a run's options don't promise the guarantee that it violated, and which option would.
 
-describe_unpromised("postgres", promises, {"replication": "async", ...}, frozenset(), "read-your-writes")
-"postgres with --replication async does not promise read-your-writes; --replication remote-apply does."
+For example: "postgres with --replication async does not promise read-your-writes; --replication remote-apply does."
 """
 
 from __future__ import annotations
 
 from splitbrain.harness.history.levels import level_of
+from splitbrain.harness.interfaces.arguments import flag, format_setting
 from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promises
 from splitbrain.harness.plan import Setting
 
@@ -17,7 +17,6 @@ def promising_option(
     """Find a single option change that makes the system promise a guarantee, trying the safest values first.
 
     Args:
-        promises: What the system promises.
         configuration: The value of every dimension.
         faults: The kinds of fault that happened.
         guarantee: The one that the run broke.
@@ -37,7 +36,7 @@ def promising_option(
 def describe_unpromised(
     system: str, promises: Promises, configuration: Configuration, faults: Faults, guarantee: str
 ) -> str:
-    """One sentence that names the option which does promise the guarantee, if changing a single one suffices.
+    """Say in a sentence that a guarantee is not promised. If changing a single option would promise it, name that.
 
     Args:
         system: The name of the system.
@@ -52,7 +51,8 @@ def describe_unpromised(
     promise = promises.promise(configuration, faults, guarantee)
     if promise.holds:
         return ""
-    if (option := promising_option(promises, configuration, faults, guarantee)) is not None:
+    option = promising_option(promises, configuration, faults, guarantee)
+    if option is not None:
         name, value = option
         now = option_text(name, configuration[name])
         better = option_text(name, value)
@@ -61,6 +61,5 @@ def describe_unpromised(
 
 
 def option_text(name: str, value: Setting) -> str:
-    """An option as it is typed: "--replication async"."""
-    text = str(value).lower() if isinstance(value, bool) else str(value)
-    return f"--{name.replace('_', '-')} {text}"
+    """Format an option as it is typed: "--replication async"."""
+    return f"{flag(name)} {format_setting(value)}"
