@@ -1,6 +1,7 @@
 """Puts files where a node needs them: into a tar for build contexts, containers and machines, or into a folder."""
 
 import io
+import stat
 import tarfile
 from collections.abc import Mapping
 from pathlib import Path
@@ -31,7 +32,7 @@ def write_files(files: Mapping[str, str | bytes | Path], folder: Path) -> None:
     for name, content in files.items():
         data, mode = _read(content)
         relative = Path(validate_path(name))
-        for parent in reversed(relative.parents[:-1]):
+        for parent in reversed(relative.parents[:-1]):  # for "a/b/c": "a", then "a/b"
             (folder / parent).mkdir(exist_ok=True)
             (folder / parent).chmod(0o755)
         path = folder / relative
@@ -43,6 +44,9 @@ def write_files(files: Mapping[str, str | bytes | Path], folder: Path) -> None:
 def _read(content: str | bytes | Path) -> tuple[bytes, int]:
     """Return the bytes and the permissions of a file."""
     if isinstance(content, Path):
-        is_executable = content.stat().st_mode & 0o100
-        return content.read_bytes(), 0o755 if is_executable else 0o644
-    return content.encode() if isinstance(content, str) else content, 0o644
+        is_executable = content.stat().st_mode & stat.S_IXUSR
+        mode = 0o755 if is_executable else 0o644
+        return content.read_bytes(), mode
+    if isinstance(content, str):
+        return content.encode(), 0o644
+    return content, 0o644

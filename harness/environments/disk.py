@@ -20,7 +20,9 @@ from pathlib import Path, PurePosixPath
 @functools.lru_cache(maxsize=1024)
 def validate_path(path: str) -> str:
     """Return the path if it is normalized, relative and inside the disk; raise ValueError otherwise."""
-    if not path or PurePosixPath(path).is_absolute() or ".." in path.split("/") or str(PurePosixPath(path)) != path:
+    parsed = PurePosixPath(path)
+    is_normalized = str(parsed) == path  # false for "", "./a", "a//b" and "a/"
+    if not is_normalized or parsed.is_absolute() or ".." in parsed.parts:
         raise ValueError(f"{path!r} is not a valid path on this disk: use a relative, '/'-separated path without '..'.")
     return path
 

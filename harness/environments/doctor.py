@@ -1,4 +1,4 @@
-"""What this machine can do, environment by environment and fault by fault: what `splitbrain doctor` prints.
+"""The checks of `splitbrain doctor`: which environments work on this machine, and which faults in each.
 
 >>> examine_simulation()[0].available
 True
@@ -6,7 +6,8 @@ True
 The checks pull and build nothing. On Docker they start short-lived containers, to connect to one as a run does, and to
 try the engine's kernel.
 
-Limits: that needs our image for nodes, which the first run builds. Testing packet queues on `local` needs root.
+Limits: these containers need our image for nodes, which the first run builds. Testing packet queues on `local` needs
+root.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Tunable
 if TYPE_CHECKING:
     from docker import DockerClient
 
-NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
+NO_OPTIONS: Final[Mapping[str, Any]] = MappingProxyType({})
 
 
 class Diagnosis(msgspec.Struct, frozen=True):
@@ -39,7 +40,7 @@ class Diagnosis(msgspec.Struct, frozen=True):
         capability: What was checked, such as "engine" or a fault.
         detail: What the check found. For a fault that works, the option that it needs, if any.
         remedy: What to do if the capability is not available.
-        kind: Without a `requirement`, the environment cannot work at all. It can without an `extra` or a `fault`.
+        kind: The environment cannot work without a "requirement", but it can without an "extra" or a "fault".
     """
 
     environment: str
@@ -55,26 +56,30 @@ class Diagnosis(msgspec.Struct, frozen=True):
         return self.kind == "requirement" and not self.available
 
 
-def examine(on: str | None = None, options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
+def examine(on: str | None = None, options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
     """Check the environment `on`, or all of them.
 
     Args:
         options: Options of the environments, such as the machines for `ssh`.
     """
-    kinds = [kind for name, kind in all_environments().items() if kind.examine and on in (None, name)]
-    return [diagnosis for kind in kinds for diagnosis in resolve_name(kind.examine)(options)]
+    diagnoses: list[Diagnosis] = []
+    for name, kind in all_environments().items():
+        if kind.examine and on in (None, name):
+            examine_environment = resolve_name(kind.examine)
+            diagnoses += examine_environment(options)
+    return diagnoses
 
 
-def examine_simulation(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
+def examine_simulation(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
     """The environment `sim`, which needs Python and nothing else."""
     from splitbrain.harness.environments.simulation.environment import SimEnvironment
 
     version = ".".join(str(part) for part in sys.version_info[:3])
-    runs = Diagnosis("sim", "simulated runs", True, f"Python {version}; nothing else is needed")
+    runs = Diagnosis("sim", "simulated runs", available=True, detail=f"Python {version}; nothing else is needed")
     return [runs, *_check_faults(SimEnvironment(0), {})]
 
 
-def examine_local(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
+def examine_local(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
     """The environment `local`: plain processes, and network namespaces where the user can have them."""
     from splitbrain.harness.environments.local.environment import LocalEnvironment
     from splitbrain.harness.environments.local.namespaces import can_enter_user_namespace
@@ -82,14 +87,14 @@ def examine_local(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
     environment = LocalEnvironment()
     if environment.no_net and can_enter_user_namespace():
         environment.no_net = ""  # `run` enters one
-    here = sys.platform == "linux"
-    runs = Diagnosis(
-        "local",
-        "plain processes",
-        here,
-        "servers are processes of this machine" if here else f"this machine runs {sys.platform}, not Linux",
-        "" if here else "use --on sim",
-    )
+    is_linux = sys.platform == "linux"
+    if is_linux:
+        detail = "servers are processes of this machine"
+        remedy = ""
+    else:
+        detail = f"this machine runs {sys.platform}, not Linux"
+        remedy = "use --on sim"
+    runs = Diagnosis("local", "plain processes", available=is_linux, detail=detail, remedy=remedy)
     return [runs, *_check_faults(environment, {})]
 
 
@@ -99,16 +104,20 @@ def examine_machines(options: Mapping[str, Any]) -> list[Diagnosis]:
     from splitbrain.harness.environments.ssh.inspection import inspect_machines
 
     environment = SshEnvironment()
-    if (reason := environment.refused(options)) is not None:
-        what, _, remedy = reason.partition("; ")
-        machines = [Diagnosis("ssh", "machines", False, what, remedy or "correct it")]
+    machines = []
+    if reason := environment.refused(options):
+        problem, _, remedy = reason.partition("; ")
+        machines.append(Diagnosis("ssh", "machines", available=False, detail=problem, remedy=remedy or "correct it"))
     else:
-        seen = inspect_machines(list_machines(options), build_ssh_settings(options))
-        machines = [Diagnosis("ssh", host.name, not host.lacks, host.description, host.lacks) for host in seen]
+        for status in inspect_machines(list_machines(options), build_ssh_settings(options)):
+            is_usable = not status.remedy
+            machines.append(
+                Diagnosis("ssh", status.name, available=is_usable, detail=status.description, remedy=status.remedy)
+            )
     return [*machines, *_check_faults(environment, options)]
 
 
-def examine_docker(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
+def examine_docker(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
     """The environment `docker`: engine, base image, way to the containers, faults."""
     from splitbrain.harness.environments.docker.engine import connect
     from splitbrain.harness.environments.docker.environment import DockerEnvironment
@@ -122,10 +131,10 @@ def examine_docker(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
                 *_check_faults(DockerEnvironment(None), {"disk": "loop"}),
             ]
     except InfrastructureError as error:
-        return [_missing_engine("docker", error)]
+        return [_diagnose_missing_engine("docker", error)]
 
 
-def examine_compose(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
+def examine_compose(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
     """The environment `compose`: the engine that runs the user's containers, and the faults."""
     from splitbrain.harness.environments.compose.environment import ComposeEnvironment
     from splitbrain.harness.environments.docker.engine import connect
@@ -134,13 +143,13 @@ def examine_compose(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
         with connect(timeout_s=10) as client:
             engine = [msgspec.structs.replace(check, environment="compose") for check in _check_engine(client)]
     except InfrastructureError as error:
-        return [_missing_engine("compose", error)]
+        return [_diagnose_missing_engine("compose", error)]
     return [*engine, *_check_faults(ComposeEnvironment(None), {})]
 
 
-def _missing_engine(environment: str, error: InfrastructureError) -> Diagnosis:
-    what, _, remedy = str(error).partition(". ")
-    return Diagnosis(environment, "engine", False, what, remedy)
+def _diagnose_missing_engine(environment: str, error: InfrastructureError) -> Diagnosis:
+    problem, _, remedy = str(error).partition(". ")
+    return Diagnosis(environment, "engine", available=False, detail=problem, remedy=remedy)
 
 
 def _check_engine(client: DockerClient) -> Iterator[Diagnosis]:
@@ -148,13 +157,14 @@ def _check_engine(client: DockerClient) -> Iterator[Diagnosis]:
 
     version = client.version()
     versions = f"Docker {version.get('Version', 'unknown')}, API {version.get('ApiVersion', 'unknown')}"
-    if (machine := find_machine()) is not None:
+    machine = find_machine()
+    if machine is not None:
         versions += f", Linux {machine.kernel} on {machine.architecture}"
-    yield Diagnosis("docker", "engine", True, versions)
-    yield _check_way(client)
+    yield Diagnosis("docker", "engine", available=True, detail=versions)
+    yield _check_connection(client)
 
 
-def _check_way(client: DockerClient) -> Diagnosis:
+def _check_connection(client: DockerClient) -> Diagnosis:
     """Start a node and connect to it."""
     from splitbrain.harness.environments.docker.environment import try_connection
     from splitbrain.harness.environments.docker.trials import find_node_image
@@ -162,67 +172,89 @@ def _check_way(client: DockerClient) -> Diagnosis:
     name = "way to containers"
     image = find_node_image(client)
     if image is None:
-        return _not_tried(name)
+        return _diagnose_not_tried(name)
     try:
         is_tunnelled = asyncio.run(try_connection(client, image))
     except InfrastructureError as error:
-        what, _, remedy = str(error).partition(". ")
-        return Diagnosis("docker", name, False, what, remedy or "use another engine, or --on sim")
+        problem, _, remedy = str(error).partition(". ")
+        remedy = remedy or "use another engine, or --on sim"
+        return Diagnosis("docker", name, available=False, detail=problem, remedy=remedy)
     if is_tunnelled:
-        return Diagnosis("docker", name, True, "connected to one through the engine's API, since there is no route")
-    return Diagnosis("docker", name, True, "connected to one directly")
+        detail = "connected to one through the engine's API, since there is no route"
+    else:
+        detail = "connected to one directly"
+    return Diagnosis("docker", name, available=True, detail=detail)
 
 
-def _not_tried(capability: str) -> Diagnosis:
+def _diagnose_not_tried(capability: str) -> Diagnosis:
     remedy = "ask again after a run, which builds the image for that"
-    return Diagnosis("docker", capability, False, "not tried yet", remedy, "extra")
+    return Diagnosis("docker", capability, available=False, detail="not tried yet", remedy=remedy, kind="extra")
 
 
 def _check_netem(client: DockerClient) -> Diagnosis:
     from splitbrain.harness.environments.docker.availability import find_option_problem
     from splitbrain.harness.environments.docker.trials import find_node_image
 
+    name = "--links netem"
     if find_node_image(client) is None:
-        return _not_tried("--links netem")
-    problem, _, remedy = (find_option_problem({"links": "netem"}) or "").removeprefix("--links netem: ").partition("; ")
-    return Diagnosis("docker", "--links netem", not problem, problem or "the kernel can shape links", remedy, "extra")
+        return _diagnose_not_tried(name)
+    reason = find_option_problem({"links": "netem"})
+    if not reason:
+        return Diagnosis("docker", name, available=True, detail="the kernel can shape links", kind="extra")
+    problem, _, remedy = reason.removeprefix(f"{name}: ").partition("; ")
+    return Diagnosis("docker", name, available=False, detail=problem, remedy=remedy, kind="extra")
 
 
-def _check_base_image(client: DockerClient, named: str | None) -> Diagnosis:
-    from splitbrain.harness.environments.docker.images import DEFAULT_BASE, MADE_BASE, is_present
+def _check_base_image(client: DockerClient, chosen: str | None) -> Diagnosis:
+    from splitbrain.harness.environments.docker.images import MADE_BASE, is_present, list_base_candidates
 
-    candidates = [named] if named else [DEFAULT_BASE, MADE_BASE]
+    name = "base image"
+    candidates = list_base_candidates(chosen)
     try:
         present = [image for image in candidates if is_present(client, image)]
     except InfrastructureError as error:
-        return Diagnosis("docker", "base image", False, str(error), "correct SPLITBRAIN_BASE_IMAGE")
+        return Diagnosis("docker", name, available=False, detail=str(error), remedy="correct SPLITBRAIN_BASE_IMAGE")
     if present:
-        return Diagnosis("docker", "base image", True, f"{present[0]} is on this machine")
+        return Diagnosis("docker", name, available=True, detail=f"{present[0]} is on this machine")
+
+    problem = f"{candidates[0]} is not on this machine yet"
     remedy = f"docker pull {candidates[0]}"
-    if not named and shutil.which("apt-get"):
+    if not chosen and shutil.which("apt-get"):
         remedy += f", or make {MADE_BASE} with .ci/base-image where no registry can be reached"
-    return Diagnosis(
-        "docker", "base image", False, f"{candidates[0]} is not on this machine yet", remedy, "extra"
-    )  # a run pulls it
+    # It is no requirement, because a run pulls the image.
+    return Diagnosis("docker", name, available=False, detail=problem, remedy=remedy, kind="extra")
 
 
 def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Iterator[Diagnosis]:
-    """Each fault, with what it needs if it works here, or the reason why it doesn't."""
+    """Yield a diagnosis for each fault: the option that it needs if it works here, or else the reason and a remedy."""
     from splitbrain.harness.faults.catalogue import general_faults
 
-    lacking = environment.lacking(options) if isinstance(environment, Tunable) else {}
-    always = environment.lacking({}) if isinstance(environment, Tunable) else {}
-    is_simulated = find_environment(environment.name).is_simulated
-    on_docker = find_environment("docker")(0, None).faults
-    needs_by_kind = {kind: fault.needs for kind, fault in general_faults().items()} | {CRASH_POINTS: {CRASH_POINTS}}
+    lacking: Mapping[str, str] = {}
+    lacking_by_default: Mapping[str, str] = {}
+    if isinstance(environment, Tunable):
+        lacking = environment.lacking(options)
+        lacking_by_default = environment.lacking({})
+    name = environment.name
+    is_simulated = find_environment(name).is_simulated
+    docker_faults = find_environment("docker")(0, None).faults
+    needs_by_kind = {kind: fault.needs for kind, fault in general_faults().items()}
+    needs_by_kind[CRASH_POINTS] = frozenset({CRASH_POINTS})
+
     for kind, needs in needs_by_kind.items():
-        docker_has_it = environment.name != "docker" and needs <= on_docker
-        otherwise = "use --on docker" if is_simulated or docker_has_it else "use --on sim, where it is simulated"
-        if kind in lacking:
-            why, _, remedy = lacking[kind].partition("; ")
-            yield Diagnosis(environment.name, kind, False, why, remedy or otherwise, "fault")
-        elif not needs - {"membership"} <= environment.faults:
-            yield Diagnosis(environment.name, kind, False, f"not possible on {environment.name}", otherwise, "fault")
+        is_possible = needs - {"membership"} <= environment.faults  # membership is up to the system
+        if is_simulated or (name != "docker" and needs <= docker_faults):
+            alternative = "use --on docker"
         else:
-            switch = f"with {always[kind].rpartition('use ')[2]}" if kind in always else ""
-            yield Diagnosis(environment.name, kind, True, switch, kind="fault")
+            alternative = "use --on sim, where it is simulated"
+
+        if kind in lacking:
+            problem, _, remedy = lacking[kind].partition("; ")
+            yield Diagnosis(name, kind, available=False, detail=problem, remedy=remedy or alternative, kind="fault")
+        elif not is_possible:
+            problem = f"not possible on {name}"
+            yield Diagnosis(name, kind, available=False, detail=problem, remedy=alternative, kind="fault")
+        elif kind in lacking_by_default:
+            _, _, option = lacking_by_default[kind].rpartition("use ")  # "...; use --disk loop"
+            yield Diagnosis(name, kind, available=True, detail=f"with {option}", kind="fault")
+        else:
+            yield Diagnosis(name, kind, available=True, detail="", kind="fault")

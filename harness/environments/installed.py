@@ -15,7 +15,7 @@ def expand_search_path(system: System) -> list[str]:
 
 
 def build_command(system: System, node: Node, start: Start, words: Sequence[str]) -> ServerCommand:
-    """Describe a command that runs on `node` in the surroundings of `start`, for a keeper."""
+    """Describe a command for a keeper on `node`, with the user, variables and working directory of `start`."""
     return ServerCommand(
         words=list(words),
         environment=dict(start.environment),
@@ -30,11 +30,15 @@ def list_executables(starts: Iterable[Start]) -> list[str]:
     """The executables that these starts look up on the usual PATH. Others may be made by an earlier command."""
     names = []
     for start in starts:
-        if "PATH" not in start.environment:
-            names += [words[0] for words in (*start.before, start.command) if "/" not in words[0]]
+        if "PATH" in start.environment:
+            continue
+        for command in (*start.before, start.command):
+            executable = command[0]
+            if "/" not in executable:
+                names.append(executable)
     return names
 
 
 def describe_missing(system: System, executable: str, machine: str) -> str:
-    """The sentence that refuses a system on a machine that lacks one of its executables."""
+    """The error message for a machine that lacks one of a system's executables."""
     return f"{system.name} needs `{executable}`, which is not installed on {machine}: install it there."

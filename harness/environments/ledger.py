@@ -5,9 +5,9 @@
         ledger.add("namespace", f"splitbrain-{run_id}-n1")
         ...                                                # make it
 
-On the way out everything is removed, then the ledger. While its process lives, the ledger is locked; so an unlocked one
-was left by a harness that was killed, and `splitbrain cleanup` removes what it names. The kernel releases the lock,
-however the process ends, across containers and restarts of the machine.
+On exit, the listed resources are removed, and then the ledger. A process holds a lock on its ledger while it lives. So
+an unlocked ledger was left by a harness that was killed, and `splitbrain cleanup` removes what it lists. This works
+across containers and reboots, because the kernel releases the lock however the process ends.
 
 A ledger decides what gets deleted. So ledgers are kept only in folders that belong to this user and that no other user
 can open, and an entry is removed only if its name follows splitbrain's naming scheme.
@@ -71,9 +71,10 @@ class Ledger:
                 raise InfrastructureError(f"{self._path} cannot be written: {error.strerror}.") from error
             with contextlib.suppress(OSError):  # some network file systems have no locks; then it counts as in use
                 fcntl.flock(self._file, fcntl.LOCK_EX)
-            if os.fstat(self._file.fileno()).st_nlink:  # else a cleanup removed it before it was locked
+            was_removed = os.fstat(self._file.fileno()).st_nlink == 0
+            if not was_removed:
                 return self
-            self._file.close()
+            self._file.close()  # a cleanup removed the file before we locked it, so try another
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -83,7 +84,7 @@ class Ledger:
 
     def add(self, kind: ResourceKind, name: str) -> None:
         """Record a resource before creating it."""
-        line = msgspec.json.encode(LedgerEntry(kind, name)) + b"\n"
+        line = msgspec.json.encode(LedgerEntry(kind=kind, name=name)) + b"\n"
         try:
             written = self._file.write(line)
         except OSError as error:
@@ -101,7 +102,10 @@ class Ledger:
         folder = parent / f"splitbrain-{self._run_id}-{secrets.token_hex(4)}"
         self.add("folder", str(folder))
         try:
-            if parent.stat().st_mode & (stat.S_IWOTH | stat.S_ISVTX) == stat.S_IWOTH:
+            mode = parent.stat().st_mode
+            is_world_writable = mode & stat.S_IWOTH
+            is_sticky = mode & stat.S_ISVTX
+            if is_world_writable and not is_sticky:
                 raise InfrastructureError(f"{parent}: everybody can replace what is in this folder; name another.")
             folder.mkdir(mode=0o700)
         except OSError as error:
@@ -161,14 +165,16 @@ def _try_lock(file: IO[bytes]) -> bool:
 def _remove_all(path: Path) -> list[str]:
     """Remove everything that a ledger lists, and then the ledger."""
     run = _parse_run_id(path)
+    suffix = "" if run == NO_RUN else f", of the run {run}"
     removed = []
     failures = []
     # Links first: the kernel removes a deleted namespace's links only some time later.
-    for entry in sorted(_read_entries(path), key=lambda entry: list(_REMOVERS).index(entry.kind)):
+    removal_order = list(_REMOVERS)
+    for entry in sorted(_read_entries(path), key=lambda entry: removal_order.index(entry.kind)):
         pattern, remove = _REMOVERS[entry.kind]
         try:
             if re.fullmatch(pattern, entry.name) and remove(entry.name):
-                removed.append(f"{entry.kind} {entry.name}" + (f", of the run {run}" if run != NO_RUN else ""))
+                removed.append(f"{entry.kind} {entry.name}{suffix}")
         except InfrastructureError as error:
             failures.append(str(error))
     if failures:
@@ -178,9 +184,11 @@ def _remove_all(path: Path) -> list[str]:
 
 
 def _read_entries(path: Path) -> list[LedgerEntry]:
-    """Skip torn lines, whose resource was never created. The file may be gone after `cleanup --everything`."""
+    """Read a ledger. Torn lines are skipped: their resources were never created."""
+    if not path.exists():  # `cleanup --everything` may have removed it
+        return []
     entries = []
-    for line in path.read_bytes().splitlines() if path.exists() else ():
+    for line in path.read_bytes().splitlines():
         with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError):
             entries.append(msgspec.json.decode(line, type=LedgerEntry))
     return entries
@@ -190,16 +198,19 @@ def _read_entries(path: Path) -> list[LedgerEntry]:
 
 
 def _remove_link(name: str) -> bool:
-    return commands.find_program("ip") is not None and commands.run(["ip", "link", "delete", name]).returncode == 0
+    if commands.find_program("ip") is None:
+        return False
+    return commands.run(["ip", "link", "delete", name]).returncode == 0
 
 
 def _remove_namespace(name: str) -> bool:
     """Kill the processes in a network namespace, such as the packet queue, and delete it."""
-    if commands.find_program("ip") is not None:
-        for pid in commands.run(["ip", "netns", "pids", name]).stdout.split():
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(int(pid), signal.SIGKILL)
-    return commands.find_program("ip") is not None and commands.run(["ip", "netns", "delete", name]).returncode == 0
+    if commands.find_program("ip") is None:
+        return False
+    for pid in commands.run(["ip", "netns", "pids", name]).stdout.split():
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(int(pid), signal.SIGKILL)
+    return commands.run(["ip", "netns", "delete", name]).returncode == 0
 
 
 def _remove_folder(name: str) -> bool:
@@ -226,19 +237,26 @@ def _remove_folder(name: str) -> bool:
 
 def list_mounts_below(folder: str) -> list[str]:
     """The mount points at or below a folder, most recent first."""
-    points = []
-    for line in MOUNTS.read_bytes().splitlines() if MOUNTS.exists() else ():
-        escaped = line.split(b" ")[4]  # a space is written as \040
-        point = re.sub(rb"\\([0-7]{3})", lambda match: bytes([int(match[1], 8)]), escaped)
-        points.append(os.fsdecode(point))
-    return [point for point in reversed(points) if f"{point}/".startswith(f"{folder.rstrip('/')}/")]
+    if not MOUNTS.exists():
+        return []
+    prefix = folder.rstrip("/") + "/"
+    mount_points = []
+    for line in reversed(MOUNTS.read_bytes().splitlines()):
+        # "36 35 7:0 / /mnt/my\040disk rw - ext4 ...": the fifth field is the mount point, with octal escapes.
+        escaped = line.split(b" ")[4]
+        unescaped = re.sub(rb"\\([0-7]{3})", lambda match: bytes([int(match[1], 8)]), escaped)
+        mount_point = os.fsdecode(unescaped)
+        if f"{mount_point}/".startswith(prefix):
+            mount_points.append(mount_point)
+    return mount_points
 
 
 def _find_loop_devices(folder: Path) -> Iterator[str]:
     for file in Path("/sys/block").glob("loop*/loop/backing_file"):
         with contextlib.suppress(OSError):  # it was detached meanwhile
             if file.read_text().startswith(f"{folder}/"):
-                yield f"/dev/{file.parts[3]}"
+                device = file.parents[1].name  # /sys/block/loop3/loop/backing_file
+                yield f"/dev/{device}"
 
 
 _REMOVERS: Final[dict[ResourceKind, tuple[str, Callable[[str], bool]]]] = {
@@ -259,9 +277,10 @@ def _choose_folder() -> Path:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         if _is_private(folder) and os.access(folder, os.W_OK):
             return folder
+    candidates = ", ".join(map(str, _list_candidate_folders()))
     raise InfrastructureError(
-        "There is no safe place to write down what this run makes: none of"
-        f" {', '.join(map(str, _list_candidate_folders()))} is a folder of yours with mode 0700."
+        "There is no safe place to write down what this run makes:"
+        f" none of {candidates} is a folder of yours with mode 0700."
     )
 
 
@@ -285,4 +304,5 @@ def _is_private(folder: Path) -> bool:
         status = folder.lstat()
     except OSError:
         return False
-    return stat.S_ISDIR(status.st_mode) and status.st_uid == os.geteuid() and stat.S_IMODE(status.st_mode) == 0o700
+    is_ours = status.st_uid == os.geteuid()
+    return is_ours and stat.S_ISDIR(status.st_mode) and stat.S_IMODE(status.st_mode) == 0o700

@@ -50,6 +50,7 @@ PR_SET_CHILD_SUBREAPER = 36
 CLONE_NEWUSER = 0x10000000
 TRIES = 500
 PAUSE_S = 0.01
+"""Every wait polls TRIES times with this pause, which makes five seconds."""
 TAIL_BYTES = 4096
 STAT_BYTES = 4096
 NOBODY = 65534
@@ -60,9 +61,20 @@ KEEPER_KILLED = -1
 SYSTEM_PATH = ("/usr/local/sbin", "/usr/sbin", "/sbin")
 """Where distributions keep servers. A user's PATH often lacks these folders."""
 SIGNALS = {"kill": signal.SIGKILL, "pause": signal.SIGSTOP, "resume": signal.SIGCONT}
-STOPPED = "Tt"
-ENDED = "ZXx"
+STOPPED_STATES = "Tt"
+ENDED_STATES = "ZXx"
 """State letters of /proc/PID/stat."""
+CLEAN_SCANS = 2
+"""One scan may miss a process that was just forked or adopted, so `signal_all` needs this many in a row."""
+
+
+class ProcessStatus(NamedTuple):
+    """Some fields of /proc/PID/stat. `started` is in clock ticks since boot."""
+
+    state: str
+    parent: int
+    session: int
+    started: str
 
 
 class ServerCommand(NamedTuple):
@@ -100,24 +112,29 @@ def extend_path(path: str, search_path: Sequence[str]) -> str:
 
 
 def _extract_numbers(text: str) -> list[int]:
-    return [int(number) for number in re.findall(r"\d+", text)]
+    return [int(digits) for digits in re.findall(r"\d+", text)]
 
 
 def find_missing(executables: Sequence[str], search_path: Sequence[str]) -> str:
     """Return the first name that is not on the path, or absolute glob that matches nothing; "" if there is none."""
     path = extend_path(os.environ.get("PATH", os.defpath), search_path)
     for name in executables:
-        found = glob.glob(name) if name.startswith("/") else shutil.which(name, path=path)  # noqa: PTH207 (absolute)
-        if not found:
+        if name.startswith("/"):
+            is_installed = bool(glob.glob(name))  # noqa: PTH207 (the pattern is absolute)
+        else:
+            is_installed = shutil.which(name, path=path) is not None
+        if not is_installed:
             return name
     return ""
 
 
 def find_user(user: str) -> tuple[int, int]:
-    """Return uid and gid. Any user without rights does for an account that only the product's image has."""
+    """Return uid and gid. An account that exists only in the product's image is replaced by nobody."""
     name, _, group = user.partition(":")
     if name.isdecimal():
-        return int(name), int(group if group.isdecimal() else name)
+        uid = int(name)
+        gid = int(group) if group.isdecimal() else uid
+        return uid, gid
     try:
         account = pwd.getpwnam(name)
     except KeyError:
@@ -129,8 +146,11 @@ def has_other_users() -> bool:
     """Whether this process can act as another user. The root of an ordinary user's namespace cannot."""
     if os.geteuid() != 0:
         return False
-    ranges = (PROC / "self/uid_map").read_text().splitlines()
-    return sum(int(line.split()[2]) for line in ranges) > 1
+    mapped_users = 0
+    for line in (PROC / "self/uid_map").read_text().splitlines():
+        _inside, _outside, count = line.split()
+        mapped_users += int(count)
+    return mapped_users > 1
 
 
 def switch_user(user: str) -> None:
@@ -161,13 +181,18 @@ def give_folder(folder: str, user: str) -> None:
 # ── processes ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def read_stat(pid: int | str) -> list[str]:
-    """The fields of /proc/PID/stat from the state letter on; [] where there is no such process."""
+def read_stat(pid: int | str) -> ProcessStatus | None:
+    """Read /proc/PID/stat; None if there is no such process."""
     try:
         with open(f"{PROC}/{pid}/stat", "rb", buffering=0) as file:  # noqa: PTH123 (several times as fast as pathlib)
-            return file.read(STAT_BYTES).rpartition(b")")[2].decode().split()
+            line = file.read(STAT_BYTES)
     except OSError:
-        return []
+        return None
+    # "14 (a name, maybe with parentheses) S 7 14 14 ...": after the name come state, parent, group and session.
+    fields = line.rpartition(b")")[2].decode().split()
+    if not fields:
+        return None
+    return ProcessStatus(state=fields[0], parent=int(fields[1]), session=int(fields[3]), started=fields[19])
 
 
 def find_descendants(keeper: int) -> dict[int, str]:
@@ -175,33 +200,36 @@ def find_descendants(keeper: int) -> dict[int, str]:
 
     A program has a session of its own. So `keeper` may also be the tracer above a keeper (`file_calls.py`).
     """
-    names = os.listdir(PROC)  # noqa: PTH208 (faster than pathlib)
-    fields = {int(name): status for name in names if name.isdecimal() and (status := read_stat(name))}
+    statuses: dict[int, ProcessStatus] = {}
     children: dict[int, list[int]] = {}
-    for pid, status in fields.items():
-        children.setdefault(int(status[1]), []).append(pid)
-    todo = [keeper]
-    family = {}
-    while todo:
-        for pid in children.get(todo.pop(), ()):
-            todo.append(pid)
-            session = int(fields[pid][3])
-            if session != keeper:
-                family[pid] = fields[pid][0]
-    return {pid: letter for pid, letter in family.items() if letter not in ENDED}
+    for name in os.listdir(PROC):  # noqa: PTH208 (faster than pathlib)
+        status = read_stat(name) if name.isdecimal() else None
+        if status is not None:
+            statuses[int(name)] = status
+            children.setdefault(status.parent, []).append(int(name))
+
+    states = {}
+    unvisited = [keeper]
+    while unvisited:
+        for pid in children.get(unvisited.pop(), ()):
+            unvisited.append(pid)
+            status = statuses[pid]
+            if status.session != keeper and status.state not in ENDED_STATES:
+                states[pid] = status.state
+    return states
 
 
 def is_descendant(pid: int, keeper: int) -> bool:
     """Whether a process descends from another. Unlike `find_descendants`, this does not read every process."""
     while status := read_stat(pid):
-        pid = int(status[1])
+        pid = status.parent
         if pid == keeper:
             return True
     return False
 
 
 def read_state(keeper: int) -> Literal["running", "paused", "stopped"]:
-    """What the server does: "paused" only if every process is stopped, "stopped" only if none lives."""
+    """The state of a keeper's program: "paused" only if every process is stopped, "stopped" only if none lives."""
     return summarize_state(find_descendants(keeper))
 
 
@@ -210,37 +238,46 @@ def summarize_state(family: dict[int, str]) -> Literal["running", "paused", "sto
     letters = family.values()
     if not letters:
         return "stopped"
-    return "paused" if all(letter in STOPPED for letter in letters) else "running"
+    if all(letter in STOPPED_STATES for letter in letters):
+        return "paused"
+    return "running"
 
 
-def send_signal(pids: Iterable[int], number: signal.Signals) -> None:
+def send_signal(pids: Iterable[int], signal_number: signal.Signals) -> None:
     """Signal those of the processes that still exist."""
     for pid in pids:
         with contextlib.suppress(OSError):
-            os.kill(pid, number)
+            os.kill(pid, signal_number)
 
 
-def signal_all(keeper: int, number: signal.Signals) -> None:
+def signal_all(keeper: int, signal_number: signal.Signals) -> None:
     """Signal all of the server's processes until each is in the expected state.
 
     Raises:
-        TimeoutError: Some are not after five seconds.
+        TimeoutError: Some processes are still in another state after five seconds.
     """
-    settled = 0  # require two clean scans in a row: one may miss a process that was just forked or adopted
-    left: list[int] = []
+    clean_scans = 0
+    targets: list[int] = []
     for attempt in range(TRIES):
         family = find_descendants(keeper)
-        if number == signal.SIGKILL or attempt == 0:  # a traced process looks stopped during a call
-            left = list(family)
+        # The first attempt signals every process, because a traced one looks stopped during a call.
+        if signal_number == signal.SIGKILL or attempt == 0:
+            targets = list(family)
+        elif signal_number == signal.SIGSTOP:
+            targets = [pid for pid, letter in family.items() if letter not in STOPPED_STATES]
         else:
-            left = [pid for pid, letter in family.items() if (letter in STOPPED) != (number == signal.SIGSTOP)]
-        settled = 0 if left else settled + 1
-        if settled == 2:
-            return
-        send_signal(left, number)
-        if left:
+            targets = [pid for pid, letter in family.items() if letter in STOPPED_STATES]
+
+        if targets:
+            clean_scans = 0
+            send_signal(targets, signal_number)
             time.sleep(PAUSE_S)
-    raise TimeoutError(f"{number.name} did not work on the server's processes {' '.join(map(str, left))}")
+        else:
+            clean_scans += 1
+            if clean_scans == CLEAN_SCANS:
+                return
+    pids = " ".join(map(str, targets))
+    raise TimeoutError(f"{signal_number.name} did not work on the server's processes {pids}")
 
 
 def kill_orphans(log: Path) -> None:
@@ -250,13 +287,14 @@ def kill_orphans(log: Path) -> None:
         orphans = set()
         for process in PROC.glob("[0-9]*"):
             with contextlib.suppress(OSError):
-                if log in ((process / "fd/1").readlink(), (process / "fd/2").readlink()):
-                    orphans |= {int(process.name), *find_descendants(int(process.name))}
+                stdout = (process / "fd/1").readlink()
+                stderr = (process / "fd/2").readlink()
+                if log in (stdout, stderr):
+                    pid = int(process.name)
+                    orphans |= {pid, *find_descendants(pid)}
         if not orphans:
             return
-        for pid in orphans:
-            with contextlib.suppress(OSError):
-                os.kill(pid, signal.SIGKILL)
+        send_signal(orphans, signal.SIGKILL)
         time.sleep(PAUSE_S)
 
 
@@ -266,7 +304,7 @@ def apply_action(keeper: int, action: str) -> None:
         signal_all(keeper, SIGNALS[action])
         return
     with contextlib.suppress(ProcessLookupError):
-        os.kill(keeper, signal.SIGTERM)
+        os.kill(keeper, signal.SIGTERM)  # the keeper passes on the program's stop signal
     for _ in range(TRIES):
         if read_state(keeper) == "stopped":
             return
@@ -294,6 +332,8 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
         return CANNOT_START
     signal.signal(signal.SIGTERM, lambda *_: _signal_group(first.pid, signal.Signals[command.stop_signal]))
     started()
+
+    # Reap every descendant, until none is left.
     code = 0
     while True:
         try:
@@ -302,24 +342,28 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
             return code
         if ended != first.pid:
             continue
-        code = 128 + os.WTERMSIG(status) if os.WIFSIGNALED(status) else os.WEXITSTATUS(status)
+        if os.WIFSIGNALED(status):
+            code = 128 + os.WTERMSIG(status)  # as a shell reports it
+        else:
+            code = os.WEXITSTATUS(status)
         first.returncode = code
-        if left := find_descendants(os.getpid()):
-            os.write(1, f"The server's first process ended, so the {len(left)} others are killed.\n".encode())
+        others = find_descendants(os.getpid())
+        if others:
+            os.write(1, f"The server's first process ended, so the {len(others)} others are killed.\n".encode())
             with contextlib.suppress(TimeoutError):  # one that waits for a hung disk dies later
                 signal_all(os.getpid(), signal.SIGKILL)
 
 
-def _signal_group(leader: int, number: signal.Signals) -> None:
+def _signal_group(leader: int, signal_number: signal.Signals) -> None:
     with contextlib.suppress(ProcessLookupError):
-        os.killpg(leader, number)
+        os.killpg(leader, signal_number)
 
 
 def keep_while_parent_lives(parent: int, command: ServerCommand) -> int:
     """As `keep`, for a command that must not outlive the process that started its keeper."""
     signal.signal(signal.SIGHUP, lambda *_: signal_all(os.getpid(), signal.SIGKILL))
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGHUP, 0, 0, 0)
-    if parent not in (0, os.getppid()):
+    if parent not in (0, os.getppid()):  # it ended before the line above took effect
         return CANNOT_START
     return keep(command, lambda: None)
 
@@ -360,17 +404,22 @@ def start(name: str, command: ServerCommand) -> None:
         try:
             os.setsid()
             with Path(os.devnull).open("rb") as nothing, (LOG_FOLDER / f"{name}.log").open("ab") as log:
-                for file, descriptor in ((nothing, 0), (log, 1), (log, 2)):
-                    os.dup2(file.fileno(), descriptor)
-            exit_file.write_text(str(keep(command, partial(write_pid_file, name))))
+                os.dup2(nothing.fileno(), 0)
+                os.dup2(log.fileno(), 1)
+                os.dup2(log.fileno(), 2)
+            code = keep(command, partial(write_pid_file, name))
+            exit_file.write_text(str(code))
         finally:
             os._exit(0)
-    while not pid_file.exists() and not os.waitpid(keeper, os.WNOHANG)[0]:
+    while not pid_file.exists():
+        ended, _ = os.waitpid(keeper, os.WNOHANG)
+        if ended:
+            return
         time.sleep(PAUSE_S)
 
 
 def wait_for_keeper(name: str) -> None:
-    """A keeper ends a moment after the last process of its program, once it has recorded the exit status."""
+    """Wait until the keeper has recorded the exit status and ended, a moment after its program's last process."""
     for _ in range(TRIES):
         if not read_pid_file(name):
             return
@@ -390,35 +439,39 @@ def format_exit(name: str) -> str:
 
 def write_pid_file(name: str) -> None:
     """Atomically record the keeper's pid and start time."""
+    status = read_stat(os.getpid())
+    assert status is not None
     temporary = RUN_FOLDER / f"{name}.new"
-    temporary.write_text(f"{os.getpid()} {read_stat(os.getpid())[19]}\n")
+    temporary.write_text(f"{os.getpid()} {status.started}\n")
     temporary.replace(RUN_FOLDER / f"{name}.pid")
 
 
 def read_pid_file(name: str) -> int:
     """The pid of a program's running keeper; 0 if there is none."""
     try:
-        number, started = (RUN_FOLDER / f"{name}.pid").read_text().split()
+        pid, started = (RUN_FOLDER / f"{name}.pid").read_text().split()
     except (OSError, ValueError):
         return 0
-    fields = read_stat(number)
-    return int(number) if fields and fields[0] not in ENDED and fields[19] == started else 0
+    status = read_stat(pid)
+    if status is None or status.state in ENDED_STATES or status.started != started:
+        return 0
+    return int(pid)
 
 
 def control(verb: str, name: str) -> None:
     """Run a verb that takes only the name of a program."""
     keeper = read_pid_file(name)
-    now = read_state(keeper) if keeper else "stopped"
+    state = read_state(keeper) if keeper else "stopped"
     if verb == "state":
-        sys.stdout.write(f"{now}\n")
+        sys.stdout.write(f"{state}\n")
     elif verb == "start":
         command = _read_command()
-        if now == "stopped":
+        if state == "stopped":
             start(name, command)
     elif verb == "exit":
-        if now == "stopped":
+        if state == "stopped":
             sys.stdout.buffer.write(format_exit(name).encode())
-    elif now != "stopped":
+    elif state != "stopped":
         apply_action(keeper, verb)
 
 
@@ -437,10 +490,12 @@ def main(verb: str, arguments: Sequence[str]) -> int:
     elif verb == "own":
         give_folder(*arguments)
     elif verb == "note":
-        with (LOG_FOLDER / f"{arguments[0]}.log").open("a") as log:
-            log.write(f"{arguments[1]}\n")
+        name, line = arguments
+        with (LOG_FOLDER / f"{name}.log").open("a") as log:
+            log.write(f"{line}\n")
     else:
-        for name in arguments or [file.stem for file in RUN_FOLDER.glob("*.pid")]:
+        names = arguments or [file.stem for file in RUN_FOLDER.glob("*.pid")]
+        for name in names:
             control(verb, name)
     return 0
 

@@ -156,18 +156,18 @@ class SupervisedNode(ABC):
         await self.start()
 
     async def start(self, program: str = "") -> None:
-        """Start the programs that do not run. They may not be serving yet when this returns.
+        """Start the programs that are not running. They may not be serving yet when this returns.
 
         Raises:
             SetupError: A program is not installed, or a command that must run before it failed.
         """
         async with self._lock:
             stopped = []
-            for each in self.select(program):
-                if await self._read_state(each.name) == "stopped":
-                    await self._notice_exit(each)
-                    each.quick_exits = 0
-                    stopped.append(each)
+            for selected in self.select(program):
+                if await self._read_state(selected.name) == "stopped":
+                    await self._notice_exit(selected)
+                    selected.quick_exits = 0
+                    stopped.append(selected)
             await self._start_programs(stopped)
 
     def install_upgrade(self) -> None:
@@ -183,12 +183,15 @@ class SupervisedNode(ABC):
 
     async def stop(self, program: str = "") -> bool:
         """Ask the programs to exit, and kill them after a few seconds. Returns whether one had to be killed."""
-        asked = [each.name for each in self.select(program) if await self._read_state(each.name) != "stopped"]
+        alive = []
+        for selected in self.select(program):
+            if await self._read_state(selected.name) != "stopped":
+                alive.append(selected.name)
         await self._end(program, "stop")
-        for name in asked:
+        for name in alive:
             await self._read_state(name)  # returns once the exit status is known
-            ending = await self._find_exit(name)
-            if ending is not None and ending.code == KILLED:
+            program_exit = await self._find_exit(name)
+            if program_exit is not None and program_exit.code == KILLED:
                 return True
         return False
 
@@ -196,11 +199,14 @@ class SupervisedNode(ABC):
         async with self._lock:
             programs = self.select(program)
             # Restart a program that has just exited first, or it would restart during the pause.
-            await self._restart_due([each for each in programs if each.will_be_restarted])
+            await self._restart_due([selected for selected in programs if selected.will_be_restarted])
             await self._signal_all(programs, "pause")
-            # One that was exiting just then has escaped the signal.
-            restarting = [each for each in programs if each.will_be_restarted]
-            escaped = [each for each in restarting if await self._read_state(each.name) == "stopped"]
+            # A program that was exiting at that moment has escaped the signal.
+            restartable = [selected for selected in programs if selected.will_be_restarted]
+            escaped = []
+            for selected in restartable:
+                if await self._read_state(selected.name) == "stopped":
+                    escaped.append(selected)
             await self._restart_due(escaped)
             await self._signal_all(escaped, "pause")
 
@@ -210,9 +216,11 @@ class SupervisedNode(ABC):
     async def state(self, program: str = "") -> ProcessState:
         """Ask the operating system. A program that the harness is about to start again counts as running."""
         states: set[ProcessState] = set()
-        for each in self.select(program):
-            state = await self._read_state(each.name)
-            states.add("running" if state == "stopped" and each.will_be_restarted else state)
+        for selected in self.select(program):
+            state = await self._read_state(selected.name)
+            if state == "stopped" and selected.will_be_restarted:
+                state = "running"
+            states.add(state)
         if len(states) == 1:
             return states.pop()
         return "partly running" if "running" in states else "paused"
@@ -229,7 +237,7 @@ class SupervisedNode(ABC):
                 await self._notice_exit(program)
 
     def find_full_disk(self) -> str:
-        """A sentence if this machine has ever been seen without space for the node; "" otherwise."""
+        """Return an error message if the node's disk on this machine is full, or was at an earlier call; else ""."""
         for folder in self.host_folders:
             with suppress(OSError):
                 usage = shutil.disk_usage(folder)
@@ -239,7 +247,9 @@ class SupervisedNode(ABC):
 
     def select(self, program: str) -> list[SupervisedProgram]:
         """The program of that name; all programs for ""."""
-        return [self.programs[program]] if program else list(self.programs.values())
+        if program:
+            return [self.programs[program]]
+        return list(self.programs.values())
 
     async def watch(self) -> None:
         """Notice exits and restart programs, until cancelled."""
@@ -283,7 +293,7 @@ class SupervisedNode(ABC):
 
     @abstractmethod
     async def _read_state(self, program: str) -> ProcessState:
-        """Ask the operating system; "stopped" if the program was never started"""
+        """Ask the operating system; "stopped" if the program was never started."""
 
     @abstractmethod
     async def _find_exit(self, program: str) -> ProgramExit | None:
@@ -301,34 +311,41 @@ class SupervisedNode(ABC):
         if full_disk := self.find_full_disk():  # its data may be damaged, and the server would be blamed
             raise InfrastructureError(full_disk)
         self.has_data = await self._find_data()
-        starts = await self._ask_system()
-        files = {name: content for start in starts.values() for name, content in start.files.items()}
+        starts = await self._ask_system_for_starts()
+        files: dict[str, str | bytes | Path] = {}
+        for start in starts.values():
+            files.update(start.files)
         await self._prepare(files, list(starts.values()))
         self._first_start = starts[self.system.programs[0]]
+
         for program in programs:
             start = starts[program.name]
             await self._run_before(program, start)
-            self.first_launch_ns = self.first_launch_ns or wall_ns()
-            await self._launch(program.name, self._with_clock(start))
-            program.start = start
-            program.phase = ExpectedState.RUNNING
-            program.launched_s = asyncio.get_running_loop().time()
-            program.failure = ""
-            for ending in self.exits:
-                if ending.program == program.name and ending.back_s is None:
-                    ending.back_s = program.launched_s
+            if not self.first_launch_ns:
+                self.first_launch_ns = wall_ns()
+            await self._launch(program.name, self._add_clock_environment(start))
+            self._record_launch(program, start)
             if start.ready_port and program is not programs[-1]:
                 await self._wait_for_port(program)
                 if not start.restarts and await self._find_exit(program.name) is not None:
                     return  # the later programs depend on it, and their errors would hide the cause
 
-    def _with_clock(self, start: Start) -> Start:
+    def _record_launch(self, program: SupervisedProgram, start: Start) -> None:
+        program.start = start
+        program.phase = ExpectedState.RUNNING
+        program.launched_s = asyncio.get_running_loop().time()
+        program.failure = ""
+        for server_exit in self.exits:
+            if server_exit.program == program.name and server_exit.back_s is None:
+                server_exit.back_s = program.launched_s
+
+    def _add_clock_environment(self, start: Start) -> Start:
         environment = {**start.environment, **self.clock_environment}
         if self.clock_environment and "LD_PRELOAD" in start.environment:
             environment["LD_PRELOAD"] += f":{start.environment['LD_PRELOAD']}"
         return replace(start, environment=environment)
 
-    async def _ask_system(self) -> dict[str, Start]:
+    async def _ask_system_for_starts(self) -> dict[str, Start]:
         """Return how each program starts now, in order."""
         names = self.system.programs
         answer = await call(self.system.start, self, self.members, self._options)
@@ -346,9 +363,9 @@ class SupervisedNode(ABC):
             for command in start.before:
                 await self._run_to_end(program.name, start, command, BEFORE_S)
         except InfrastructureError as error:
-            is_alone = all(each.phase is not ExpectedState.RUNNING for each in self.programs.values())
-            if is_alone and not self.has_data:
-                await self._wipe()  # else the next start would take half-made files for data
+            is_any_running = any(other.phase is ExpectedState.RUNNING for other in self.programs.values())
+            if not is_any_running and not self.has_data:
+                await self._wipe()  # or the next start would mistake half-made files for data
             raise SetupError(str(error)) from error
 
     async def _wait_for_port(self, program: SupervisedProgram) -> None:
@@ -367,17 +384,17 @@ class SupervisedNode(ABC):
 
     async def _end(self, program: str, action: Action) -> None:
         async with self._lock:
-            programs = [each for each in self.select(program) if each.phase is not ExpectedState.NEW]
-            for each in programs:
-                await self._notice_exit(each)  # afterwards, an exit could not be told from our signal
-                each.phase = ExpectedState.DOWN
+            programs = [selected for selected in self.select(program) if selected.phase is not ExpectedState.NEW]
+            for selected in programs:
+                await self._notice_exit(selected)  # afterwards, an exit could not be told from our signal
+                selected.phase = ExpectedState.DOWN
             await self._signal_all(programs, action)
 
     async def _signal_all(self, programs: Iterable[SupervisedProgram], action: Action) -> None:
         await asyncio.gather(*(self._signal(program.name, action) for program in programs))
 
     async def _needs_attention(self, program: SupervisedProgram) -> bool:
-        """Look without the lock, so that a slow node delays no fault."""
+        """Whether a program has exited or awaits its restart. Takes no lock, so that a slow node delays no fault."""
         if program.phase is ExpectedState.RUNNING:
             return await self._find_exit(program.name) is not None
         return program.phase is ExpectedState.RESTART_PENDING
@@ -386,20 +403,21 @@ class SupervisedNode(ABC):
         """If a program has exited by itself, record that, and decide whether it is due for a restart."""
         if program.phase is not ExpectedState.RUNNING:
             return
-        ending = await self._find_exit(program.name)
-        if ending is None:
+        program_exit = await self._find_exit(program.name)
+        if program_exit is None:
             return
         now_s = asyncio.get_running_loop().time()
-        is_declared = ending.code in self.system.normal_exits and self.members.formed
-        expected_exits = program.start.expected_exits
-        is_expected = program.start.restarts and (not expected_exits or ending.code in expected_exits)
+        is_declared = self._is_declared_normal(program_exit)
+        expected_codes = program.start.expected_exits  # empty means any
+        is_expected = program.start.restarts and (not expected_codes or program_exit.code in expected_codes)
+        known_code = program_exit.code if program_exit.code >= 0 else None
         self.exits.append(
             ServerExit(
                 node=self.name,
                 program=program.name,
-                code=ending.code if ending.code >= 0 else None,
-                last_lines=quote_log(ending.log),
-                out_of_memory=ending.out_of_memory,
+                code=known_code,
+                last_lines=quote_log(program_exit.log),
+                out_of_memory=program_exit.out_of_memory,
                 is_normal=is_declared or is_expected,
                 has_bad_disk=bool(self.find_full_disk()),
                 started_s=program.launched_s,
@@ -411,16 +429,21 @@ class SupervisedNode(ABC):
         if is_declared:
             program.phase = ExpectedState.RESTART_PENDING
         else:
-            self._count_failure(program, _describe_exit(program, ending))
-        await self._write_to_log(program.name, f"splitbrain: {program.title} exited with code {ending.code}")
+            self._count_failure(program, _describe_exit(program, program_exit))
+        await self._write_to_log(program.name, f"splitbrain: {program.title} exited with code {program_exit.code}")
+
+    def _is_declared_normal(self, program_exit: ProgramExit) -> bool:
+        """Whether the system lists the exit status in `normal_exits`. That counts only once the cluster has formed."""
+        return program_exit.code in self.system.normal_exits and self.members.formed
 
     def _count_failure(self, program: SupervisedProgram, description: str) -> None:
+        """Schedule a restart, or give the program up if it doesn't restart or has failed too often."""
         program.quick_exits += 1
         if program.start.restarts and program.quick_exits < QUICK_EXITS_MAX:
             program.phase = ExpectedState.RESTART_PENDING
             return
         program.phase = ExpectedState.DOWN
-        if self.members.formed:  # before that, the set-up fails with the same words
+        if self.members.formed:  # before that, the set-up fails with the same message
             LOG.warning("%s: %s", self.name, description)
 
     async def _restart_due(self, programs: Iterable[SupervisedProgram]) -> None:
@@ -441,15 +464,15 @@ class SupervisedNode(ABC):
             return ""
         if program.failure:
             return f"{self.name}: {program.failure}"
-        ending = await self._find_exit(program.name)
-        if ending is None or (ending.code in self.system.normal_exits and self.members.formed):
+        program_exit = await self._find_exit(program.name)
+        if program_exit is None or self._is_declared_normal(program_exit):
             return ""
-        return f"{self.name}: {_describe_exit(program, ending)}"
+        return f"{self.name}: {_describe_exit(program, program_exit)}"
 
 
-def _describe_exit(program: SupervisedProgram, ending: ProgramExit) -> str:
-    why = ", out of memory" if ending.out_of_memory else ""
-    return f"{program.title} exited with code {ending.code}{why}: {quote_log(ending.log)}"
+def _describe_exit(program: SupervisedProgram, program_exit: ProgramExit) -> str:
+    cause = ", out of memory" if program_exit.out_of_memory else ""
+    return f"{program.title} exited with code {program_exit.code}{cause}: {quote_log(program_exit.log)}"
 
 
 @asynccontextmanager
@@ -482,7 +505,7 @@ async def _wait_until_started(starting: Mapping[SupervisedNode, asyncio.Task[Non
         )
         for task in starting.values():
             if task in done:
-                task.result()
+                task.result()  # raises if the node failed to start
         if not pending:
             return
         for node, task in starting.items():
@@ -546,7 +569,7 @@ class SupervisedCluster(Cluster, Generic[NodeType]):
         return await self.by_name[node].exited()
 
     def list_exits(self) -> list[ServerExit]:
-        return [ending for node in self.by_name.values() for ending in node.exits]
+        return [server_exit for node in self.by_name.values() for server_exit in node.exits]
 
     async def notice_exits(self, node: str) -> None:
         await self.by_name[node].notice_exits()
@@ -560,4 +583,7 @@ class SupervisedCluster(Cluster, Generic[NodeType]):
         return was_preloaded
 
     def find_full_disk(self) -> str:
-        return next(filter(None, (node.find_full_disk() for node in self.by_name.values())), "")
+        for node in self.by_name.values():
+            if message := node.find_full_disk():
+                return message
+        return ""

@@ -23,12 +23,13 @@ class TracedFiles:
         question = {}
         for number, point in points.items():
             question[number] = {"event": point.event, "file": point.glob, "when": point.when, "count": point.count}
-        held = json.loads(await self._ask(node, "watch", json.dumps(question).encode()))
-        return [int(number) for number in held]
+        answer = await self._ask(node, "watch", json.dumps(question).encode())
+        return [int(number) for number in json.loads(answer)]
 
     async def count(self, node: str) -> list[FileOperation]:
+        answer = await self._ask(node, "count", b"")  # {"sync wal-#": 12, ...}
         operations = []
-        for name, count in json.loads(await self._ask(node, "count", b"")).items():
+        for name, count in json.loads(answer).items():
             event, _, file = name.partition(" ")
             operations.append(FileOperation(event=event, file=file, count=count))
         return operations

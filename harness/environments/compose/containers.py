@@ -25,7 +25,7 @@ from splitbrain.harness.environments.compose.guard import STOP_S
 from splitbrain.harness.environments.docker.access import has_route
 from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
+from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGINE_ERRORS, format_error
 from splitbrain.harness.environments.docker.host import ContainerOnHost, why_no_host_access
 from splitbrain.harness.environments.docker.loopback import SHARED_HOST, choose_hosts, reserve_port
 from splitbrain.harness.environments.docker.network import IptablesNet
@@ -34,16 +34,18 @@ from splitbrain.harness.environments.docker.remotes import ThreadedRemote, run_w
 from splitbrain.harness.environments.docker.rules import LinkFaults
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, open_tunnel
+from splitbrain.harness.environments.ssh.connection import CompletedCommand
 from splitbrain.harness.history.servers import KILLED, ServerExit
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.harness.interfaces.protocols import Cluster, Net, Processes, ProcessState
 
-HELPER: Final = (Path(__file__).parent / "helper.sh").read_text(encoding="utf-8")
-READY: Final = f"until [ -e {HEARD_FOLDER}/../listening ]; do sleep 0.05; done"
+HELPER_SCRIPT: Final = (Path(__file__).parent / "helper.sh").read_text(encoding="utf-8")
+WAIT_UNTIL_READY: Final = f"until [ -e {HEARD_FOLDER}/../listening ]; do sleep 0.05; done"
 HELPER_START_S: Final = 30
 HELPER_EXIT_S: Final = 10
 LOG_LINES: Final = 20_000
 UNUSED_ADDRESS: Final = "127.255.255.{}"
+"""Stands in for the address of a stopped container, once another container has taken that."""
 
 
 class UserContainer:
@@ -72,7 +74,7 @@ class UserContainer:
         self._stdin: Any = None
         self.forwarding: Forwarding | None = None
         self.failure = ""
-        self._tunnel = contextlib.ExitStack()
+        self._tunnel_cleanup = contextlib.ExitStack()
 
     @property
     def host(self) -> str:
@@ -87,7 +89,8 @@ class UserContainer:
         """Open a tunnel through the current helper, if there is no route. It ends with that helper."""
         if self.forwarding is not None:
             opening = open_tunnel(self._client, self.node, self._helper, self.address, self.forwarding)
-            self._tunnel.callback(self._note_failure, self._tunnel.enter_context(opening))
+            tunnel = self._tunnel_cleanup.enter_context(opening)
+            self._tunnel_cleanup.callback(self._note_failure, tunnel)
 
     def _note_failure(self, tunnel: Tunnel) -> None:
         self.failure = self.failure or tunnel.failure
@@ -97,8 +100,8 @@ class UserContainer:
         details: dict[str, Any] = self._client.api.inspect_container(self.container)
         return details
 
-    def ask(self, action: str, **arguments: Any) -> None:
-        """Call the engine, as in `ask("pause")`. A container that is already in that state is not an error.
+    def call_engine(self, action: str, **arguments: Any) -> None:
+        """Call the engine, as in `call_engine("pause")`. A container that is already in that state is not an error.
 
         Raises:
             InfrastructureError: The engine refused.
@@ -106,7 +109,7 @@ class UserContainer:
         try:
             getattr(self._client.api, action)(self.container, **arguments)
         except docker.errors.APIError as error:
-            if error.status_code not in (304, 409):
+            if error.status_code not in ALREADY_IN_STATE:
                 raise InfrastructureError(
                     f"{self.node}: the engine could not {action} it: {format_error(error)}."
                 ) from error
@@ -127,37 +130,39 @@ class UserContainer:
         self.address = next((network["IPAddress"] for network in networks if network["IPAddress"]), "")
         if not self.address:
             raise InfrastructureError(f"{self.node}: its container has no network of its own, so it cannot be cut off.")
-        api = self._client.api
-        config = api.create_host_config(
-            network_mode=f"container:{self.container}", cap_add=["NET_ADMIN"], auto_remove=True, init=True
-        )
-        command = ["sh", "-c", HELPER, "helper", CHAIN, str(PROBE_PORT)]
-        self._helper = api.create_container(
-            self._image, entrypoint=command, stdin_open=True, labels=run_labels(self._run_id), host_config=config
-        )["Id"]
-        self._stdin = api.attach_socket(self._helper, params={"stdin": 1, "stream": 1})
-        api.start(self._helper)
-        self._pid = int(api.inspect_container(self._helper)["State"]["Pid"])
-        done = self.execute(["sh", "-c", READY], b"", HELPER_START_S)
-        if done.status != 0:
-            raise InfrastructureError(f"{self.node}: its helper did not start: {done.errors}")
+        self._launch_helper()
         self.open_tunnel()
         self._started_at = details["State"]["StartedAt"]
         return True
 
-    def execute(self, arguments: Sequence[str], stdin: bytes, timeout_s: float) -> Any:
-        """Run a command in the helper: with nsenter if possible, which is much faster than `docker exec`.
+    def _launch_helper(self) -> None:
+        """Start `helper.sh` in the container's network namespace, and wait until it listens for probes."""
+        api = self._client.api
+        config = api.create_host_config(
+            network_mode=f"container:{self.container}", cap_add=["NET_ADMIN"], auto_remove=True, init=True
+        )
+        command = ["sh", "-c", HELPER_SCRIPT, "helper", CHAIN, str(PROBE_PORT)]
+        created = api.create_container(
+            self._image, entrypoint=command, stdin_open=True, labels=run_labels(self._run_id), host_config=config
+        )
+        self._helper = created["Id"]
+        self._stdin = api.attach_socket(self._helper, params={"stdin": 1, "stream": 1})
+        api.start(self._helper)
+        self._pid = int(api.inspect_container(self._helper)["State"]["Pid"])
+        result = self.execute(["sh", "-c", WAIT_UNTIL_READY], b"", HELPER_START_S)
+        if result.status != 0:
+            raise InfrastructureError(f"{self.node}: its helper did not start: {result.errors}")
 
-        Args:
-            arguments, stdin, timeout_s: As for `Remote.run`.
-        """
+    def execute(self, arguments: Sequence[str], stdin: bytes, timeout_s: float) -> CompletedCommand:
+        """Run a command in the helper: with nsenter if possible, which is much faster than `docker exec`."""
         if self._pid and why_no_host_access() is None:
-            return run_with_nsenter(ContainerOnHost(self.node, self._helper, self._pid), arguments, stdin, timeout_s)
+            helper = ContainerOnHost(node=self.node, container=self._helper, pid=self._pid)
+            return run_with_nsenter(helper, arguments, stdin, timeout_s)
         return run_with_exec(self._client, self.node, self._helper, arguments, stdin, timeout_s)
 
     def end_helper(self) -> None:
         """Close the helper's stdin, so that it removes its rules and exits."""
-        self._tunnel.close()
+        self._tunnel_cleanup.close()
         if self._stdin is None:
             return
         getattr(self._stdin, "_sock", self._stdin).close()
@@ -168,16 +173,12 @@ class UserContainer:
             self._client.api.wait(self._helper, timeout=HELPER_EXIT_S)
 
 
-async def _no_reason(_node: str) -> None:
-    """Tell `Control` that there is no known reason why a helper does not answer."""
-
-
 class HelperNet(IptablesNet):
     """Cuts links in the helpers, and restores the cuts of containers that have restarted."""
 
     def __init__(self, containers: Mapping[str, UserContainer], threads: Threads, members: Members) -> None:
         remotes = {node: ThreadedRemote(node, containers[node].execute, threads.pool) for node in containers}
-        super().__init__(Control(remotes, dict.fromkeys(containers, ""), _no_reason))
+        super().__init__(Control(remotes, addresses=dict.fromkeys(containers, "")))  # `refresh` finds the addresses
         self._containers = containers
         self._threads = threads
         self._members = members
@@ -192,13 +193,14 @@ class HelperNet(IptablesNet):
         are_new = await asyncio.gather(*(self._threads.run(container.start_helper) for container in containers))
         if not any(are_new):
             return False
-        new_addresses = {container.address for container in compress(containers, are_new)}
-        for number, (container, is_new) in enumerate(zip(containers, are_new, strict=True), 1):
-            # A restarted container may get the address of a stopped one, whose rules must not hit it.
-            if is_new:
+        restarted = list(compress(containers, are_new))
+        new_addresses = {container.address for container in restarted}
+        for number, container in enumerate(containers, start=1):
+            if container in restarted:
                 self._members[container.node].host = container.host
                 self._control.addresses[container.node] = container.address
             elif container.address in new_addresses:
+                # A restarted container has taken the address of this stopped one, whose rules must not hit it.
                 self._control.addresses[container.node] = UNUSED_ADDRESS.format(number)
         self._addresses = {}
         await self._apply_queue_faults(self._shapes, self._clogged)
@@ -206,7 +208,7 @@ class HelperNet(IptablesNet):
 
     async def _apply_faults(self, faults: LinkFaults) -> None:
         self._faults = faults
-        if not await self.refresh():
+        if not await self.refresh():  # a refresh applies the faults itself
             await super()._apply_faults(faults)
 
 
@@ -230,43 +232,49 @@ class UserProcesses:
     async def kill(self, node: str) -> None:
         """Send SIGKILL. The engine then ignores the container's restart policy."""
         await self._expect_exit(node)
-        await self._ask(node, "kill")
+        await self._call_engine(node, "kill")
         self.stopped.add(node)
 
     async def stop(self, node: str) -> bool:
         """Send SIGTERM, and SIGKILL after STOP_S."""
         was_up = await self.state(node) != "stopped"
         await self._expect_exit(node)
-        await self._ask(node, "stop", timeout=STOP_S)
+        await self._call_engine(node, "stop", timeout=STOP_S)
         self.stopped.add(node)
-        state = (await self._threads.run(self._containers[node].inspect))["State"]
+        state = await self._inspect_state(node)
         return was_up and state["ExitCode"] == KILLED
 
     async def start(self, node: str) -> None:
         """Start the same container again, and restore its cuts."""
-        await self._ask(node, "start")
+        await self._call_engine(node, "start")
         async with self._starting:  # two refreshes at once would give a container two helpers
             await self._net.refresh()
         self.stopped.discard(node)
 
     async def pause(self, node: str) -> None:
         if await self.state(node) == "running":
-            await self._ask(node, "pause")
+            await self._call_engine(node, "pause")
 
     async def resume(self, node: str) -> None:
         if await self.state(node) == "paused":
-            await self._ask(node, "unpause")
+            await self._call_engine(node, "unpause")
 
     async def state(self, node: str) -> ProcessState:
-        state = (await self._threads.run(self._containers[node].inspect))["State"]
-        return "paused" if state["Paused"] else "running" if state["Running"] else "stopped"
+        state = await self._inspect_state(node)
+        if state["Paused"]:
+            return "paused"
+        return "running" if state["Running"] else "stopped"
+
+    async def _inspect_state(self, node: str) -> Mapping[str, Any]:
+        details = await self._threads.run(self._containers[node].inspect)
+        return dict(details["State"])
 
     async def _expect_exit(self, node: str) -> None:
         if await self.state(node) != "stopped":
             self._watch.expect(node)
 
-    async def _ask(self, node: str, action: str, **arguments: Any) -> None:
-        await self._threads.run(partial(self._containers[node].ask, action, **arguments))
+    async def _call_engine(self, node: str, action: str, **arguments: Any) -> None:
+        await self._threads.run(partial(self._containers[node].call_engine, action, **arguments))
 
 
 class ComposeCluster(Cluster):
@@ -282,7 +290,8 @@ class ComposeCluster(Cluster):
     ) -> None:
         self.nodes = tuple(containers)
         self.key_prefix = f"{run_id}-"
-        self.members: Members = members_at(dict.fromkeys(containers, ("", ports["client"])), ports)
+        addresses = dict.fromkeys(containers, ("", ports["client"]))  # `HelperNet.refresh` fills in the hosts
+        self.members: Members = members_at(addresses, ports)
         self.aliases = {node: container.find_aliases() for node, container in containers.items()}
         self.faulty_port = ports.get("peer", ports["client"])
         self.threads = Threads()

@@ -64,10 +64,11 @@ class ComposeEnvironment(Environment):
             entries = find_containers(client, options)
             helpers = client.api.containers(filters={"label": RUN_LABEL})
         running = {entry["Labels"][f"{LABEL}.service"] for entry in entries}
-        missing = [name for name in _services(options) if name not in running]
+        missing = [name for name in _list_services(options) if name not in running]
         if missing or not running:
             command = shlex.join(["docker", "compose", "-f", options["compose_file"], "up", "-d", *missing])
-            return f"no container of {' or '.join(missing) or 'the project'} runs; start it with `{command}`"
+            what = " or ".join(missing) or "the project"
+            return f"no container of {what} runs; start it with `{command}`"
         projects = sorted({entry["Labels"][f"{LABEL}.project"] for entry in entries})
         if len(projects) > 1:
             return f"the projects {' and '.join(projects)} run from this file; choose one with COMPOSE_PROJECT_NAME"
@@ -88,7 +89,7 @@ class ComposeEnvironment(Environment):
     async def cluster(
         self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AsyncIterator[Cluster]:
-        """Make a helper beside each container on entry; restore every container on exit.
+        """Start a helper beside each container on entry; restore every container on exit.
 
         Raises:
             InfrastructureError: No engine, or a container that cannot be used or restored.
@@ -96,7 +97,8 @@ class ComposeEnvironment(Environment):
         with connect() as client, ExitStack() as reservations:
             image = await asyncio.to_thread(build_node_image, client, self.base_image, lambda: False, self.tell)
             entries = dict(zip(nodes, find_containers(client, options), strict=True))
-            self.tell(", ".join(f"{node} is {entry['Names'][0].lstrip('/')}" for node, entry in entries.items()), "")
+            names = {node: entry["Names"][0].lstrip("/") for node, entry in entries.items()}
+            self.tell(", ".join(f"{node} is {name}" for node, name in names.items()), "")
             containers = {node: UserContainer(client, run_id, image, node, entries[node]["Id"]) for node in nodes}
             ports = dict(system.ports)
             if options.get("server_port") == 0:  # neither a product nor the user has named the port
@@ -127,31 +129,36 @@ def find_containers(client: DockerClient, options: Mapping[str, Any]) -> list[di
     file = Path(options["compose_file"]).resolve()
     if not file.exists():
         raise UsageError(f"There is no {options['compose_file']}; name the file with --compose-file.")
-    services = _services(options)
+    services = _list_services(options)
 
     def is_chosen(labels: Mapping[str, str]) -> bool:
         folder = Path(labels.get(f"{LABEL}.project.working_dir", ""))
-        files = [(folder / name).resolve() for name in labels.get(f"{LABEL}.project.config_files", "").split(",")]
-        return file in files and (not services or labels[f"{LABEL}.service"] in services)
+        config_files = labels.get(f"{LABEL}.project.config_files", "").split(",")
+        if file not in [(folder / name).resolve() for name in config_files]:
+            return False
+        return not services or labels[f"{LABEL}.service"] in services
 
-    def order(entry: Mapping[str, Any]) -> tuple[int, str, int]:
+    def sort_key(entry: Mapping[str, Any]) -> tuple[int, str, int]:
         service = entry["Labels"][f"{LABEL}.service"]
         number = int(entry["Labels"].get(f"{LABEL}.container-number", 1))
-        return (services.index(service) if services else 0), service, number
+        position = services.index(service) if services else 0
+        return position, service, number
 
     project = os.environ.get("COMPOSE_PROJECT_NAME")
-    wanted = [f"{LABEL}.oneoff=False", f"{LABEL}.project={project}" if project else f"{LABEL}.project"]
-    running = client.api.containers(filters={"label": wanted, "status": "running"})
-    return sorted((entry for entry in running if is_chosen(entry["Labels"])), key=order)
+    project_label = f"{LABEL}.project={project}" if project else f"{LABEL}.project"
+    running = client.api.containers(filters={"label": [f"{LABEL}.oneoff=False", project_label], "status": "running"})
+    chosen = [entry for entry in running if is_chosen(entry["Labels"])]
+    return sorted(chosen, key=sort_key)
 
 
-def _services(options: Mapping[str, Any]) -> list[str]:
+def _list_services(options: Mapping[str, Any]) -> list[str]:
     return [name for name in options["service"].split(",") if name]
 
 
 def _find_exposed_port(entry: Mapping[str, Any]) -> int:
     """Return the lowest TCP port that a container exposes."""
-    ports = [int(port["PrivatePort"]) for port in entry["Ports"] or () if port["Type"] == "tcp"]
+    exposed = entry["Ports"] or ()
+    ports = [int(port["PrivatePort"]) for port in exposed if port["Type"] == "tcp"]
     if not ports:
         raise UsageError("The containers expose no port: say where the servers listen, with --server-port PORT.")
     return min(ports)

@@ -1,4 +1,4 @@
-"""Notices when one of the user's containers exits unasked.
+"""Notices when one of the user's containers exits by itself.
 
 Polling would miss the exit status of a container that its restart policy starts again, so this follows the engine's
 events.
@@ -67,7 +67,7 @@ class ExitWatch:
             for event in self._events:
                 is_exit = event["Action"] == "die"
                 log = self._read_log(event) if is_exit else ""
-                self._loop.call_soon_threadsafe(self._take, event, log)
+                self._loop.call_soon_threadsafe(self._handle_event, event, log)
 
     def _read_log(self, event: Mapping[str, Any]) -> str:
         try:
@@ -76,7 +76,7 @@ class ExitWatch:
             return f"its log cannot be read: {format_error(error)}"
         return log.decode(errors="replace")
 
-    def _take(self, event: Mapping[str, Any], log: str) -> None:
+    def _handle_event(self, event: Mapping[str, Any], log: str) -> None:
         node = self._nodes[event["Actor"]["ID"]]
         now_s = self._loop.time()
         if event["Action"] == "start":

@@ -28,8 +28,8 @@ STOP_S: Final = 5
 
 def start_guard(containers: Sequence[str]) -> subprocess.Popen[bytes]:
     """Start the guard in its own session, so that signals for the harness do not reach it."""
-    words = [sys.executable, "-P", "-m", __name__, *containers]  # -P: never import from the user's project
-    return subprocess.Popen(words, stdin=subprocess.PIPE, start_new_session=True)  # noqa: S603 (our own program)
+    command = [sys.executable, "-P", "-m", __name__, *containers]  # -P: never import from the user's project
+    return subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)  # noqa: S603 (our own program)
 
 
 def end_guard(guard: subprocess.Popen[bytes]) -> None:
@@ -61,11 +61,19 @@ def restore(client: DockerClient, containers: Sequence[str]) -> list[str]:
     return errors
 
 
+def main(containers: Sequence[str]) -> None:
+    """Wait until the harness ends, and restore the containers."""
+    was_killed = not sys.stdin.buffer.read()  # else `end_guard` has written "done"
+    with connect() as client:
+        if was_killed:
+            # The engine finishes the harness's last request, so a container that runs now may be about to stop.
+            for _ in range(2 * STOP_S):
+                restore(client, containers)
+                clock.sleep_s(1)
+        errors = restore(client, containers)
+    if errors:
+        sys.exit(" ".join(errors))
+
+
 if __name__ == "__main__":
-    was_killed = not sys.stdin.buffer.read()
-    with connect() as engine:
-        # The engine finishes the last request of a killed harness: a container that runs now may be about to stop.
-        for _ in range(2 * STOP_S if was_killed else 0):
-            restore(engine, sys.argv[1:])
-            clock.sleep_s(1)
-        sys.exit(" ".join(restore(engine, sys.argv[1:])) or None)
+    main(sys.argv[1:])

@@ -89,7 +89,7 @@ class LocalClocks:
             await asyncio.sleep(process_clocks.LOOK_EVERY_S)
             for node in self._nodes:
                 if process_clocks.is_wrong(self._settings[node]):
-                    with suppress(InfrastructureError):  # reading the clock back shows it
+                    with suppress(InfrastructureError):  # a failure shows when the clock is read back
                         await self._apply(node, to_new=True)
 
     async def _change(self, node: str, verb: str, value: int) -> None:
@@ -130,8 +130,8 @@ class LocalFaketimeClocks:
     def preload(self) -> None:
         """Make the programs load libfaketime from now on. Blocks. Raises InfrastructureError if gcc fails."""
         preload = self._folder / "preload.so"
-        compile_ = ["gcc", "-O2", "-shared", "-fPIC", "-pthread", "-o", str(preload), "preload.c", "-ldl", "-lrt"]
-        commands.check(compile_, folder=FOLDER, timeout_s=60.0)
+        command = ["gcc", "-O2", "-shared", "-fPIC", "-pthread", "-o", str(preload), "preload.c", "-ldl", "-lrt"]
+        commands.check(command, folder=FOLDER, timeout_s=60.0)
         preload.chmod(0o755)
         for name, node in self._nodes.items():
             faketime_clocks.write_offset(self._files[name], 0)
@@ -145,15 +145,16 @@ class LocalFaketimeClocks:
         names = [only] if only else list(self._nodes)
         pids = [pid for name in names for pid in self._nodes[name].list_processes()]
         try:
-            return describe_unreachable(await asyncio.to_thread(faketime_clocks.why_unreachable, pids))
+            reason = await asyncio.to_thread(faketime_clocks.why_unreachable, pids)
         except OSError as error:
             raise InfrastructureError(f"The servers' processes cannot be examined: {error}.") from error
+        return describe_unreachable(reason)
 
     async def offset_ns(self, node: str) -> int:
-        local = self._nodes[node]
+        local_node = self._nodes[node]
         pids = []
-        for program in local.keepers.keys() - local.paused:  # a paused one cannot answer
-            pids += local.list_processes(program)
+        for program in local_node.keepers.keys() - local_node.paused:  # a paused one cannot answer
+            pids += local_node.list_processes(program)
         try:
             return await asyncio.to_thread(faketime_clocks.measure_offset_ns, self._files[node], pids)
         except (faketime_clocks.FaketimeError, OSError) as error:

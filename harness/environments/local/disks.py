@@ -33,14 +33,14 @@ class LocalDisks:
 
     async def power_off(self, node: str) -> int:
         await self._nodes[node].kill()
-        losing = asyncio.ensure_future(asyncio.to_thread(self._volumes[node].lose_power))
+        power_loss = asyncio.ensure_future(asyncio.to_thread(self._volumes[node].lose_power))
         try:
-            return await asyncio.shield(losing)
+            return await asyncio.shield(power_loss)
         except asyncio.CancelledError:
-            await asyncio.wait([losing])  # or it would mount the disk again after the clean-up
+            await asyncio.wait([power_loss])  # or it would mount the disk again after the clean-up
             raise
 
     async def used_files(self, node: str) -> list[str]:
-        local = self._nodes[node]
-        processes = local.list_processes()
-        return await asyncio.to_thread(disk_tool.find_used, Path(local.data), local.first_launch_ns, processes)
+        local_node = self._nodes[node]
+        pids = local_node.list_processes()
+        return await asyncio.to_thread(disk_tool.find_used, Path(local_node.data), local_node.first_launch_ns, pids)

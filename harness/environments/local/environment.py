@@ -1,4 +1,4 @@
-"""The `local` environment: for each node a folder, its installed programs and, where root allows, a network namespace.
+"""The `local` environment: each node is a folder, installed programs and, if we are root, a network namespace.
 
     async with LocalEnvironment().cluster(system, ("n1", "n2", "n3"), options, run_id) as cluster:
         await cluster.processes.kill("n2")
@@ -65,13 +65,15 @@ class LocalEnvironment(Environment):
     def faults(self) -> frozenset[str]:
         """Network faults need namespaces. `lacking` says which of the others this machine does not allow."""
         faults = frozenset({"processes", "clocks", "disks", CRASH_POINTS}) | capabilities(NodeProcesses, LocalClocks)
-        return faults if self.no_net else faults | {"net"} | capabilities(IptablesNet)
+        if self.no_net:
+            return faults
+        return faults | {"net"} | capabilities(IptablesNet)
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
         return None
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        reasons = dict(self._lacking_links())
+        reasons = dict(self._find_lacking_link_faults())
         if reason := why_no_tracing():
             reasons[CRASH_POINTS] = reason
         reasons |= find_lacking_local_clocks(options, self.system)
@@ -79,15 +81,16 @@ class LocalEnvironment(Environment):
             reasons["power"] = reason
         return reasons
 
-    def _lacking_links(self) -> Mapping[str, str]:
+    def _find_lacking_link_faults(self) -> Mapping[str, str]:
         """All network faults without namespaces; only shapes and clogs without a packet queue or ping."""
         if self.no_net:
-            return dict.fromkeys(
-                (kind for kind, fault in general_faults().items() if "net" in fault.needs), self.no_net
-            )
-        no_ping = "" if commands.find_program("ping") else "there is no 'ping' on this machine; install iputils-ping"
-        reason = why_no_queue() or no_ping
-        return dict.fromkeys(QUEUE_FAULTS, reason) if reason else {}
+            network_faults = [kind for kind, fault in general_faults().items() if "net" in fault.needs]
+            return dict.fromkeys(network_faults, self.no_net)
+        if reason := why_no_queue():
+            return dict.fromkeys(QUEUE_FAULTS, reason)
+        if not commands.find_program("ping"):
+            return dict.fromkeys(QUEUE_FAULTS, "there is no 'ping' on this machine; install iputils-ping")
+        return {}
 
     def enter_namespace(self) -> None:
         """Become root of a namespace, if that is possible and needed."""
@@ -110,21 +113,26 @@ class LocalEnvironment(Environment):
         async with AsyncExitStack() as stack:
             ledger = stack.enter_context(Ledger(run_id))
             folder = ledger.make_folder()
-            hosts = None
+
+            # Make the network and the disks.
+            namespaces = None
             net = None
             if not self.no_net:
-                hosts = NodeNamespaces(run_id, nodes, folder)
-                stack.callback(hosts.down)
-                await asyncio.to_thread(hosts.up, ledger)
-                hosts.listen()
+                namespaces = NodeNamespaces(run_id, nodes, folder)
+                stack.callback(namespaces.down)
+                await asyncio.to_thread(namespaces.up, ledger)
+                namespaces.listen()
                 threads = stack.enter_context(ThreadPoolExecutor(thread_name_prefix="namespaces"))
-                net = IptablesNet(make_control(hosts, threads), tuple(system.ports.values()))
-            volumes = plan_volumes(ledger, nodes, SIZE_BYTES) if "disks" in self.needs else {}
+                net = IptablesNet(make_control(namespaces, threads), tuple(system.ports.values()))
+            volumes: dict[str, Volume] = {}
+            if "disks" in self.needs:
+                volumes = plan_volumes(ledger, nodes, SIZE_BYTES)
             for volume in volumes.values():
                 volume.make()  # not on a thread, which could mount the disk after the clean-up
-            local_nodes = _build_nodes(
-                system, nodes, options, folder, hosts, volumes, is_traced=CRASH_POINTS in self.needs
-            )
+
+            # Start the nodes. libfaketime must be set up first, because programs load it when they start.
+            is_traced = CRASH_POINTS in self.needs
+            local_nodes = _build_nodes(system, nodes, options, folder, namespaces, volumes, is_traced=is_traced)
             for node in local_nodes.values():
                 stack.callback(node.end_all)
             faketime = None
@@ -132,18 +140,21 @@ class LocalEnvironment(Environment):
                 faketime = LocalFaketimeClocks(local_nodes, folder)
                 await asyncio.to_thread(faketime.preload)
             members = await stack.enter_async_context(start_nodes(list(local_nodes.values())))
+
+            # Attach the fault interfaces that the plan needs.
             cluster = LocalCluster(local_nodes, members, net, system.find_faulty_port())
-            if CRASH_POINTS in self.needs:
+            if is_traced:
                 cluster.files = TracedFiles(cluster.ask_tracer)
             if volumes:
                 cluster.disks = LocalDisks(local_nodes, volumes)
             if faketime is not None:
                 cluster.clocks = faketime
             elif "clocks" in self.needs:
-                cluster.clocks = clocks = LocalClocks(
-                    local_nodes, await asyncio.to_thread(compile_clock_functions, folder)
-                )
-                stack.callback(asyncio.create_task(clocks.follow_new_processes()).cancel)
+                code = await asyncio.to_thread(compile_clock_functions, folder)
+                clocks = LocalClocks(local_nodes, code)
+                cluster.clocks = clocks
+                follower = asyncio.create_task(clocks.follow_new_processes())
+                stack.callback(follower.cancel)
             yield cluster
 
 
@@ -174,23 +185,25 @@ def _build_nodes(
     names: Sequence[str],
     options: Mapping[str, Any],
     folder: Path,
-    hosts: NodeNamespaces | None,
+    namespaces: NodeNamespaces | None,
     volumes: Mapping[str, Volume],
     *,
     is_traced: bool,
 ) -> dict[str, LocalNode]:
     """Give each node an address and a folder."""
-    free_ports = _find_free_ports(len(names) * len(system.ports)) if hosts is None else []
+    free_ports = []
+    if namespaces is None:
+        free_ports = _find_free_ports(len(names) * len(system.ports))
     nodes = {}
     for name in names:
-        if hosts is None:
+        if namespaces is None:
             host = LOOPBACK
             ports = {port_name: free_ports.pop() for port_name in system.ports}
             prefix = []
         else:
-            host = hosts.addresses[name]
+            host = namespaces.addresses[name]
             ports = dict(system.ports)
-            prefix = hosts.inside(name, [])
+            prefix = namespaces.wrap_command(name, [])
         nodes[name] = LocalNode(
             system,
             options,
@@ -212,4 +225,4 @@ def _find_free_ports(count: int) -> list[int]:
             sockets = [stack.enter_context(socket.create_server((LOOPBACK, 0))) for _ in range(count)]
         except OSError as error:
             raise InfrastructureError(f"{LOOPBACK} has no free port: {error}.") from error
-        return [taken.getsockname()[1] for taken in sockets]
+        return [listener.getsockname()[1] for listener in sockets]

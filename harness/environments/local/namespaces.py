@@ -52,8 +52,10 @@ def why_no_namespaces() -> str:
         return f"AppArmor restricts user namespaces; allow them with `sudo sysctl -w {APPARMOR_SETTING}=0`"
     if os.geteuid() != 0:
         return "only root can make network namespaces; run as root"
-    absent = [program for program in PROGRAMS if commands.find_program(program) is None]
-    return f"there is no {absent[0]!r} on this machine; install iproute2 and iptables" if absent else ""
+    for program in PROGRAMS:
+        if commands.find_program(program) is None:
+            return f"there is no {program!r} on this machine; install iproute2 and iptables"
+    return ""
 
 
 def _is_restricted_by_apparmor() -> bool:
@@ -91,6 +93,7 @@ class NodeNamespaces:
 
     def __init__(self, run_id: str, nodes: Sequence[str], folder: Path) -> None:
         digest = hashlib.sha256(run_id.encode()).digest()
+        # The run's id determines the names of the links and the subnet, so that concurrent runs rarely collide.
         self._token = digest.hex()[:6]
         self._run_id = run_id
         self._folder = folder
@@ -109,19 +112,26 @@ class NodeNamespaces:
         self._create_namespace(ledger, switch)
         commands.check(["ip", "-n", switch, "link", "add", "bridge", "type", "bridge"])
         commands.check(["ip", "-n", switch, "link", "set", "bridge", "up"])
-        self._plug(ledger, None, f"{self._subnet}.254")
+        self._connect_to_switch(ledger, None, f"{self._subnet}.254")
         for node, address in self.addresses.items():
             self._create_namespace(ledger, self.namespace(node))
-            self._plug(ledger, node, address)
+            self._connect_to_switch(ledger, node, address)
             self._create_chains(node)
 
     def listen(self) -> None:
-        """Start a probe listener on each node; see `workers.end_with` for the thread."""
+        """Start a probe listener on each node. They die with the calling thread; see `workers.end_with`."""
         for node in self.addresses:
-            self.heard(node).mkdir(parents=True)
-            command = self.inside(
-                node, [sys.executable, "-I", "-S", str(LISTENER), str(PROBE_PORT), str(self.heard(node))]
+            heard_folder = self.heard_folder(node)
+            heard_folder.mkdir(parents=True)
+            command = [sys.executable, "-I", "-S", str(LISTENER), str(PROBE_PORT), str(heard_folder)]
+            listener = subprocess.Popen(  # noqa: S603 - our own program
+                self.wrap_command(node, command),
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                preexec_fn=partial(end_with, os.getpid()),
             )
+            self._listeners.append(listener)
             self._listeners.append(
                 subprocess.Popen(  # noqa: S603 - our own program
                     command,
@@ -136,11 +146,11 @@ class NodeNamespaces:
         """The name of a node's namespace."""
         return f"splitbrain-{self._run_id}-{node}"
 
-    def inside(self, node: str, command: Sequence[str]) -> list[str]:
+    def wrap_command(self, node: str, command: Sequence[str]) -> list[str]:
         """The command line that runs a command on a node."""
         return [commands.find_program("ip") or "ip", "netns", "exec", self.namespace(node), *command]
 
-    def heard(self, node: str) -> Path:
+    def heard_folder(self, node: str) -> Path:
         """The folder in which the node's listener records received probes."""
         return self._folder / node / "probes" / "heard"
 
@@ -156,11 +166,11 @@ class NodeNamespaces:
         commands.check(["ip", "netns", "add", name])
         commands.check(["ip", "-n", name, "link", "set", "lo", "up"])
 
-    def _plug(self, ledger: Ledger, node: str | None, address: str) -> None:
+    def _connect_to_switch(self, ledger: Ledger, node: str | None, address: str) -> None:
         """Connect a node, or this machine if `node` is None, to the switch with a veth pair."""
         number = address.rpartition(".")[2]
-        port = f"sp{self._token}{number}"
-        plug = f"sb{self._token}{number}"
+        port = f"sp{self._token}{number}"  # the switch's end of the pair
+        plug = f"sb{self._token}{number}"  # the node's end
         switch = self.namespace("switch")
         ledger.add("link", plug)
         commands.check(["ip", "link", "add", plug, "type", "veth", "peer", "name", port, "netns", switch])
@@ -174,25 +184,28 @@ class NodeNamespaces:
 
     def _create_chains(self, node: str) -> None:
         for table, called_from in CHAINS.items():
-            commands.check(self.inside(node, ["iptables", "-w", "5", "-t", table, "-N", CHAIN]))
-            commands.check(self.inside(node, ["iptables", "-w", "5", "-t", table, "-I", called_from, "-j", CHAIN]))
+            iptables = self.wrap_command(node, ["iptables", "-w", "5", "-t", table])
+            commands.check([*iptables, "-N", CHAIN])
+            commands.check([*iptables, "-I", called_from, "-j", CHAIN])
 
 
-def make_control(hosts: NodeNamespaces, threads: Executor) -> Control:
+def make_control(namespaces: NodeNamespaces, threads: Executor) -> Control:
     """Build a `Control` that runs commands in each node's namespace, for `IptablesNet`.
 
     Paths of the node image are rewritten to their local equivalents.
     """
 
     def call(node: str, arguments: Sequence[str], stdin: bytes, timeout_s: float) -> CompletedCommand:
-        paths = {"/opt/splitbrain/node": str(NODE_FOLDER), "/run/splitbrain": str(hosts.heard(node).parent)}
+        paths = {"/opt/splitbrain/node": str(NODE_FOLDER), "/run/splitbrain": str(namespaces.heard_folder(node).parent)}
         command = list(arguments)
         for old, new in paths.items():
             command = [word.replace(old, new) for word in command]
-        result = commands.run(hosts.inside(node, command), stdin=stdin, timeout_s=timeout_s)
+        result = commands.run(namespaces.wrap_command(node, command), stdin=stdin, timeout_s=timeout_s)
         return CompletedCommand(
-            result.returncode, result.stdout.decode(errors="replace"), result.stderr.decode(errors="replace")
+            status=result.returncode,
+            output=result.stdout.decode(errors="replace"),
+            errors=result.stderr.decode(errors="replace"),
         )
 
-    remotes = {node: ThreadedRemote(node, partial(call, node), threads) for node in hosts.addresses}
-    return Control(remotes, hosts.addresses)
+    remotes = {node: ThreadedRemote(node, partial(call, node), threads) for node in namespaces.addresses}
+    return Control(remotes, namespaces.addresses)

@@ -74,11 +74,16 @@ class LocalNode(SupervisedNode):
         volume: Volume | None = None,
         is_traced: bool = False,
     ) -> None:
-        data = folder / "data" if volume is None else volume.folder / DATA
+        if volume is None:
+            data = folder / "data"
+        else:
+            data = volume.folder / DATA
         files = folder / "files"
         super().__init__(system, options, name=name, host=host, ports=ports, data=str(data), files=str(files))
         self.host_folders = [folder.parent.parent]
+        self._disk_folders: list[Path] = []
         if volume is not None:
+            self._disk_folders = [volume.folder.parent, volume.folder]
             self.host_folders.append(volume.parent_folder)
         self.logs = {program: folder / f"{program}.log" for program in system.programs}
         self.keepers: dict[str, subprocess.Popen[bytes]] = {}
@@ -88,10 +93,9 @@ class LocalNode(SupervisedNode):
         self._is_traced = is_traced
         self._tracer_state = str(folder / "file_calls.json")
         self._data = data
-        self._disk_folders = () if volume is None else (volume.folder.parent, volume.folder)
         self._prefix = prefix
         self._written: Files = {}
-        self._last_seen: dict[str, Collection[int]] = {}  # the pids of each program
+        self._known_pids: dict[str, Collection[int]] = {}  # by program, as of the last look
         files.mkdir(parents=True)
         data.mkdir(exist_ok=True)
         for log in self.logs.values():
@@ -101,7 +105,7 @@ class LocalNode(SupervisedNode):
         """Kill every program and reap its keeper."""
         for program, keeper in self.keepers.items():
             _end(keeper)
-            if keeper.returncode < 0:
+            if keeper.returncode < 0:  # the keeper itself was killed
                 server.kill_orphans(self.logs[program])
 
     def list_processes(self, program: str = "") -> list[int]:
@@ -143,11 +147,12 @@ class LocalNode(SupervisedNode):
         self._written = files
 
     async def _run_to_end(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
+        loop = asyncio.get_running_loop()
         with tempfile.TemporaryFile() as file:
             keeper = self._spawn(start, command, file)
             try:
-                deadline_s = asyncio.get_running_loop().time() + timeout_s
-                while keeper.poll() is None and asyncio.get_running_loop().time() < deadline_s:  # noqa: ASYNC110 - a process
+                deadline_s = loop.time() + timeout_s
+                while keeper.poll() is None and loop.time() < deadline_s:  # noqa: ASYNC110 - polls a process
                     await asyncio.sleep(server.PAUSE_S)
                 status = keeper.returncode
             finally:
@@ -172,7 +177,7 @@ class LocalNode(SupervisedNode):
     async def _signal(self, program: str, action: Action) -> None:
         if action == "kill":
             self._kill_known(program)
-            await asyncio.sleep(0)  # the other nodes of this fault die now, too
+            await asyncio.sleep(0)  # lets the other nodes of this fault die at the same moment
         if await self._read_state(program) == "stopped":
             return
         if action in ("kill", "stop"):
@@ -188,7 +193,7 @@ class LocalNode(SupervisedNode):
         """Kill the processes that were last seen. A search takes milliseconds, in which a server finishes its work."""
         keeper = self.keepers.get(program)
         if keeper is not None and keeper.poll() is None:
-            pids = [pid for pid in self._last_seen.get(program, ()) if server.is_descendant(pid, keeper.pid)]
+            pids = [pid for pid in self._known_pids.get(program, ()) if server.is_descendant(pid, keeper.pid)]
             server.send_signal(pids, signal.SIGKILL)
 
     async def _act(self, program: str, action: Action) -> None:
@@ -202,7 +207,7 @@ class LocalNode(SupervisedNode):
         if keeper is None or keeper.poll() is not None:
             return "stopped"
         family = server.find_descendants(keeper.pid)
-        self._last_seen[program] = family
+        self._known_pids[program] = family
         state = server.summarize_state(family)
         if state == "stopped":
             await asyncio.to_thread(keeper.wait)  # it ends a moment after the last process of its program
@@ -231,10 +236,12 @@ class LocalNode(SupervisedNode):
         """Start a keeper. It dies with the calling thread, so this must be the event loop's."""
         python = [sys.executable, "-I", "-S"]
         harness = str(os.getpid())
-        keeper = [*self._prefix, *python, server.__file__, "attend", harness]
         if is_traced:
+            # The tracer watches the harness, and the keeper ends with the tracer.
             tracer = [*python, file_calls.__file__, "run", self._tracer_state, self.data, NUMBERS, harness]
             keeper = [*self._prefix, *tracer, *python, server.__file__, "attend", "0"]
+        else:
+            keeper = [*self._prefix, *python, server.__file__, "attend", harness]
         with tempfile.TemporaryFile() as description:
             description.write(build_command(self.system, self, start, words).to_json())
             description.seek(0)

@@ -25,7 +25,9 @@ class RunningEnvironment(Environment):
         return len(parse_addresses(options["addresses"]))
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
-        return None if self.count(options) else "no servers; name them with --addresses HOST:PORT,HOST:PORT"
+        if self.count(options) == 0:
+            return "no servers; name them with --addresses HOST:PORT,HOST:PORT"
+        return None
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         return {}
@@ -35,7 +37,7 @@ class RunningEnvironment(Environment):
         self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AsyncIterator[Cluster]:
         addresses = dict(zip(nodes, parse_addresses(options["addresses"]), strict=True))
-        yield RunningCluster(addresses, system.ports, f"{run_id}-")
+        yield RunningCluster(addresses, system.ports, key_prefix=f"{run_id}-")
 
 
 class RunningCluster(Cluster):
@@ -69,7 +71,9 @@ def parse_addresses(text: str) -> list[tuple[str, int]]:
     addresses = []
     for part in filter(None, text.split(",")):
         host, _, port = part.strip().rpartition(":")
-        if not host or "/" in host or not port.isdecimal() or not 0 < int(port) < 65536:
+        is_host_valid = bool(host) and "/" not in host
+        is_port_valid = port.isdecimal() and 1 <= int(port) <= 65535
+        if not is_host_valid or not is_port_valid:
             raise UsageError(f"--addresses: {part!r} is not HOST:PORT, such as 10.0.0.1:2379.")
         addresses.append((host.strip("[]"), int(port)))
     return addresses

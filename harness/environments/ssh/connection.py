@@ -46,6 +46,7 @@ from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 BACKOFF_S: Final = (0.0, 0.02, 0.05, 0.1, 0.2, 0.4, 0.8, 1.6)
 """Pauses before each attempt to connect."""
 CONNECT_S: Final = 5.0
+TIMEOUT_MIN_S: Final = 0.01
 GRACE_S: Final = 0.5
 """How long after a command's deadline its connection is dropped, if paramiko has not timed out by itself."""
 KEEP_ALIVE_S: Final = 5
@@ -86,7 +87,7 @@ class Login(Protocol):
     def open(self, timeout_s: float) -> Any:
         """Return a connected socket or an equivalent channel; raises OSError or SSHException."""
 
-    def distrusts(self, host_key: paramiko.PKey) -> str:
+    def why_distrusted(self, host_key: paramiko.PKey) -> str:
         """Describe what is wrong with a host key, to follow "answers with"; "" if the key is trusted."""
 
     def authenticate(self, transport: paramiko.Transport) -> None:
@@ -95,9 +96,9 @@ class Login(Protocol):
 
 def open_socket(address: tuple[str, int], timeout_s: float) -> socket.socket:
     """Open a TCP connection with TCP_NODELAY."""
-    opened = socket.create_connection(address, timeout=timeout_s)
-    opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return opened
+    connection = socket.create_connection(address, timeout=timeout_s)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return connection
 
 
 @dataclass(frozen=True)
@@ -112,8 +113,9 @@ class RunKey:
     def open(self, timeout_s: float) -> socket.socket:
         return open_socket(self.address, timeout_s)
 
-    def distrusts(self, host_key: paramiko.PKey) -> str:
-        if f"{host_key.get_name()} {host_key.get_base64()}" == " ".join(self.host_key.split()[:2]):
+    def why_distrusted(self, host_key: paramiko.PKey) -> str:
+        expected = self.host_key.split()[:2]  # the type and the key, without the comment
+        if [host_key.get_name(), host_key.get_base64()] == expected:
             return ""
         return "another SSH host key than the node has; something else took its address"
 
@@ -188,23 +190,23 @@ class SshConnection:
                 channel.shutdown_write()
             else:  # sending EOF to a command that has already exited would close the whole connection
                 channel.exec_command(f"{command} </dev/null")
-            output = _read(channel.recv)
-            errors = _read(channel.recv_stderr)
+            output = _read_stream(channel.recv)
+            errors = _read_stream(channel.recv_stderr)
             if not channel.status_event.wait(_seconds_until(deadline_ns)):
                 raise RemoteError(self.node, shorten(command), None, errors or output)
             status = channel.recv_exit_status()
         except TimeoutError as error:
             raise RemoteError(self.node, shorten(command), None) from error
         except (paramiko.SSHException, OSError, EOFError) as error:
-            raise self._connection_lost_error(command) from error
+            raise self._make_connection_lost_error(command) from error
         finally:
             with contextlib.suppress(Exception):  # closing sends a message, and the connection may be gone
                 channel.close()
-        if status < 0:
-            raise self._connection_lost_error(command)
-        return CompletedCommand(status, output, errors)
+        if status < 0:  # the channel closed without an exit status
+            raise self._make_connection_lost_error(command)
+        return CompletedCommand(status=status, output=output, errors=errors)
 
-    def _connection_lost_error(self, command: str) -> RemoteError:
+    def _make_connection_lost_error(self, command: str) -> RemoteError:
         return RemoteError(self.node, shorten(command), None, "the SSH connection was lost meanwhile")
 
     def _open_channel(self, command: str, deadline_ns: int) -> paramiko.Channel:
@@ -217,12 +219,13 @@ class SshConnection:
             transport = None
             try:
                 transport = self._ensure_connected(deadline_ns)
-                return transport.open_session(timeout=max(0.01, _seconds_until(deadline_ns)))
+                return transport.open_session(timeout=max(TIMEOUT_MIN_S, _seconds_until(deadline_ns)))
             except paramiko.ChannelException as error:
                 reason = f"sshd refused another channel ({error})"
             except (paramiko.SSHException, OSError, EOFError) as error:
                 host, port = self.login.address
-                reason = f"cannot connect to {host}:{port} ({str(error) or type(error).__name__})"
+                cause = str(error) or type(error).__name__
+                reason = f"cannot connect to {host}:{port} ({cause})"
                 self._forget(transport)
         raise RemoteError(self.node, shorten(command), None, reason)
 
@@ -230,7 +233,9 @@ class SshConnection:
         with self._connecting:
             transport = self._transport  # `drop` may clear the attribute at any moment, without the lock
             if transport is None or not transport.is_active():
-                transport = self._transport = self._connect(min(CONNECT_S, max(0.01, _seconds_until(deadline_ns))))
+                remaining_s = max(TIMEOUT_MIN_S, _seconds_until(deadline_ns))
+                transport = self._connect(min(CONNECT_S, remaining_s))
+                self._transport = transport
             if self._closed:
                 transport.close()
             return transport
@@ -243,11 +248,12 @@ class SshConnection:
                 transport.close()
 
     def _connect(self, timeout_s: float) -> paramiko.Transport:
-        opened = self.login.open(timeout_s)
+        connection = self.login.open(timeout_s)
         transport = None
         try:
-            transport = paramiko.Transport(opened)
-            transport.banner_timeout = transport.auth_timeout = timeout_s
+            transport = paramiko.Transport(connection)
+            transport.banner_timeout = timeout_s
+            transport.auth_timeout = timeout_s
             transport.start_client(timeout=timeout_s)
             self._check_host_key(transport.get_remote_server_key())
             self.login.authenticate(transport)
@@ -255,28 +261,31 @@ class SshConnection:
         except BaseException:
             if transport is not None:
                 transport.close()
-            opened.close()
+            connection.close()
             raise
         return transport
 
     def _check_host_key(self, host_key: paramiko.PKey) -> None:
-        if reason := self.login.distrusts(host_key):
+        if reason := self.login.why_distrusted(host_key):
             host, port = self.login.address
             raise InfrastructureError(f"{self.node}: {host}:{port} answers with {reason}, so nothing was sent.")
 
 
-def shorten(command: str, most: int = 120) -> str:
+def shorten(command: str, max_length: int = 120) -> str:
     """Truncate a command for an error message; a server's command line can fill a screen."""
-    return command if len(command) <= most else command[: most - 1] + "…"
+    if len(command) <= max_length:
+        return command
+    return command[: max_length - 1] + "…"
 
 
 def _seconds_until(deadline_ns: int) -> float:
     return max(0.0, (deadline_ns - monotonic_ns()) / 1e9)
 
 
-def _read(receive: Callable[[int], bytes]) -> str:
+def _read_stream(receive: Callable[[int], bytes]) -> str:
     """Read a stream to its end, discarding everything beyond OUTPUT_BYTES_MAX."""
     kept = bytearray()
     while data := receive(CHUNK_BYTES):
-        kept += data[: max(0, OUTPUT_BYTES_MAX - len(kept))]
+        room = max(0, OUTPUT_BYTES_MAX - len(kept))
+        kept += data[:room]
     return kept.decode(errors="replace")

@@ -53,12 +53,17 @@ class SshEnvironment(Environment):
     def refused(self, options: Mapping[str, Any]) -> str | None:
         """The problem with the list of machines or the SSH configuration; None if there is none."""
         try:
-            machines, access = list_machines(options), build_ssh_settings(options)
+            machines = list_machines(options)
+            settings = build_ssh_settings(options)
             for machine in machines:
-                _ = access.host_keys, access.login(machine).address
+                # These properties load the known hosts and the client configuration, and raise if that fails.
+                _ = settings.host_keys
+                _ = settings.login(machine).address
         except UsageError as error:
             return str(error).removesuffix(".")
-        return None if machines else "no machines; name them with --machines or --machines-file"
+        if not machines:
+            return "no machines; name them with --machines or --machines-file"
+        return None
 
     def count(self, options: Mapping[str, Any]) -> int:
         return len(list_machines(options))
@@ -81,21 +86,21 @@ class SshEnvironment(Environment):
             raise PlanError(
                 f"There are {len(machines)} machines for {len(nodes)} nodes; add machines, or lower --nodes."
             )
-        fleet = dict(zip(nodes, machines, strict=False))
-        return self._cluster(system, fleet, build_ssh_settings(options), options, run_id)
+        machines_by_node = dict(zip(nodes, machines, strict=False))
+        return self._cluster(system, machines_by_node, build_ssh_settings(options), options, run_id)
 
     @asynccontextmanager
     async def _cluster(
         self,
         system: System,
         machines: Mapping[str, SshMachine],
-        access: SshSettings,
+        settings: SshSettings,
         options: Mapping[str, Any],
         run_id: str,
     ) -> AsyncIterator[Cluster]:
         threads = ThreadPoolExecutor(THREADS_PER_MACHINE * len(machines), thread_name_prefix="ssh-environment")
         with threads:
-            fleet = Fleet(machines, access, threads)
+            fleet = Fleet(machines, settings, threads)
             try:
                 yield await fleet.up(system, options, run_id)
             finally:
@@ -104,19 +109,23 @@ class SshEnvironment(Environment):
 
 def list_machines(options: Mapping[str, Any]) -> tuple[SshMachine, ...]:
     """Parse --machines and --machines-file; raises UsageError if either is invalid."""
-    named = tuple(parse_machine(text.strip()) for text in _split_list(options, "machines"))
-    return named + (read_machines(Path(options["machines_file"])) if options.get("machines_file") else ())
+    machines = tuple(parse_machine(text.strip()) for text in _split_list(options, "machines"))
+    if options.get("machines_file"):
+        machines += read_machines(Path(options["machines_file"]))
+    return machines
 
 
 def build_ssh_settings(options: Mapping[str, Any]) -> SshSettings:
     """Collect the login options; raises UsageError if the jump host is invalid."""
+    jump = parse_machine(options["jump"]) if options.get("jump") else None
+    config = Path(options["ssh_config"]).expanduser() if options.get("ssh_config") else None
     return SshSettings(
         keys=tuple(Path(name).expanduser() for name in _split_list(options, "ssh_key")),
         known_hosts=tuple(Path(name).expanduser() for name in _split_list(options, "known_hosts")),
         strict=bool(options.get("strict_host_keys", True)),
-        jump=parse_machine(options["jump"]) if options.get("jump") else None,
+        jump=jump,
         sudo=bool(options.get("sudo", False)),
-        config=Path(options["ssh_config"]).expanduser() if options.get("ssh_config") else None,
+        config=config,
     )
 
 

@@ -27,16 +27,18 @@ from splitbrain.harness.interfaces.system import System
 
 SETUP_S: Final = 60.0
 CLEAN_S: Final = 20.0
+REFUSED: Final = 3
+"""The exit status with which `machine.sh prepare` refuses a machine. It has left nothing there to clean."""
 
 
 class Fleet:
     """The machines of one run, or of a clean-up."""
 
-    def __init__(self, machines: Mapping[str, SshMachine], access: SshSettings, threads: ThreadPoolExecutor) -> None:
-        logins = {node: access.login(machine) for node, machine in machines.items()}
+    def __init__(self, machines: Mapping[str, SshMachine], settings: SshSettings, threads: ThreadPoolExecutor) -> None:
+        logins = {node: settings.login(machine) for node, machine in machines.items()}
         self.nodes = tuple(machines)
         self.remotes = {
-            node: SshConnection(node, login, threads=threads, sudo=access.sudo) for node, login in logins.items()
+            node: SshConnection(node, login, threads=threads, sudo=settings.sudo) for node, login in logins.items()
         }
         self._logins = logins
         self._prepared: set[str] = set()
@@ -44,7 +46,8 @@ class Fleet:
 
     async def up(self, system: System, options: Mapping[str, Any], run_id: str) -> SshCluster:
         """Claim every machine for `run_id`, and start the programs of `system` with `options`."""
-        control = Control(self.remotes, {node: await self._resolve_host(node) for node in self.nodes})
+        addresses = {node: await self._resolve_host(node) for node in self.nodes}
+        control = Control(self.remotes, addresses)
         packed = await asyncio.to_thread(pack_helpers)
         await self._everywhere(lambda node: self._install(node, run_id, packed))
         nodes = {name: SshNode(system, options, name, control, self.remotes[name]) for name in self.nodes}
@@ -57,36 +60,39 @@ class Fleet:
         """Clean every prepared machine, and warn about failures. An error would hide the result of the run."""
         await self._supervision.aclose()
         results = await asyncio.gather(*(self.clean(node) for node in self._prepared), return_exceptions=True)
-        for remote in self.remotes.values():
-            remote.close()
+        self.disconnect()
         for node, error in zip(self._prepared, results, strict=True):
             if error is not None:
                 logging.getLogger("splitbrain").warning(
                     "%s could not be cleaned; run `splitbrain cleanup --on ssh`. %s", node, error
                 )
 
+    def disconnect(self) -> None:
+        """Close all connections."""
+        for remote in self.remotes.values():
+            remote.close()
+
     async def clean(self, node: str) -> None:
         """Stop and remove everything that a run created on a machine. Idempotent; retried once."""
         command = ["sh", "-s", "--", "clean", CHAIN]
         script = MACHINE_SCRIPT.read_bytes()
-        for attempt in (1, 2):
-            try:
-                await self.remotes[node].check(command, timeout_s=CLEAN_S, stdin=script)
-                return
-            except RemoteError:
-                if attempt == 2:
-                    raise
+        try:
+            await self.remotes[node].check(command, timeout_s=CLEAN_S, stdin=script)
+        except RemoteError:
+            await self.remotes[node].check(command, timeout_s=CLEAN_S, stdin=script)
 
     async def _install(self, node: str, run_id: str, packed: bytes) -> None:
-        """Never retried: a second `prepare` would find the machine in use by this very run."""
+        """Claim a machine, unpack our helpers there, and start its probe listener.
+
+        This is never retried: a second `prepare` would find the machine in use by this very run.
+        """
         remote = self.remotes[node]
         script = MACHINE_SCRIPT.read_bytes()
         prepare = ["sh", "-s", "--", "prepare", run_id, CHAIN, str(PROBE_PORT)]
         result = await remote.run(prepare, timeout_s=SETUP_S, stdin=script)
-        if result.status == 3:
-            raise InfrastructureError(
-                f"{node} ({self._address(node)}): {result.errors.strip() or 'it cannot be prepared'}."
-            )
+        if result.status == REFUSED:
+            reason = result.errors.strip() or "it cannot be prepared"
+            raise InfrastructureError(f"{node} ({self._format_address(node)}): {reason}.")
         self._prepared.add(node)
         if result.status != 0:
             raise RemoteError(node, "prepare", result.status, result.errors)
@@ -94,6 +100,7 @@ class Fleet:
         await remote.check(["sh", "-s", "--", "listen", str(PROBE_PORT)], timeout_s=SETUP_S, stdin=script)
 
     async def _everywhere(self, work: Callable[[str], Awaitable[object]]) -> None:
+        """Run `work` for all nodes concurrently, and join their InfrastructureErrors into one."""
         results = await asyncio.gather(*(work(node) for node in self.nodes), return_exceptions=True)
         failures = [result for result in results if isinstance(result, BaseException)]
         for failure in failures:
@@ -112,9 +119,10 @@ class Fleet:
             addresses = await asyncio.get_running_loop().getaddrinfo(host, None, family=socket.AF_INET)
         except OSError as error:
             raise InfrastructureError(f"{node}: the name {host!r} has no address: {error}.") from error
-        return str(addresses[0][4][0])
+        *_, socket_address = addresses[0]
+        return str(socket_address[0])
 
-    def _address(self, node: str) -> str:
+    def _format_address(self, node: str) -> str:
         host, port = self._logins[node].address
         return f"{host}:{port}"
 
@@ -136,7 +144,7 @@ class SshCluster(SupervisedCluster[SshNode]):
             (folder / MISSING_LOG).write_text(f"The logs of {node} could not be read: {error}\n", encoding="utf-8")
 
 
-def clean_machines(machines: Sequence[SshMachine], access: SshSettings) -> list[str]:
+def clean_machines(machines: Sequence[SshMachine], settings: SshSettings) -> list[str]:
     """Remove from machines what a killed harness left there; one sentence for each machine that answers.
 
     Raises:
@@ -145,10 +153,9 @@ def clean_machines(machines: Sequence[SshMachine], access: SshSettings) -> list[
 
     async def clean() -> list[str]:
         with ThreadPoolExecutor(len(machines), thread_name_prefix="ssh-clean") as threads:
-            fleet = Fleet(key_by_name(machines), access, threads)
+            fleet = Fleet(key_by_name(machines), settings, threads)
             results = await asyncio.gather(*(fleet.clean(node) for node in fleet.nodes), return_exceptions=True)
-            for remote in fleet.remotes.values():
-                remote.close()
+            fleet.disconnect()
         failures = [str(result) for result in results if isinstance(result, BaseException)]
         if failures:
             raise InfrastructureError(" ".join(failures))

@@ -53,7 +53,10 @@ class SshSettings:
         """Load the known hosts; raises UsageError if a file cannot be read."""
         known = paramiko.HostKeys()
         default = Path.home() / ".ssh" / "known_hosts"
-        for path in self.known_hosts or ((default,) if default.is_file() else ()):
+        paths = self.known_hosts
+        if not paths and default.is_file():
+            paths = (default,)
+        for path in paths:
             try:
                 known.load(str(path))
             except OSError as error:
@@ -61,12 +64,13 @@ class SshSettings:
         return known
 
     @cached_property
-    def configured(self) -> paramiko.SSHConfig:
+    def client_config(self) -> paramiko.SSHConfig:
         """Load the client configuration; raises UsageError if it cannot be read."""
-        default = Path.home() / ".ssh" / "config"
-        path = self.config or (default if default.is_file() else None)
+        path = self.config
         if path is None:
-            return paramiko.SSHConfig()
+            path = Path.home() / ".ssh" / "config"
+            if not path.is_file():
+                return paramiko.SSHConfig()
         try:
             return paramiko.SSHConfig.from_path(str(path))
         except (OSError, paramiko.SSHException) as error:
@@ -81,39 +85,40 @@ class SshSettings:
 class MachineLogin:
     """Implements `harness.environments.ssh.connection.Login`."""
 
-    access: SshSettings
+    settings: SshSettings
     machine: SshMachine
-    _hops: list[paramiko.Transport] = field(default_factory=list, repr=False)
+    _jump_transports: list[paramiko.Transport] = field(default_factory=list, repr=False)
 
     @cached_property
-    def settings(self) -> paramiko.SSHConfigDict:
+    def host_config(self) -> paramiko.SSHConfigDict:
         """The client configuration's entries for this machine."""
-        return self.access.configured.lookup(self.machine.host)
+        return self.settings.client_config.lookup(self.machine.host)
 
     @cached_property
     def address(self) -> tuple[str, int]:
         """Host and port, after applying the client configuration."""
-        settings = self.settings
-        return settings.get("hostname", self.machine.host), self.machine.port or int(settings.get("port", SSH_PORT))
+        host = self.host_config.get("hostname", self.machine.host)
+        port = self.machine.port or int(self.host_config.get("port", SSH_PORT))
+        return host, port
 
     @cached_property
     def user(self) -> str:
         """The remote user name."""
-        return self.machine.user or self.settings.get("user") or getpass.getuser()
+        return self.machine.user or self.host_config.get("user") or getpass.getuser()
 
     def open(self, timeout_s: float) -> Any:
         """Connect directly or through the jump host."""
-        if self.access.jump is None or self.machine == self.access.jump:
+        if self.settings.jump is None or self.machine == self.settings.jump:
             return open_socket(self.address, timeout_s)
-        hop = self._connect_to_jump_host(self.access.login(self.access.jump), timeout_s)
+        hop = self._connect_to_jump_host(self.settings.login(self.settings.jump), timeout_s)
         return hop.open_channel("direct-tcpip", self.address, ("127.0.0.1", 0), timeout=timeout_s)
 
-    def distrusts(self, host_key: paramiko.PKey) -> str:
-        if not self.access.strict:
+    def why_distrusted(self, host_key: paramiko.PKey) -> str:
+        if not self.settings.strict:
             return ""
         host, port = self.address
         name = host if port == SSH_PORT else f"[{host}]:{port}"
-        known = self.access.host_keys.lookup(name)
+        known = self.settings.host_keys.lookup(name)
         if known is None:
             command = f"ssh-keyscan -p {port} {host} >> ~/.ssh/known_hosts"
             return f"an SSH host key that is not known (compare it with the machine's, then: {command})"
@@ -129,7 +134,7 @@ class MachineLogin:
             InfrastructureError: A key file from --ssh-key cannot be used.
         """
         tried = 0
-        for key in self._keys():
+        for key in self._generate_keys():
             tried += 1
             try:
                 transport.auth_publickey(self.user, key)
@@ -138,28 +143,29 @@ class MachineLogin:
                 continue
         raise paramiko.AuthenticationException(f"none of {tried} keys is accepted for {self.user}")
 
-    def _keys(self) -> Iterator[paramiko.PKey]:
-        yield from map(_load_key, self.access.keys)
-        yield from _load_usable_keys(map(Path, self.settings.get("identityfile", ())))
-        if self.access.agent:
+    def _generate_keys(self) -> Iterator[paramiko.PKey]:
+        yield from map(_load_key, self.settings.keys)
+        yield from _load_usable_keys(map(Path, self.host_config.get("identityfile", ())))
+        if self.settings.agent:
             yield from paramiko.Agent().get_keys()
             yield from _load_usable_keys(Path.home() / ".ssh" / name for name in USUAL_KEYS)
 
     def _connect_to_jump_host(self, login: MachineLogin, timeout_s: float) -> paramiko.Transport:
         """Connect to the jump host, or reuse the open connection."""
-        if self._hops and self._hops[-1].is_active():
-            return self._hops[-1]
+        if self._jump_transports and self._jump_transports[-1].is_active():
+            return self._jump_transports[-1]
         transport = paramiko.Transport(login.open(timeout_s))
         try:
-            transport.banner_timeout = transport.auth_timeout = timeout_s
+            transport.banner_timeout = timeout_s
+            transport.auth_timeout = timeout_s
             transport.start_client(timeout=timeout_s)
-            if reason := login.distrusts(transport.get_remote_server_key()):
+            if reason := login.why_distrusted(transport.get_remote_server_key()):
                 raise InfrastructureError(f"The jump host {login.machine.host} answers with {reason}.")
             login.authenticate(transport)
         except BaseException:
             transport.close()
             raise
-        self._hops[:] = [transport]
+        self._jump_transports[:] = [transport]
         return transport
 
 
@@ -176,5 +182,7 @@ def _load_key(path: Path) -> paramiko.PKey:
     except FileNotFoundError as error:
         raise InfrastructureError(f"{path}: there is no such key file.") from error
     except (OSError, ValueError, TypeError, paramiko.SSHException) as error:
-        reason = "it needs a passphrase; load it into your agent" if "ncrypted" in str(error) else str(error)
+        reason = str(error)
+        if "ncrypted" in reason:  # "encrypted" or "Encrypted"
+            reason = "it needs a passphrase; load it into your agent"
         raise InfrastructureError(f"{path}: this key cannot be used: {reason}.") from error

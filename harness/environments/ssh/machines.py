@@ -17,8 +17,11 @@ from typing import Final
 from splitbrain.harness.base.errors import UsageError
 
 _MACHINE: Final = re.compile(
-    r"(?:(?P<user>[^@\s/:]+)@)?(?:\[(?P<six>[0-9A-Fa-f:.]+)\]|(?P<host>[A-Za-z0-9._-]+))(?::(?P<port>\d{1,5}))?"
+    r"(?:(?P<user>[^@\s/:]+)@)?"
+    r"(?:\[(?P<ipv6>[0-9A-Fa-f:.]+)\]|(?P<host>[A-Za-z0-9._-]+))"
+    r"(?::(?P<port>\d{1,5}))?"
 )
+PORT_MAX: Final = 65535
 
 
 @dataclass(frozen=True)
@@ -33,15 +36,21 @@ class SshMachine:
 def parse_machine(text: str) -> SshMachine:
     """Parse `[USER@]HOST[:PORT]`; raises UsageError for anything else."""
     match = _MACHINE.fullmatch(text)
-    port = int(match["port"] or 0) if match else 0
-    if match is None or port > 65535 or (match["host"] or "").startswith("-"):
-        raise UsageError(f"{text!r} is not a valid machine; use [USER@]HOST[:PORT].")
-    return SshMachine(match["six"] or match["host"], port, match["user"] or "")
+    if match is not None:
+        host = match["ipv6"] or match["host"]
+        port = int(match["port"] or 0)
+        if port <= PORT_MAX and not host.startswith("-"):  # a command would take such a host for an option
+            return SshMachine(host=host, port=port, user=match["user"] or "")
+    raise UsageError(f"{text!r} is not a valid machine; use [USER@]HOST[:PORT].")
 
 
 def key_by_name(machines: Sequence[SshMachine]) -> dict[str, SshMachine]:
     """Key the machines by "host", or by "host:port" if a port was given."""
-    return {f"{machine.host}:{machine.port}" if machine.port else machine.host: machine for machine in machines}
+    by_name = {}
+    for machine in machines:
+        name = f"{machine.host}:{machine.port}" if machine.port else machine.host
+        by_name[name] = machine
+    return by_name
 
 
 def read_machines(path: Path) -> tuple[SshMachine, ...]:

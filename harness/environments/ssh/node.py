@@ -57,7 +57,7 @@ class SshNode(SupervisedNode):
         if self._installed.issuperset(executables):
             return
         question = {"executables": list(executables), "search_path": expand_search_path(self.system)}
-        if missing := await self._ask("missing", stdin=json.dumps(question).encode()):
+        if missing := await self._run_verb("missing", stdin=json.dumps(question).encode()):
             raise SetupError(describe_missing(self.system, missing, f"{self.name} ({self.host})"))
         self._installed.update(executables)
 
@@ -82,8 +82,8 @@ class SshNode(SupervisedNode):
             await self._remote.check(unpack, timeout_s=COPY_S, stdin=packed)
             self._written = files
         if starts[0].user:
-            await self._ask("own", self.data, starts[0].user)
-            await self._ask("own", self.files, starts[0].user)
+            await self._run_verb("own", self.data, starts[0].user)
+            await self._run_verb("own", self.files, starts[0].user)
 
     async def _run_to_end(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
         description = build_command(self.system, self, start, command).to_json()
@@ -97,23 +97,28 @@ class SshNode(SupervisedNode):
         return result.output
 
     async def _launch(self, program: str, start: Start) -> None:
-        await self._ask("start", program, stdin=build_command(self.system, self, start, start.command).to_json())
+        description = build_command(self.system, self, start, start.command).to_json()
+        await self._run_verb("start", program, stdin=description)
 
     async def _signal(self, program: str, action: Action) -> None:
-        await self._ask(action, program)
+        await self._run_verb(action, program)
 
     async def _read_state(self, program: str) -> ProcessState:
-        answer = (await self._ask("state", program)).strip()
+        answer = (await self._run_verb("state", program)).strip()
         if answer not in get_args(ProcessState):
             raise InfrastructureError(f"{self.name}: asked for its server's state, it said {answer!r}.")
         return cast("ProcessState", answer)
 
     async def _find_exit(self, program: str) -> ProgramExit | None:
-        code, _, log = (await self._ask("exit", program)).partition("\n")
-        return ProgramExit(code=int(code), log=log) if code.removeprefix("-").isdecimal() else None
+        answer = await self._run_verb("exit", program)
+        code, _, log = answer.partition("\n")
+        if not code.removeprefix("-").isdecimal():  # the answer is empty while the program runs
+            return None
+        return ProgramExit(code=int(code), log=log)
 
     async def _write_to_log(self, program: str, line: str) -> None:
-        await self._ask("note", program, line)
+        await self._run_verb("note", program, line)
 
-    async def _ask(self, *words: str, stdin: bytes = b"") -> str:
+    async def _run_verb(self, *words: str, stdin: bytes = b"") -> str:
+        """Run `server.py` on the machine, and return its output."""
         return await self._control.check(self.name, [*SERVER, *words], stdin=stdin, repeatable=True)

@@ -103,7 +103,7 @@ def test_a_kill_leaves_no_process(paused: bool, keeper: subprocess.Popen[bytes])
         server.signal_all(keeper.pid, signal.SIGSTOP)
     server.signal_all(keeper.pid, signal.SIGKILL)
     assert server.read_state(keeper.pid) == "stopped"
-    assert not any(fields and fields[0] not in server.ENDED for fields in map(server.read_stat, processes))
+    assert not any(status and status.state not in server.ENDED_STATES for status in map(server.read_stat, processes))
     assert keeper.wait(120) == 128 + signal.SIGKILL
 
 

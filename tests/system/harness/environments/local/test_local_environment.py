@@ -203,4 +203,4 @@ def test_a_server_whose_keeper_is_killed_is_ended_and_not_blamed(up: Up) -> None
         keeper.wait(60)
         up.do(up.cluster.notice_exits(node))
     assert [(ending.node, ending.code) for ending in up.cluster.list_exits()] == [("n1", None), ("n2", 137)]
-    assert all(server.read_stat(pid)[:1] in ([], ["Z"]) for pid in orphans)
+    assert all(status is None or status.state == "Z" for status in map(server.read_stat, orphans))
