@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -12,20 +12,34 @@ from splitbrain.harness.history.operations import FAIL, OK
 from splitbrain.harness.history.verdict import Anomaly
 
 
+class CertifiedDependency(NamedTuple):
+    """Why one transaction comes before another, according to a certificate.
+
+    Attributes:
+        source, target: The invocation indices of the earlier and of the later transaction.
+        kind: As in `CycleLink`, such as "wr".
+        key: The object that it is about, if any.
+    """
+
+    source: int
+    target: int
+    kind: str
+    key: Any
+
+
 def has_times(operations: Operations) -> bool:
     """Whether every invocation has a time, so that a time axis is possible."""
     return len(operations) > 0 and bool((operations.invoke_ns >= 0).all())
 
 
 def find_rows(operations: Operations, indices: Iterable[int]) -> list[int]:
-    """Row numbers of invocation indices, in history order; indices that are no invocation are left out."""
+    """Return the rows of these invocation indices, in history order. Indices of other events are left out."""
     wanted = np.array(sorted(set(indices)), dtype=np.int64)
     if not len(wanted) or not len(operations):
         return []
     rows = np.searchsorted(operations.invoke, wanted)
-    inside = rows < len(operations)
-    matches = operations.invoke[np.minimum(rows, len(operations) - 1)] == wanted
-    return [int(row) for row in rows[inside & matches]]
+    rows = np.minimum(rows, len(operations) - 1)  # an index after the last invocation then fails the comparison
+    return [int(row) for row in rows[operations.invoke[rows] == wanted]]
 
 
 def read_status(operations: Operations, row: int) -> str:
@@ -35,17 +49,23 @@ def read_status(operations: Operations, row: int) -> str:
     return {OK: "ok", FAIL: "fail"}.get(int(operations.status[row]), "info")
 
 
-def list_dependencies(anomaly: Anomaly | None) -> list[tuple[int, int, str, Any]]:
-    """The dependencies between transactions that a certificate names, each as (earlier, later, type, object).
-
-    Certificates of other guarantees, and those of plug-ins, may keep something else under the same name.
-    """
-    edges = () if anomaly is None else anomaly.certificate.get("edges", ())
-    return [tuple(edge[:4]) for edge in edges if isinstance(edge, list | tuple) and len(edge) >= 4]
+def list_dependencies(anomaly: Anomaly | None) -> list[CertifiedDependency]:
+    """Return the dependencies between transactions that an anomaly's certificate names."""
+    return [CertifiedDependency(*edge[:4]) for edge in _list_edges(anomaly) if len(edge) >= 4]
 
 
 def find_forcing_readers(anomaly: Anomaly | None) -> dict[tuple[int, int], int]:
-    """For each dependency (earlier, later) that a third transaction forces, the invocation of that transaction."""
-    edges = () if anomaly is None else anomaly.certificate.get("edges", ())
-    forced = [edge for edge in edges if isinstance(edge, list | tuple) and len(edge) >= 5 and edge[2] == "cm"]
-    return {(edge[0], edge[1]): edge[4] for edge in forced}
+    """Map each dependency (source, target) that a third transaction forces to the invocation of that transaction."""
+    readers = {}
+    for edge in _list_edges(anomaly):
+        match edge:
+            case [source, target, "cm", _key, reader, *_]:
+                readers[source, target] = reader
+    return readers
+
+
+def _list_edges(anomaly: Anomaly | None) -> list[Any]:
+    """Return a certificate's edges. Other guarantees, and plug-ins, may keep something else under the same name."""
+    if anomaly is None:
+        return []
+    return [edge for edge in anomaly.certificate.get("edges", ()) if isinstance(edge, list | tuple)]

@@ -10,32 +10,44 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
-from typing import Final
+from itertools import pairwise, product
+from typing import Final, NamedTuple
 
 from markupsafe import Markup
 
-from splitbrain.reports.html.svg import element, group, share
-from splitbrain.reports.story.picture import CLIENTS_MAX, IN_ROW, NODES_MAX, Axis, build_axis, find_span
-from splitbrain.reports.story.structure import FaultSpan, NodeRow, Story, StoryOperation
+from splitbrain.reports.html.svg import element, group, join_classes, share
+from splitbrain.reports.story.picture import (
+    CLIENTS_MAX,
+    FAULTS_MAX,
+    IN_ROW,
+    NODES_MAX,
+    Axis,
+    build_axis,
+    find_span,
+    is_timed,
+)
+from splitbrain.reports.story.structure import FaultSpan, LogMark, Moment, NodeRow, Story, StoryOperation
 from splitbrain.reports.text import format_number, format_pause
 
-HEAD = 30
-NODE = 36
-CLIENT = 62
-THIN = 22
-FOOT = 20
-"""Heights of rows."""
-WIDE = 440
-NARROW = 270
-"""The minimum width of the picture in pixels, on a wide screen and on a phone."""
-LETTER: Final = 7.3
-"""How wide a letter is at most, in pixels."""
-BAR: Final = 18
-UNITS: Final = 1000
-GAP: Final = 90
-"""The axis is UNITS long, and two moments are at least GAP apart."""
-_ROLES: Final = {"leader": ("leader", "leads"), "replaced": ("still acts as leader", "replaced"), "follower": ()}
+HEAD_ROW_PX: Final = 30
+NODE_ROW_PX: Final = 36
+CLIENT_ROW_PX: Final = 62
+FAULT_ROW_PX: Final = 22
+FOOT_ROW_PX: Final = 20
+BAR_PX: Final = 18
+"""The height of the bar of an operation or a role."""
+WIDE_PX: Final = 440
+NARROW_PX: Final = 270
+"""The minimum width of the picture on a wide screen, and on a phone."""
+LETTER_PX: Final = 7.3
+"""How wide a letter is at most."""
+AXIS_UNITS: Final = 1000
+GAP_UNITS: Final = 90
+"""The axis is AXIS_UNITS long, and two moments are at least GAP_UNITS apart."""
+BAR_SHARE_MIN: Final = 0.012
+"""Even the shortest operation takes this share of the width, so that it can be seen."""
+LABEL_MARGIN_SHARE: Final = 0.02
+_ROLE_LABELS: Final = {"leader": ("leader", "leads"), "replaced": ("still acts as leader", "replaced"), "follower": ()}
 
 
 @dataclass(frozen=True)
@@ -65,232 +77,280 @@ class StoryPicture:
         self.rows.append(RowLabel(name, note, height))
 
 
+class _Extent(NamedTuple):
+    """A horizontal interval. Both ends are shares of the picture's width."""
+
+    left: float
+    right: float
+
+    @property
+    def width(self) -> float:
+        return self.right - self.left
+
+
+class _DrawnFault(NamedTuple):
+    """A fault that gets a row of its own, with the nodes of the picture that it hit."""
+
+    condition: str
+    extent: _Extent
+    nodes: list[str]
+
+
 def draw_story(story: Story) -> StoryPicture | None:
-    """The picture of a story; None when it has fewer than two moments."""
-    axis, timed = build_axis(story, UNITS + 1, GAP)
+    """Draw the picture of a story; None if it has too few moments."""
+    axis = build_axis(story, AXIS_UNITS + 1, GAP_UNITS)
     if axis is None:
         return None
-    nodes = sorted((row for row in story.nodes if row.place and timed), key=lambda row: row.place)[:NODES_MAX]
+    timed = is_timed(story)
+    involved = [row for row in story.nodes if row.place and timed]
+    nodes = sorted(involved, key=lambda row: row.place)[:NODES_MAX]
     clients = list(dict.fromkeys(operation.client for operation in story.operations))[:CLIENTS_MAX]
+    faults = _select_faults(nodes, axis)
+
+    # The clients stand between the first node and the others.
     picture = StoryPicture()
-    picture.add(HEAD, _draw_numbers(story, axis, timed))
+    picture.add(HEAD_ROW_PX, _draw_numbers(story, axis, timed))
     node_tops = {}
     client_tops = {}
     for row in nodes[:1]:
         node_tops[row.node] = picture.height
-        picture.add(NODE, _draw_node(row, axis), row.node)
+        picture.add(NODE_ROW_PX, _draw_node(row, axis), row.node)
     for client in clients:
         client_tops[client] = picture.height
-        own = [operation for operation in story.operations if operation.client == client]
-        picture.add(CLIENT, _draw_operations(own, axis, timed), client, "client")
+        operations = [operation for operation in story.operations if operation.client == client]
+        picture.add(CLIENT_ROW_PX, _draw_operations(operations, axis, timed), client, "client")
     for row in nodes[1:]:
         node_tops[row.node] = picture.height
-        picture.add(NODE, _draw_node(row, axis), row.node)
-    for names, trouble in _select_faults(nodes, axis):
-        picture.add(THIN, _draw_fault(f"{names} {trouble.condition}", trouble, axis), "fault")
-    body = picture.height - HEAD
-    behind = [
-        *(_draw_band(trouble, axis, body) for _, trouble in _select_faults(nodes, axis)),
-        *_draw_rules(story, axis, timed, body),
-        *_draw_wires(story.operations, axis, timed, client_tops, node_tops),
-    ]
-    picture.parts.insert(0, group(behind))
-    picture.add(FOOT, _draw_lengths(axis, timed))
+        picture.add(NODE_ROW_PX, _draw_node(row, axis), row.node)
+    for fault in faults:
+        picture.add(FAULT_ROW_PX, _draw_fault(fault), "fault")
+
+    body_px = picture.height - HEAD_ROW_PX
+    background = [_draw_rectangle(fault.extent, y=HEAD_ROW_PX, height=body_px, class_="band") for fault in faults]
+    background += _draw_rules(story, axis, timed, body_px)
+    background += _draw_wires(story.operations, axis, timed, client_tops, node_tops)
+    picture.parts.insert(0, group(background))
+    picture.add(FOOT_ROW_PX, _draw_durations(axis, timed))
     return picture
 
 
-def _position(axis: Axis, moment: int) -> float:
-    return axis.column(moment) / UNITS
+def _position(axis: Axis, time: int) -> float:
+    """Return where a time is, as a share of the width."""
+    return axis.column(time) / AXIS_UNITS
+
+
+def _draw_rectangle(extent: _Extent, **attributes: object) -> Markup:
+    return element("rect", x=share(extent.left), width=share(extent.width), **attributes)
+
+
+def _draw_top_border() -> Markup:
+    return element("line", x1=0, x2="100%", y1=0, y2=0, class_="line")
+
+
+def _fit_label(texts: Sequence[str], room: float, css_class: str, **attributes: object) -> Iterator[Markup]:
+    """For each size of screen, draw the first text that fits into `room`, a share of the width."""
+    wide = _find_fitting_text(texts, room * WIDE_PX)
+    narrow = _find_fitting_text(texts, room * NARROW_PX)
+    if wide == narrow:
+        variants = [(wide, css_class)]
+    else:
+        variants = [(wide, f"{css_class} wide"), (narrow, f"{css_class} narrow")]
+    for text, classes in variants:
+        if text:
+            yield element("text", text, class_=classes, **attributes)
+
+
+def _find_fitting_text(texts: Sequence[str], room_px: float) -> str:
+    return next((text for text in texts if len(text) * LETTER_PX <= room_px), "")
+
+
+def _label_bar(texts: Sequence[str], extent: _Extent, css_class: str, y: int) -> Iterator[Markup]:
+    return _fit_label(texts, extent.width - LABEL_MARGIN_SHARE, css_class, x=share(extent.left), dx=6, y=y)
 
 
 # ── moments ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _marks(story: Story, axis: Axis, timed: bool) -> Iterator[tuple[float, int, bool]]:
+def _place_moments(story: Story, axis: Axis, timed: bool) -> Iterator[tuple[Moment, str]]:
+    """Yield each moment with its x coordinate."""
     for moment in story.moments:
-        at = moment.time_ns if timed else moment.operation
-        if at is not None:
-            yield _position(axis, at), moment.number, moment.decisive
+        time = moment.time_ns if timed else moment.operation
+        if time is not None:
+            yield moment, share(_position(axis, time))
 
 
 def _draw_numbers(story: Story, axis: Axis, timed: bool) -> Iterator[Markup]:
-    for x, number, decisive in _marks(story, axis, timed):
-        kind = "n bad" if decisive else "n"
-        circle = element("circle", cx=share(x), cy=13, r=9)
-        yield group([circle, element("text", str(number), x=share(x), y=17)], class_=kind, data_n=number)
+    for moment, x in _place_moments(story, axis, timed):
+        circle = element("circle", cx=x, cy=13, r=9)
+        number = element("text", str(moment.number), x=x, y=17)
+        css_class = "n bad" if moment.decisive else "n"
+        yield group([circle, number], class_=css_class, data_n=moment.number)
 
 
 def _draw_rules(story: Story, axis: Axis, timed: bool, height: int) -> Iterator[Markup]:
-    for x, number, decisive in _marks(story, axis, timed):
-        kind = "rule bad" if decisive else "rule"
-        yield element("line", x1=share(x), x2=share(x), y1=HEAD - 8, y2=HEAD + height, class_=kind, data_n=number)
+    """Draw a vertical line below each number."""
+    top = HEAD_ROW_PX - 8
+    bottom = HEAD_ROW_PX + height
+    for moment, x in _place_moments(story, axis, timed):
+        css_class = "rule bad" if moment.decisive else "rule"
+        yield element("line", x1=x, x2=x, y1=top, y2=bottom, class_=css_class, data_n=moment.number)
 
 
-def _draw_lengths(axis: Axis, timed: bool) -> Iterator[Markup]:
+def _draw_durations(axis: Axis, timed: bool) -> Iterator[Markup]:
     """Label each interval with its duration, since the picture is not to scale."""
     if not timed:
         yield element("text", "in order of events; this history has no times", x=0, y=15, class_="note")
         return
     for (start, stop), (left, right) in zip(pairwise(axis.times), pairwise(axis.columns), strict=True):
-        text = format_pause(stop - start)
-        yield from _fit_label(
-            [text], (right - left) / UNITS, x=share((left + right) / 2 / UNITS), y=15, class_="note mid"
-        )
-
-
-def _fit_label(texts: Sequence[str], room: float, **attributes: object) -> Iterator[Markup]:
-    """Draw the first text that fits into `room`, a share of the width, for each screen size."""
-    wide, narrow = (
-        next((text for text in texts if len(text) * LETTER <= room * width), "") for width in (WIDE, NARROW)
-    )
-    kind = attributes.pop("class_", "")
-    if wide == narrow:
-        yield from [element("text", wide, class_=kind, **attributes)] if wide else []
-        return
-    for text, screen in ((wide, "wide"), (narrow, "narrow")):
-        if text:
-            yield element("text", text, class_=f"{kind} {screen}", **attributes)
+        room = (right - left) / AXIS_UNITS
+        middle = (left + right) / 2 / AXIS_UNITS
+        yield from _fit_label([format_pause(stop - start)], room, "note mid", x=share(middle), y=15)
 
 
 # ── nodes and faults ─────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _clip(axis: Axis, start: int, stop: int | None) -> tuple[float, float] | None:
-    """Return an interval's (left, right) as shares of the width; None if it is outside the picture."""
-    first = axis.times[0]
-    last = axis.times[-1]
-    stop = last if stop is None else stop
-    if stop <= first or start > last:
+def _clip(axis: Axis, start_ns: int, stop_ns: int | None) -> _Extent | None:
+    """Return the visible part of an interval; None if it is outside the picture."""
+    first_ns = axis.times[0]
+    last_ns = axis.times[-1]
+    if stop_ns is None:
+        stop_ns = last_ns
+    if stop_ns <= first_ns or start_ns > last_ns:
         return None
-    return (0.0 if start < first else _position(axis, start)), (1.0 if stop >= last else _position(axis, stop))
+    left = 0.0 if start_ns < first_ns else _position(axis, start_ns)
+    right = 1.0 if stop_ns >= last_ns else _position(axis, stop_ns)
+    return _Extent(left, right)
+
+
+def _clip_faults(row: NodeRow, axis: Axis) -> Iterator[tuple[FaultSpan, _Extent]]:
+    for fault in row.troubles:
+        if extent := _clip(axis, fault.start_ns, fault.stop_ns):
+            yield fault, extent
 
 
 def _draw_node(row: NodeRow, axis: Axis) -> Iterator[Markup]:
-    middle = NODE // 2
-    yield element("line", x1=0, x2="100%", y1=0, y2=0, class_="line")
-    for trouble in row.troubles:
-        if trouble.condition not in IN_ROW and (extent := _clip(axis, trouble.start_ns, trouble.stop_ns)):
-            yield element(
-                "rect", x=share(extent[0]), width=share(extent[1] - extent[0]), y=1, height=NODE - 1, class_="cut"
-            )
-    for span in row.roles:
-        if extent := _clip(axis, span.start_ns, span.stop_ns):
-            height = 2 if span.state == "follower" else BAR
-            left = extent[0]
-            width = extent[1] - extent[0]
-            yield element(
-                "rect", x=share(left), width=share(width), y=middle - height / 2, height=height, rx=2, class_=span.state
-            )
-            yield from _fit_label(
-                _ROLES[span.state], width - 0.02, x=share(left), dx=6, y=middle + 4, class_=f"on-{span.state}"
-            )
-    for trouble in row.troubles:
-        if trouble.condition in IN_ROW and (extent := _clip(axis, trouble.start_ns, trouble.stop_ns)):
-            left = extent[0]
-            width = extent[1] - extent[0]
-            kind = trouble.condition
-            yield element(
-                "rect", x=share(left), width=share(width), y=middle - BAR / 2, height=BAR, rx=2, class_=f"node-{kind}"
-            )
-            yield from _fit_label([kind], width - 0.02, x=share(left), dx=6, y=middle + 4, class_="note")
+    """Draw, from back to front: the faults that left the node running, its roles, its downtime, its deletions."""
+    middle = NODE_ROW_PX // 2
+    yield _draw_top_border()
+    for fault, fault_extent in _clip_faults(row, axis):
+        if fault.condition not in IN_ROW:
+            yield _draw_rectangle(fault_extent, y=1, height=NODE_ROW_PX - 1, class_="cut")
+    for role in row.roles:
+        if extent := _clip(axis, role.start_ns, role.stop_ns):
+            height = 2 if role.state == "follower" else BAR_PX
+            yield _draw_rectangle(extent, y=middle - height / 2, height=height, rx=2, class_=role.state)
+            yield from _label_bar(_ROLE_LABELS[role.state], extent, f"on-{role.state}", y=middle + 4)
+    for fault, extent in _clip_faults(row, axis):
+        if fault.condition in IN_ROW:
+            yield _draw_rectangle(extent, y=middle - BAR_PX / 2, height=BAR_PX, rx=2, class_=f"node-{fault.condition}")
+            yield from _label_bar([fault.condition], extent, "note", y=middle + 4)
     for mark in row.marks:
         if mark.form == "deleted" and axis.times[0] <= mark.time_ns <= axis.times[-1]:
-            x = _position(axis, mark.time_ns)
-            end = x > 0.8
-            yield element(
-                "text",
-                f"−{format_number(mark.count)}" if mark.count else "deleted",
-                x=share(x),
-                dx=-5 if end else 5,
-                y=13,
-                class_="lost end" if end else "lost",
-            )
+            yield _draw_deletion(mark, axis)
 
 
-def _select_faults(nodes: Sequence[NodeRow], axis: Axis) -> list[tuple[str, FaultSpan]]:
-    """The faults of the picture, with the names of the nodes that they hit."""
-    by_id: dict[str, tuple[list[str], FaultSpan]] = {}
+def _draw_deletion(mark: LogMark, axis: Axis) -> Markup:
+    text = f"−{format_number(mark.count)}" if mark.count else "deleted"
+    x = _position(axis, mark.time_ns)
+    if x > 0.8:  # near the right edge, the text goes to the left of its position
+        return element("text", text, x=share(x), dx=-5, y=13, class_="lost end")
+    return element("text", text, x=share(x), dx=5, y=13, class_="lost")
+
+
+def _select_faults(nodes: Sequence[NodeRow], axis: Axis) -> list[_DrawnFault]:
+    by_id: dict[str, _DrawnFault] = {}
     for row in nodes:
-        for trouble in row.troubles:
-            if trouble.condition not in IN_ROW and _clip(axis, trouble.start_ns, trouble.stop_ns):
-                by_id.setdefault(trouble.fault, ([], trouble))[0].append(row.node)
-    return [(" ".join(names), trouble) for names, trouble in by_id.values()][:2]
+        for fault, extent in _clip_faults(row, axis):
+            if fault.condition not in IN_ROW:
+                drawn = by_id.setdefault(fault.fault, _DrawnFault(fault.condition, extent, nodes=[]))
+                drawn.nodes.append(row.node)
+    return list(by_id.values())[:FAULTS_MAX]
 
 
-def _draw_fault(text: str, trouble: FaultSpan, axis: Axis) -> Iterator[Markup]:
-    left, right = _clip(axis, trouble.start_ns, trouble.stop_ns) or (0, 0)
-    yield element("line", x1=0, x2="100%", y1=0, y2=0, class_="line")
-    yield element("rect", x=share(left), width=share(right - left), y=5, height=THIN - 9, rx=2, class_="fault")
-    yield from _fit_label([text, trouble.condition], right - left - 0.02, x=share(left), dx=6, y=15, class_="note ink")
-
-
-def _draw_band(trouble: FaultSpan, axis: Axis, height: int) -> Markup:
-    left, right = _clip(axis, trouble.start_ns, trouble.stop_ns) or (0, 0)
-    return element("rect", x=share(left), width=share(right - left), y=HEAD, height=height, class_="band")
+def _draw_fault(fault: _DrawnFault) -> Iterator[Markup]:
+    yield _draw_top_border()
+    yield _draw_rectangle(fault.extent, y=5, height=FAULT_ROW_PX - 9, rx=2, class_="fault")
+    long_label = f"{' '.join(fault.nodes)} {fault.condition}"
+    yield from _label_bar([long_label, fault.condition], fault.extent, "note ink", y=15)
 
 
 # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _bar_extent(operation: StoryOperation, axis: Axis, timed: bool) -> tuple[float, float]:
-    """Return an operation's (left, right). An unanswered operation extends to the right edge."""
+class _LabelSpot(NamedTuple):
+    """Where the label of an operation goes."""
+
+    extent: _Extent
+    is_below: bool
+    is_right_aligned: bool
+    needs_wide_screen: bool
+
+    def collides_with(self, other: _LabelSpot) -> bool:
+        is_apart = self.extent.right < other.extent.left or self.extent.left > other.extent.right
+        return self.is_below == other.is_below and not is_apart
+
+
+def _measure_operation(operation: StoryOperation, axis: Axis, timed: bool) -> _Extent:
+    """An operation without an answer extends to the right edge."""
     start, stop = find_span(operation, timed)
-    return _position(axis, start), 1.0 if stop is None else max(_position(axis, stop), _position(axis, start) + 0.012)
+    left = _position(axis, start)
+    if stop is None:
+        return _Extent(left, 1.0)
+    return _Extent(left, max(_position(axis, stop), left + BAR_SHARE_MIN))
 
 
 def _draw_operations(operations: Sequence[StoryOperation], axis: Axis, timed: bool) -> Iterator[Markup]:
     """Draw one client's operations, each with a label above or below it if there is room."""
-    top = (CLIENT - BAR) // 2 + 2
-    yield element("line", x1=0, x2="100%", y1=0, y2=0, class_="line")
-    placed: list[tuple[int, float, float]] = []
-    for operation in sorted(operations, key=lambda op: not op.decisive):
-        left, right = _bar_extent(operation, axis, timed)
-        kind = f"op {'info' if operation.status == 'running' else operation.status}{' bad' * operation.decisive}"
-        yield element(
-            "rect",
-            x=share(left),
-            width=share(right - left),
-            y=top,
-            height=BAR,
-            rx=2,
-            class_=kind,
-            data_n=operation.moment,
-        )
+    top = (CLIENT_ROW_PX - BAR_PX) // 2 + 2
+    yield _draw_top_border()
+    taken: list[_LabelSpot] = []
+    # The decisive operation has the first choice of free space.
+    for operation in sorted(operations, key=lambda operation: not operation.decisive):
+        bar = _measure_operation(operation, axis, timed)
+        status = "info" if operation.status == "running" else operation.status
+        classes = join_classes("op", status, bad=operation.decisive)
+        yield _draw_rectangle(bar, y=top, height=BAR_PX, rx=2, class_=classes, data_n=operation.moment)
+
         text = f"{operation.name}: {operation.text}" if operation.name else operation.text
-        spot = _find_label_spot(len(text), left, right, placed)
+        spot = _find_label_spot(len(text), bar, taken)
         if spot is not None:
-            line, start, stop, align_end, screen = spot
-            placed.append((line, start, stop))
-            yield element(
-                "text", text, x=share(right if align_end else left), y=(top - 5, top + BAR + 13)[line],
-                class_=f"say{' bad' * operation.decisive}{' end' * align_end}{screen}", data_n=operation.moment,
-            )  # fmt: skip
+            taken.append(spot)
+            x = bar.right if spot.is_right_aligned else bar.left
+            y = top + BAR_PX + 13 if spot.is_below else top - 5
+            classes = join_classes(
+                "say", bad=operation.decisive, end=spot.is_right_aligned, wide=spot.needs_wide_screen
+            )
+            yield element("text", text, x=share(x), y=y, class_=classes, data_n=operation.moment)
 
 
-def _find_label_spot(
-    letters: int, left: float, right: float, placed: Sequence[tuple[int, float, float]]
-) -> tuple[int, float, float, bool, str] | None:
-    """Find room for a label: (0 above or 1 below, left, right, right-aligned or not, CSS class of the screen)."""
-    for width, screen in ((NARROW, ""), (WIDE, " wide")):
-        length = letters * LETTER / width
-        for line in (0, 1):
-            for align_end in (False, True):
-                start, stop = (right - length, right) if align_end else (left, left + length)
-                if start >= -0.01 and stop <= 1.01 and all(
-                    other != line or stop < begin or start > end for other, begin, end in placed
-                ):  # fmt: skip
-                    return line, start, stop, align_end, screen
+def _find_label_spot(letters: int, bar: _Extent, taken: Sequence[_LabelSpot]) -> _LabelSpot | None:
+    """Find room for a label. Prefer a spot that fits a phone, then one above the bar, then one at its left end."""
+    for needs_wide_screen, is_below, is_right_aligned in product((False, True), repeat=3):
+        screen_px = WIDE_PX if needs_wide_screen else NARROW_PX
+        length = letters * LETTER_PX / screen_px
+        extent = _Extent(bar.right - length, bar.right) if is_right_aligned else _Extent(bar.left, bar.left + length)
+        spot = _LabelSpot(extent, is_below, is_right_aligned, needs_wide_screen)
+        is_inside = extent.left >= -0.01 and extent.right <= 1.01
+        if is_inside and not any(spot.collides_with(other) for other in taken):
+            return spot
     return None
 
 
 def _draw_wires(
-    operations: Sequence[StoryOperation], axis: Axis, timed: bool, clients: dict[str, int], nodes: dict[str, int]
+    operations: Sequence[StoryOperation],
+    axis: Axis,
+    timed: bool,
+    client_tops: dict[str, int],
+    node_tops: dict[str, int],
 ) -> Iterator[Markup]:
-    """A line from each operation to the node that answered it."""
+    """Draw a line from each operation to the node that answered it."""
     for operation in operations:
-        if operation.client not in clients or operation.node not in nodes:
+        if operation.client not in client_tops or operation.node not in node_tops:
             continue
-        left, right = _bar_extent(operation, axis, timed)
-        ends = sorted((clients[operation.client] + CLIENT // 2, nodes[operation.node] + NODE // 2))
-        x = share((left + right) / 2)
-        yield element("line", x1=x, x2=x, y1=ends[0], y2=ends[1], class_="wire", data_n=operation.moment)
+        bar = _measure_operation(operation, axis, timed)
+        x = share((bar.left + bar.right) / 2)
+        client_y = client_tops[operation.client] + CLIENT_ROW_PX // 2
+        node_y = node_tops[operation.node] + NODE_ROW_PX // 2
+        top, bottom = sorted((client_y, node_y))
+        yield element("line", x1=x, x2=x, y1=top, y2=bottom, class_="wire", data_n=operation.moment)

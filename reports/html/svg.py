@@ -28,6 +28,16 @@ def group(elements: Iterable[Markup], /, **attributes: object) -> Markup:
     return element("g", Markup("").join(map(escape, elements)), **attributes)
 
 
+def join_classes(*always: str, **optional: bool) -> str:
+    """Build a `class` attribute from the given names and those keywords that are true.
+
+    >>> join_classes("op", "ok", bad=True, wide=False)
+    'op ok bad'
+    """
+    chosen = [name for name, applies in optional.items() if applies]
+    return " ".join([*always, *chosen])
+
+
 def share(part: float) -> str:
     """Format a share of the width as a percentage."""
     return f"{round(100 * part, 2):g}%"

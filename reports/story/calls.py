@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history import Operations
@@ -21,13 +21,13 @@ from splitbrain.reports.text import format_json, format_key, format_name, format
 
 VALUE_MAX: Final = 30
 LABEL_MAX: Final = 20
-PARTS_MAX: Final = 2
-"""Steps of a transaction that a sentence names, unless it is known which keys matter."""
-RELEVANT_PARTS_MAX: Final = 5
+STEPS_MAX: Final = 2
+"""How many steps of a transaction a sentence names, unless it is known which keys matter."""
+RELEVANT_STEPS_MAX: Final = 5
 READS: Final = frozenset({"read", "get", "r", "rr", "rp"})
 _ON_KEYS: Final = frozenset({"read", "write", "cas", "get", "put", "delete", "append"})
 """Operations whose key is called a key, and not a queue or a lock."""
-_CHANGES: Final = {
+_CHANGE_PHRASES: Final = {  # what the client does, and where
     "write": ("writes {value}", " to {key}"),
     "put": ("writes {value}", " to {key}"),
     "append": ("appends {value}", " to {key}"),
@@ -42,16 +42,18 @@ _CHANGES: Final = {
 
 @dataclass(frozen=True)
 class ClientCall:
-    """One operation.
+    """One client operation, with its invocation and its completion in one record.
 
     Attributes:
-        row: its row in `Operations`.
-        index, end: the indices of its invocation and completion; `end` is None without an answer.
-        response: the event by which it had certainly ended; NEVER if it is indeterminate.
-        argument, result: the values of the two events.
+        row: Its row in `Operations`.
+        index: The index of its invocation event.
+        end: The index of its completion event; None if there is none.
+        response: The index of the event by which it had certainly ended; NEVER if it is indeterminate.
+        argument, result: The values of the invocation and of the completion.
         status: "ok", "fail", "info" or "running".
-        start_ns, stop_ns: None when unknown.
-        version: the version that the system reported.
+        node: The node that it was sent to; "" if that is unknown.
+        start_ns, stop_ns: None if the history has no times. An indeterminate operation has no `stop_ns`.
+        version: The (generation, log index) that the system reported, if any.
     """
 
     row: int
@@ -81,18 +83,22 @@ class ClientCall:
             return all(step[0] in READS for step in self.argument if isinstance(step, list) and step)
         return self.f in READS
 
+    @property
+    def is_indeterminate(self) -> bool:
+        """Whether it is unknown if it took effect."""
+        return self.status not in ("ok", "fail")
+
 
 def read_call(operations: Operations, row: int) -> ClientCall:
-    """The operation of a row."""
+    """Gather one row of the history's columns into a record."""
     node = operations.names[operations.node[row]]
-    completion = int(operations.completion[row])
-    response_ns = int(operations.response_ns[row])
+    response = int(operations.response[row])
     version = (int(operations.generation[row]), int(operations.log_index[row]))
     return ClientCall(
         row=row,
         index=int(operations.invoke[row]),
-        end=None if completion < 0 else completion,
-        response=int(operations.response[row]),
+        end=_none_if_negative(int(operations.completion[row])),
+        response=response,
         process=operations.names[operations.process[row]],
         f=operations.fs[operations.f[row]],
         key=operations.keys[operations.key[row]],
@@ -100,14 +106,15 @@ def read_call(operations: Operations, row: int) -> ClientCall:
         result=operations.values[operations.result[row]],
         status=read_status(operations, row),
         node="" if node is None else sanitize(str(node), 40),
-        start_ns=_time_or_none(int(operations.invoke_ns[row])),
-        stop_ns=_time_or_none(response_ns) if operations.response[row] != NEVER else None,
+        start_ns=_none_if_negative(int(operations.invoke_ns[row])),
+        stop_ns=None if response == NEVER else _none_if_negative(int(operations.response_ns[row])),
         version=version if min(version) >= 0 else None,
     )
 
 
-def _time_or_none(time_ns: int) -> int | None:
-    return None if time_ns < 0 else time_ns
+def _none_if_negative(number: int) -> int | None:
+    """The columns mark a missing number with a negative one."""
+    return None if number < 0 else number
 
 
 def format_call_value(value: Any) -> str:
@@ -115,155 +122,235 @@ def format_call_value(value: Any) -> str:
     if value is None:
         return "nothing"
     if isinstance(value, list | tuple) and len(format_json(value)) > VALUE_MAX:
-        shown = ", ".join(format_value(element, 12) for element in value[-3:])
-        return f"[… {shown}]"
+        last_elements = ", ".join(format_value(element, 12) for element in value[-3:])
+        return f"[… {last_elements}]"
     return format_value(value, VALUE_MAX)
 
 
-def describe_call(call: ClientCall, ending: str = "", name: str = "", keys: Collection[Any] = ()) -> str:
-    """Describe what a client did and what it was answered.
-
-    Args:
-        call: One client operation.
-        ending: Replaces the description of the answer; it begins with its own punctuation.
-        name: "T1" for a transaction.
-        keys: For a transaction or a drain, the keys to mention.
-    """
-    who = name or call.client
-    key = "" if call.key is None else format_name(call.key, 24)
-    if call.f in _ON_KEYS and key:
-        key = format_key(call.key)
-    if call.status == "ok" and call.version and not ending:
-        ending = describe_revision(call.f, call.result, call.version[1])
-    if did := describe_operation(call.f, call.argument, call.result, keys):
-        is_plain = call.status == "ok" and call.f not in ("send", "txn")
-        return f"{who} {did}{ending or ('.' if is_plain else _describe_answer(call))}"
-    if call.f == "delete" and key:
-        return f"{who} deletes {key}{ending or _describe_answer(call)}"
-    if call.f == "txn" and isinstance(call.argument, list):
-        answer = "." if call.is_read and call.status == "ok" else _describe_answer(call)
-        return f"{who} {_describe_steps(call, keys)}{ending or answer}"
-    if call.f in ("read", "get"):
-        source = f" from {call.node}" if call.node else ""
-        shown = {"ok": ": nothing there." if call.result is None else f": {format_call_value(call.result)}."}
-        return (
-            f"{who} reads{f' {key}' if key else ''}{source}{ending or shown.get(call.status, _describe_answer(call))}"
-        )
-    if call.f == "cas" and isinstance(call.argument, list | tuple) and len(call.argument) == 2:
-        old, new = map(format_call_value, call.argument)
-        what = f" {key}" if key else ""
-        if call.status == "fail" and isinstance(call.result, list | tuple) and len(call.result) == 3:
-            actual = format_call_value(call.result[2])
-            return f"{who} wants to change{what} from {old} to {new}{ending or f', but finds {actual}.'}"
-        return f"{who} changes{what} from {old} to {new}{ending or _describe_answer(call)}"
-    return _describe_other(call, who, key, ending)
-
-
 def label_call(call: ClientCall, missing: str = "") -> str:
-    """The operation in a few words, for a picture: "write 1543", "read: nothing".
+    """Name an operation in a few words, for a picture: "write 1543", "read: nothing".
 
     Args:
-        missing: the element that a list or a set should have shown, and did not: "read: no 1543".
+        missing: The element that a list or a set should have shown, and did not: "read: no 1543".
     """
     if missing and isinstance(call.result, list | tuple) and call.f in ("read", "txn"):
         return f"read: no {missing}"
     if call.f == "txn":
         return "transaction"
-    if did := describe_operation(call.f, call.argument, call.result):
-        return call.f if len(did) > LABEL_MAX else did
+    if action := describe_operation(call.f, call.argument, call.result):
+        return call.f if len(action) > LABEL_MAX else action
     if call.f in ("read", "get"):
         return f"read: {format_call_value(call.result)}" if call.status == "ok" else "read"
-    if call.f == "cas" and isinstance(call.argument, list | tuple) and len(call.argument) == 2:
+    if call.f == "cas" and _has_length(call.argument, 2):
         return f"change to {format_call_value(call.argument[1])}"
-    result = (
-        "" if call.status != "ok" or call.result in (None, call.argument) else f": {format_call_value(call.result)}"
-    )
-    asked = "" if call.argument is None or call.f == "acquire" else f" {format_call_value(call.argument)}"
-    return f"{sanitize(call.f, 24)}{asked}{result}"
+    label = sanitize(call.f, 24)
+    if call.argument is not None and call.f != "acquire":
+        label += f" {format_call_value(call.argument)}"
+    if call.status == "ok" and call.result not in (None, call.argument):
+        label += f": {format_call_value(call.result)}"
+    return label
 
 
-def _describe_other(call: ClientCall, who: str, key: str, ending: str) -> str:
-    """Describe an operation on a queue, a lock, a counter or an unknown object."""
-    target = f" {key}" if key else ""
-    if call.f == "contains" and call.status == "ok":
-        finds = "finds" if call.result else "does not find"
-        return f"{who} {finds} {format_call_value(call.argument)} in{target or ' the set'}{ending or '.'}"
-    if call.f == "pop" and call.status == "ok":
-        return f"{who} pops {format_call_value(call.result)} from{target or ' the stack'}{ending or '.'}"
-    if call.f == "dequeue":
-        if call.status == "ok" and call.result is not None:
-            return f"{who} takes {format_call_value(call.result)} out of{target or ' the queue'}{ending or '.'}"
-        if call.status in ("ok", "fail"):
-            return f"{who} finds{target or ' the queue'}{ending or ' empty.'}"
-    if call.f == "acquire" and call.status == "ok":
-        source = f" from {call.node}" if call.node else ""
-        token = (
-            ""
-            if call.result is None or call.result == call.argument
-            else f", with token {format_call_value(call.result)}"
-        )
-        return f"{who} gets lock{target}{source}{ending or f'{token}.'}"
-    if call.f == "acquire" and call.status == "fail":
-        return f"{who} asks for lock{target}{ending or ', but it is held.'}"
-    if call.f == "generate" and call.status == "ok":
-        purpose = f" for {key}" if key else ""
-        return f"{who} gets {format_call_value(call.result)}{purpose}{ending or '.'}"
-    if call.f in _CHANGES and call.argument is not None:
-        verb, where = _CHANGES[call.f]
-        text = verb + (where if key or "{value}" in where else "")
-        answer = _describe_answer(call)
-        if call.f == "increment" and call.status == "ok" and isinstance(call.result, int):
-            source = f" from {call.node}" if call.node else ""
-            answer = f" and gets {format_call_value(call.result)}{source}."
-        return f"{who} {text.format(value=format_call_value(call.argument), key=key)}{ending or answer}"
-    details = f" {format_call_value(call.argument)}" if call.argument is not None else ""
-    details += f" of {key}" if key else ""
-    answered = f": {format_call_value(call.result)}." if call.status == "ok" and call.result != call.argument else ""
-    return f"{who} asks for {sanitize(call.f, 24)}{details}{ending or answered or _describe_answer(call)}"
+# ── sentences ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+class _Predicate(NamedTuple):
+    """A sentence without its subject, such as `writes 5 to k1` and `. n2 says "done".`.
+
+    The two parts are separate because a story may replace the answer with what is wrong about it.
+    """
+
+    action: str
+    answer: str = "."
+
+
+def describe_call(call: ClientCall, ending: str = "", name: str = "", keys: Collection[Any] = ()) -> str:
+    """Say what a client did and which answer it got.
+
+    Args:
+        ending: Replaces the description of the answer. It begins with its own punctuation.
+        name: The subject, such as "T1" for a transaction. By default it is the client.
+        keys: For a transaction or a drain, the keys to mention.
+    """
+    if not ending and call.status == "ok" and call.version:
+        _, revision = call.version
+        ending = describe_revision(call.f, call.result, revision)
+    predicate = _build_predicate(call, keys)
+    return f"{name or call.client} {predicate.action}{ending or predicate.answer}"
+
+
+def _build_predicate(call: ClientCall, keys: Collection[Any]) -> _Predicate:
+    if action := describe_operation(call.f, call.argument, call.result, keys):  # on a log or a watch stream
+        if call.status == "ok" and call.f not in ("send", "txn"):
+            return _Predicate(action)
+        return _Predicate(action, _describe_answer(call))
+    if call.f == "txn" and isinstance(call.argument, list):
+        if call.is_read and call.status == "ok":
+            return _Predicate(_describe_steps(call, keys))
+        return _Predicate(_describe_steps(call, keys), _describe_answer(call))
+
+    key = _name_object(call)
+    if call.f == "delete" and key:
+        return _Predicate(f"deletes {key}", _describe_answer(call))
+    if call.f in ("read", "get"):
+        return _describe_read(call, key)
+    if call.f == "cas" and _has_length(call.argument, 2):
+        return _describe_cas(call, key)
+    if call.f == "acquire" and not call.is_indeterminate:
+        return _describe_acquire(call, key)
+    if call.f in _CHANGE_PHRASES and call.argument is not None:
+        return _describe_change(call, key)
+    return _describe_retrieval(call, key) or _describe_unknown(call, key)
+
+
+def _name_object(call: ClientCall) -> str:
+    if call.key is None:
+        return ""
+    return format_key(call.key) if call.f in _ON_KEYS else format_name(call.key, 24)
+
+
+def _describe_read(call: ClientCall, key: str) -> _Predicate:
+    action = "reads" + _optional(" ", key) + _optional(" from ", call.node)
+    if call.status != "ok":
+        return _Predicate(action, _describe_answer(call))
+    if call.result is None:
+        return _Predicate(action, ": nothing there.")
+    return _Predicate(action, f": {format_call_value(call.result)}.")
+
+
+def _describe_cas(call: ClientCall, key: str) -> _Predicate:
+    old, new = map(format_call_value, call.argument)
+    change = f"{_optional(' ', key)} from {old} to {new}"
+    if call.status == "fail" and _has_length(call.result, 3):  # [old, new, the value that it found]
+        return _Predicate(f"wants to change{change}", f", but finds {format_call_value(call.result[2])}.")
+    return _Predicate(f"changes{change}", _describe_answer(call))
+
+
+def _describe_acquire(call: ClientCall, key: str) -> _Predicate:
+    lock = "lock" + _optional(" ", key)
+    if call.status == "fail":
+        return _Predicate(f"asks for {lock}", ", but it is held.")
+    action = f"gets {lock}" + _optional(" from ", call.node)
+    if call.result is None or call.result == call.argument:
+        return _Predicate(action)
+    return _Predicate(action, f", with token {format_call_value(call.result)}.")
+
+
+def _describe_change(call: ClientCall, key: str) -> _Predicate:
+    template, place = _CHANGE_PHRASES[call.f]
+    if key or "{value}" in place:
+        template += place
+    action = template.format(value=format_call_value(call.argument), key=key)
+    if call.f == "increment" and call.status == "ok" and isinstance(call.result, int):
+        source = _optional(" from ", call.node)
+        return _Predicate(action, f" and gets {format_call_value(call.result)}{source}.")
+    return _Predicate(action, _describe_answer(call))
+
+
+def _describe_retrieval(call: ClientCall, key: str) -> _Predicate | None:
+    """Describe what a client got from a set, a stack, a queue or a generator of ids; None for any other operation."""
+    match call.f, call.status:
+        case "contains", "ok":
+            verb = "finds" if call.result else "does not find"
+            return _Predicate(f"{verb} {format_call_value(call.argument)} in {key or 'the set'}")
+        case "pop", "ok":
+            return _Predicate(f"pops {format_call_value(call.result)} from {key or 'the stack'}")
+        case "dequeue", "ok" if call.result is not None:
+            return _Predicate(f"takes {format_call_value(call.result)} out of {key or 'the queue'}")
+        case "dequeue", "ok" | "fail":
+            return _Predicate(f"finds {key or 'the queue'}", " empty.")
+        case "generate", "ok":
+            return _Predicate(f"gets {format_call_value(call.result)}" + _optional(" for ", key))
+    return None
+
+
+def _describe_unknown(call: ClientCall, key: str) -> _Predicate:
+    """Describe an operation for which there are no special words."""
+    action = f"asks for {sanitize(call.f, 24)}"
+    if call.argument is not None:
+        action += f" {format_call_value(call.argument)}"
+    action += _optional(" of ", key)
+    if call.status == "ok" and call.result != call.argument:
+        return _Predicate(action, f": {format_call_value(call.result)}.")
+    return _Predicate(action, _describe_answer(call))
 
 
 def _describe_answer(call: ClientCall) -> str:
-    """Describe the answer, as the end of a sentence."""
+    """Describe the outcome, as the end of a sentence."""
     if call.status == "ok":
-        return f'. {call.node} says "done".' if call.node else '. The system says "done".'
+        return f'. {call.node or "The system"} says "done".'
     if call.status == "fail":
         return ", but the transaction fails." if call.f == "txn" else ", but is refused."
     return ", and gets no answer."
 
 
+def _optional(prefix: str, name: str) -> str:
+    """Return the name after its prefix, such as " from n2"; "" if there is no name."""
+    return prefix + name if name else ""
+
+
+def _has_length(value: Any, length: int) -> bool:
+    return isinstance(value, list | tuple) and len(value) == length
+
+
+# ── the steps of transactions ────────────────────────────────────────────────────────────────────────────────────────
+
+
 def _describe_steps(call: ClientCall, keys: Collection[Any]) -> str:
-    """Describe the steps of a transaction that touch these keys, with their results."""
-    steps = call.result if call.status == "ok" and isinstance(call.result, list) else call.argument
-    wanted = normalize_steps(steps)
-    relevant = [step for step in wanted if keys and (step[0] in SCANS or _concerns(step[1], keys))]
-    if relevant:
-        wanted = relevant
-    words = [describe_transaction_step(step) for step in wanted[: RELEVANT_PARTS_MAX if relevant else PARTS_MAX]]
-    if len(words) < len(wanted):
-        return f"{' and '.join(words)}, and {len(steps) - len(words)} more"
-    return join_words(words) if words else ""
+    """Describe the steps of a transaction that touch these keys, or else its first steps."""
+    has_results = call.status == "ok" and isinstance(call.result, list)
+    raw_steps = call.result if has_results else call.argument
+    steps = normalize_steps(raw_steps)
+    limit = STEPS_MAX
+    relevant_steps = [step for step in steps if _is_relevant(step, keys)]
+    if relevant_steps:
+        steps = relevant_steps
+        limit = RELEVANT_STEPS_MAX
+    phrases = [describe_transaction_step(step) for step in steps[:limit]]
+    if len(steps) > limit:
+        return f"{' and '.join(phrases)}, and {len(raw_steps) - limit} more"
+    return join_words(phrases) if phrases else ""
 
 
-def _concerns(key: Any, keys: Collection[Any]) -> bool:
-    """Whether a key is one of these. A certificate names what a predicate read of x as {"key": "x", "is": …}."""
-    return any(key == other or (isinstance(other, dict) and key == other.get("key")) for other in keys)
+def _is_relevant(step: list[Any], keys: Collection[Any]) -> bool:
+    """Whether a step may touch one of these keys."""
+    f, step_key, _ = step
+    for key in keys:
+        if f in SCANS or step_key == key:
+            return True
+        # A certificate names what a predicate read of x as {"key": "x", "is": …}.
+        if isinstance(key, dict) and step_key == key.get("key"):
+            return True
+    return False
 
 
 def normalize_steps(steps: Any) -> list[list[Any]]:
-    """Return a transaction's steps as [function, key, value]. Elle omits the value of an empty read."""
-    known = steps if isinstance(steps, list | tuple) else ()
-    return [[*step, None][:3] for step in known if isinstance(step, list | tuple) and len(step) in (2, 3)]
+    """Return a transaction's well-formed steps as [function, key, value]."""
+    if not isinstance(steps, list | tuple):
+        return []
+    normalized = []
+    for step in steps:
+        if _has_length(step, 3):
+            normalized.append(list(step))
+        elif _has_length(step, 2):
+            normalized.append([*step, None])  # Elle omits the value of an empty read
+    return normalized
 
 
 def describe_transaction_step(step: list[Any]) -> str:
-    """One step of a transaction: "appends 1 to k43"."""
+    """Say what one step of a transaction did: "appends 1 to k43"."""
     f, key, value = step
-    name = format_key(key)
-    if f in ("rr", "rp") and isinstance(key, list) and len(key) == 2:
-        one, other = (format_name(part, 24) for part in key)
-        name = f"the keys {one} to {other}" if f == "rr" else f"all keys with a value {one} {other}"
+    if f == "rr" and isinstance(key, list) and len(key) == 2:  # a range read
+        first, last = (format_name(bound, 24) for bound in key)
         if value == {}:
-            return f"finds no key from {one} to {other}" if f == "rr" else f"finds no key with a value {one} {other}"
+            return f"finds no key from {first} to {last}"
+        return f"reads the keys {first} to {last}: {format_call_value(value)}"
+    if f == "rp" and isinstance(key, list) and len(key) == 2:  # a predicate read
+        condition = " ".join(format_name(part, 24) for part in key)
+        if value == {}:
+            return f"finds no key with a value {condition}"
+        return f"reads all keys with a value {condition}: {format_call_value(value)}"
     if f in READS:
-        return f"reads {name}: {format_call_value(value)}"
-    return f"{'appends' if f == 'append' else 'writes'} {format_call_value(value)} to {name}"
+        return f"reads {format_key(key)}: {format_call_value(value)}"
+    verb = "appends" if f == "append" else "writes"
+    return f"{verb} {format_call_value(value)} to {format_key(key)}"

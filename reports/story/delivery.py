@@ -15,47 +15,81 @@ from splitbrain.harness.history import shapes
 from splitbrain.reports.text import format_name, format_value
 
 PARTS_MAX: Final = 3
+"""How many logs or changes a sentence names."""
 STEPS_MAX: Final = 5
-"""How many logs, and how many steps of a transaction, a sentence names."""
+"""How many sends and polls of one operation a sentence names."""
+NUMBERS_MAX: Final = 6
+"""Of a longer list of offsets or revisions, a sentence names only both ends."""
 
 
 def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any] = ()) -> str:
     """Say what a client did, without a subject; "" for an operation of another model.
 
     Args:
-        f: The function.
-        argument: The value of the invocation.
-        result: The value of the completion.
+        argument, result: The values of the invocation and of the completion.
         keys: The logs of a drain to mention; empty for all.
     """
     if f in ("send", "poll", "txn") and shapes.fits(shapes.LOG_ASKED, argument):
-        if not shapes.fits(shapes.LOG_ANSWERED, result):
-            result = [[*step[:2], [None, step[2]]] if step[0] == "send" else step[:1] for step in argument]
-        if len(result) > PARTS_MAX:  # what it sent and read must not be crowded out
-            result = [step for step in result if step[0] != "rebalance"] or result
-        return _joined([*map(describe_step, result)], STEPS_MAX)
+        return _describe_log_steps(argument, result)
     if f == "txn" and shapes.fits(shapes.CHANGES, argument):
-        return _joined([*map(describe_step, argument)])
+        return _join([describe_step(step) for step in argument])
     if f == "drain" and shapes.fits(shapes.Messages, result):
         shown = {key: records for key, records in result.items() if key in keys} or result
-        return f"reads to the end: {_batches(shown) or 'nothing'}"
+        return f"reads to the end: {_format_batches(shown) or 'nothing'}"
     if f == "assign" and isinstance(argument, dict):
         logs = [_name_log(key) + _describe_start(start) for key, start in argument.items()]
-        return f"is assigned {_joined(logs) or 'nothing'}"
+        return f"is assigned {_join(logs) or 'nothing'}"
     if f == "commit" and isinstance(argument, dict):
         return describe_step(["commit", argument])
     if f == "committed" and isinstance(result, dict):
-        return f"asks where its group goes on: {_positions(result)}"
+        return f"asks where its group goes on: {_format_positions(result)}"
     if f == "watch" and shapes.fits(shapes.WatchFilter, argument):
-        keys = f"{argument['prefix']}*" if argument.get("prefix") else argument.get("key")
-        start = f" from revision {argument['from']}" if argument.get("from") else ""
-        return f"watches {'all keys' if keys is None else format_name(keys, 24)}{start}"
+        return _describe_watch(argument)
     if f == "events" and shapes.fits(shapes.RESPONSES, result):
-        revisions = [event[3] for response in result if isinstance(response, list) for event in response]
-        bookmarks = [response for response in result if isinstance(response, int)]
-        parts = [_numbers(noun, some) for noun, some in (("revision", revisions), ("bookmark", bookmarks)) if some]
-        return f"gets {_joined(parts) or 'nothing'}"
+        return _describe_watch_responses(result)
     return ""
+
+
+def _describe_log_steps(argument: Any, result: Any) -> str:
+    steps = result
+    if not shapes.fits(shapes.LOG_ANSWERED, result):
+        steps = [_as_answered(step) for step in argument]
+    if len(steps) > PARTS_MAX:  # rebalances must not crowd out what it sent and read
+        steps = [step for step in steps if step[0] != "rebalance"] or steps
+    return _join([describe_step(step) for step in steps], STEPS_MAX)
+
+
+def _as_answered(step: list[Any]) -> list[Any]:
+    """Give a step that got no answer the shape of one that did: a send has no offset, and others have no content."""
+    match step:
+        case ["send", key, value, *_]:
+            return ["send", key, [None, value]]
+    return step[:1]
+
+
+def _describe_watch(request: dict[str, Any]) -> str:
+    pattern = f"{request['prefix']}*" if request.get("prefix") else request.get("key")
+    keys = "all keys" if pattern is None else format_name(pattern, 24)
+    if request.get("from"):
+        return f"watches {keys} from revision {request['from']}"
+    return f"watches {keys}"
+
+
+def _describe_watch_responses(responses: list[Any]) -> str:
+    """Describe responses, each of which is a list of events or a bookmark."""
+    revisions = []
+    bookmarks = []
+    for response in responses:
+        if isinstance(response, list):
+            revisions += [revision for _f, _key, _value, revision, *_ in response]
+        elif isinstance(response, int):
+            bookmarks.append(response)
+    parts = []
+    if revisions:
+        parts.append(_format_numbers("revision", revisions))
+    if bookmarks:
+        parts.append(_format_numbers("bookmark", bookmarks))
+    return f"gets {_join(parts) or 'nothing'}"
 
 
 def describe_revision(f: str, result: Any, revision: int) -> str:
@@ -71,15 +105,14 @@ def describe_step(step: list[Any]) -> str:
     """Say what one answered step did."""
     match step:
         case ["send", key, [offset, value]]:
-            return f"sends {format_value(value, 30)} to {_name_log(key)}" + f" at offset {offset}" * (
-                offset is not None
-            )
+            place = "" if offset is None else f" at offset {offset}"
+            return f"sends {format_value(value, 30)} to {_name_log(key)}{place}"
         case ["poll", batches]:
-            return f"reads {_batches(batches) or 'nothing'}"
+            return f"reads {_format_batches(batches) or 'nothing'}"
         case ["poll"]:
             return "polls"
         case ["commit", offsets]:
-            return f"commits {_positions(offsets)}"
+            return f"commits {_format_positions(offsets)}"
         case ["commit"]:
             return "commits what it read"
         case ["put", key, value]:
@@ -101,25 +134,34 @@ def _describe_start(start: int | None) -> str:
     return f" from offset {start}" if start else " from the beginning"
 
 
-def _positions(offsets: dict[str, int | None]) -> str:
+def _format_positions(offsets: dict[str, int | None]) -> str:
     parts = []
     for key, offset in offsets.items():
         where = "no offset" if offset is None else f"offset {offset}"
         parts.append(f"{where} of {_name_log(key)}")
-    return _joined(parts) or "no offset"
+    return _join(parts) or "no offset"
 
 
-def _batches(batches: shapes.Messages) -> str:
-    offsets = {key: [offset for offset, _ in records] for key, records in batches.items() if records}
-    return _joined([f"{_numbers('offset', some)} of {_name_log(key)}" for key, some in offsets.items()])
+def _format_batches(batches: shapes.Messages) -> str:
+    parts = []
+    for key, records in batches.items():
+        if records:
+            offsets = [offset for offset, _ in records]
+            parts.append(f"{_format_numbers('offset', offsets)} of {_name_log(key)}")
+    return _join(parts)
 
 
-def _numbers(noun: str, numbers: list[int]) -> str:
-    shown = numbers if len(numbers) <= 6 else [*numbers[:2], "…", *numbers[-2:]]
-    return f"{noun}{'s' * (len(numbers) > 1)} {', '.join(map(str, shown))}"
+def _format_numbers(noun: str, numbers: list[int]) -> str:
+    """Return "offset 3", or "offsets 0, 1, …, 8, 9"."""
+    if len(numbers) == 1:
+        return f"{noun} {numbers[0]}"
+    words = [str(number) for number in numbers]
+    if len(words) > NUMBERS_MAX:
+        words = [*words[:2], "…", *words[-2:]]
+    return f"{noun}s {', '.join(words)}"
 
 
-def _joined(parts: list[str], most: int = PARTS_MAX) -> str:
+def _join(parts: list[str], most: int = PARTS_MAX) -> str:
     if len(parts) > most:
         parts = [*parts[: most - 1], f"{len(parts) - most + 1} more"]
     return " and ".join(parts)

@@ -3,42 +3,41 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.reports.text import sanitize
 
-_NUMBERS: Final = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten")
-_BEGINS: Final = {  # singular, plural
-    "kill": ("is killed", "are killed"),
-    "power": ("loses power", "lose power"),
-    "pause": ("is paused", "are paused"),
-    "freeze": ("is frozen", "are frozen"),
-    "stop": ("is stopped", "are stopped"),
-    "clock": ("has its clock changed", "have their clocks changed"),
+
+class _Verb(NamedTuple):
+    singular: str
+    plural: str
+
+    def agree_with(self, nodes: Sequence[str]) -> str:
+        return self.singular if len(nodes) == 1 else self.plural
+
+
+_NUMBER_WORDS: Final = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten")
+_START_VERBS: Final = {
+    "kill": _Verb("is killed", "are killed"),
+    "power": _Verb("loses power", "lose power"),
+    "pause": _Verb("is paused", "are paused"),
+    "freeze": _Verb("is frozen", "are frozen"),
+    "stop": _Verb("is stopped", "are stopped"),
+    "clock": _Verb("has its clock changed", "have their clocks changed"),
 }
-_ENDS: Final = {
-    "kill": ("starts again", "start again"),
-    "power": ("starts again", "start again"),
-    "stop": ("starts again", "start again"),
-    "pause": ("resumes", "resume"),
-    "freeze": ("resumes", "resume"),
-    "clock": ("has the right time again", "have the right time again"),
+_END_VERBS: Final = {
+    "kill": _Verb("starts again", "start again"),
+    "power": _Verb("starts again", "start again"),
+    "stop": _Verb("starts again", "start again"),
+    "pause": _Verb("resumes", "resume"),
+    "freeze": _Verb("resumes", "resume"),
+    "clock": _Verb("has the right time again", "have the right time again"),
 }
-
-
-def number_text(number: int) -> str:
-    """A small number as a word."""
-    return _NUMBERS[number] if 0 <= number < len(_NUMBERS) else str(number)
-
-
-def listed(names: Sequence[str]) -> str:
-    """Join names: "n1", "n1 and n2", "n1, n2 and n3"."""
-    words = [sanitize(name, 40) for name in names]
-    return words[0] if len(words) == 1 else f"{', '.join(words[:-1])} and {words[-1]}"
 
 
 def backdate_fault_ends(faults: Iterable[FaultProof], events: Iterable[Op]) -> tuple[FaultProof, ...]:
@@ -46,68 +45,29 @@ def backdate_fault_ends(faults: Iterable[FaultProof], events: Iterable[Op]) -> t
 
     `FaultProof.stop_ns` is when the lifting was also proven. Probes take a while, and the servers do not wait for them.
     """
-    asked: dict[str, int | None] = {}
-    lifted: dict[Any, int | None] = {}
+    last_invocation_ns: dict[str, int | None] = {}  # by function
+    lifting_ns: dict[Any, int | None] = {}  # by the id of the fault
     for op in events:
         if op.type == "invoke":
-            asked[op.f] = op.time
+            last_invocation_ns[op.f] = op.time
         elif op.f.startswith("stop-") and isinstance(op.value, dict):
-            lifted[op.value.get("fault")] = asked.get(op.f)
-    return tuple(
-        fault if fault.stop_ns is None else replace(fault, stop_ns=lifted.get(fault.fault) or fault.stop_ns)
-        for fault in faults
-    )
+            lifting_ns[op.value.get("fault")] = last_invocation_ns.get(op.f)
+    backdated = []
+    for fault in faults:
+        if fault.stop_ns is not None and lifting_ns.get(fault.fault):
+            backdated.append(replace(fault, stop_ns=lifting_ns[fault.fault]))
+        else:
+            backdated.append(fault)
+    return tuple(backdated)
 
 
 def find_injections_ns(events: Iterable[Op]) -> dict[str, int]:
-    """By the id of each fault, when its injection was complete."""
+    """Map the id of each fault to the time when its injection was complete."""
     injected_ns = {}
     for op in events:
         if op.type != "invoke" and op.f.startswith("start-") and isinstance(op.value, dict):
             injected_ns[str(op.value.get("fault"))] = op.time or 0
     return injected_ns
-
-
-def describe_fault_start(fault: FaultProof, summary: str) -> str:
-    """How a `fault` begins. The `summary` says what a product's own fault does; "" for any other."""
-    if fault.kind == "partition":
-        return _describe_partition(fault)
-    if not fault.nodes:
-        return f"The fault {sanitize(fault.kind, 24)} begins."
-    is_single = len(fault.nodes) == 1
-    if fault.program:
-        return _begin_text_of_program(fault)
-    if fault.kind in _BEGINS:
-        moment = f" {sanitize(fault.crash_point, 120)}" if fault.crash_point else ""
-        return f"{_name_targets(fault)} {_BEGINS[fault.kind][not is_single]}{moment}."
-    meaning = f": {sanitize(summary, 120)}" if summary else ""
-    return f"The fault {sanitize(fault.kind, 24)} begins on {listed(fault.nodes)}{meaning}."
-
-
-def _begin_text_of_program(fault: FaultProof) -> str:
-    program = f"program {sanitize(fault.program, 24)} on"
-    if fault.kind in _BEGINS:
-        return f"The {program} {_name_targets(fault)} {_BEGINS[fault.kind][0]}."
-    return f"The fault {sanitize(fault.kind, 24)} begins for the {program} {listed(fault.nodes)}."
-
-
-def describe_fault_end(fault: FaultProof) -> str:
-    """How a fault ends."""
-    if fault.kind == "partition":
-        return "The network is whole again."
-    if fault.program and fault.nodes and fault.kind in _ENDS:
-        return f"The program {sanitize(fault.program, 24)} on {listed(fault.nodes)} {_ENDS[fault.kind][0]}."
-    if fault.nodes and fault.kind in _ENDS:
-        return f"{listed(fault.nodes)} {_ENDS[fault.kind][len(fault.nodes) > 1]}."
-    where = f" on {listed(fault.nodes)}" if fault.nodes else ""
-    return f"The fault {sanitize(fault.kind, 24)}{where} ends."
-
-
-def _name_targets(fault: FaultProof) -> str:
-    """Name a fault's nodes, and point out a single leader."""
-    if len(fault.nodes) == 1 and fault.roles[:1] == ("leader",):
-        return f"{listed(fault.nodes)}, the leader,"
-    return listed(fault.nodes)
 
 
 def find_sides(fault: FaultProof) -> list[list[str]]:
@@ -117,12 +77,63 @@ def find_sides(fault: FaultProof) -> list[list[str]]:
     return [[sanitize(node, 80) for node in side] for side in fault.sides]
 
 
+def describe_fault_start(fault: FaultProof, summary: str) -> str:
+    """Say how a fault begins. For a product's own fault, `summary` says what it does; for any other, it is ""."""
+    if fault.kind == "partition":
+        return _describe_partition(fault)
+    kind = sanitize(fault.kind, 24)
+    if not fault.nodes:
+        return f"The fault {kind} begins."
+    verb = _START_VERBS.get(fault.kind)
+    if fault.program:
+        program = sanitize(fault.program, 24)
+        if verb is not None:
+            return f"The program {program} on {_name_targets(fault)} {verb.singular}."
+        return f"The fault {kind} begins for the program {program} on {_join_nodes(fault.nodes)}."
+    if verb is not None:
+        crash_point = f" {sanitize(fault.crash_point, 120)}" if fault.crash_point else ""
+        return f"{_name_targets(fault)} {verb.agree_with(fault.nodes)}{crash_point}."
+    meaning = f": {sanitize(summary, 120)}" if summary else ""
+    return f"The fault {kind} begins on {_join_nodes(fault.nodes)}{meaning}."
+
+
+def describe_fault_end(fault: FaultProof) -> str:
+    """Say how a fault ends, such as "n2 starts again"."""
+    if fault.kind == "partition":
+        return "The network is whole again."
+    kind = sanitize(fault.kind, 24)
+    if not fault.nodes:
+        return f"The fault {kind} ends."
+    nodes = _join_nodes(fault.nodes)
+    verb = _END_VERBS.get(fault.kind)
+    if verb is None:
+        return f"The fault {kind} on {nodes} ends."
+    if fault.program:
+        return f"The program {sanitize(fault.program, 24)} on {nodes} {verb.singular}."
+    return f"{nodes} {verb.agree_with(fault.nodes)}."
+
+
 def _describe_partition(fault: FaultProof) -> str:
     sides = find_sides(fault)
-    if sides and len(sides[0]) == 1:
-        others = len(sides[1])
-        rest = f"the other {number_text(others)}" if others > 1 else listed(sides[1])
-        return f"The network cuts {_name_targets(fault)} off from {rest}."
-    if sides:
-        return f"The network splits into {' '.join(sides[0])} and {' '.join(sides[1])}."
-    return f"The network is cut: {sanitize(fault.detail, 80)}."
+    if not sides:
+        return f"The network is cut: {sanitize(fault.detail, 80)}."
+    first, second = sides
+    if len(first) != 1:
+        return f"The network splits into {' '.join(first)} and {' '.join(second)}."
+    rest = f"the other {_spell_number(len(second))}" if len(second) > 1 else _join_nodes(second)
+    return f"The network cuts {_name_targets(fault)} off from {rest}."
+
+
+def _name_targets(fault: FaultProof) -> str:
+    """Name a fault's nodes, and point out a single leader."""
+    if len(fault.nodes) == 1 and fault.roles[:1] == ("leader",):
+        return f"{_join_nodes(fault.nodes)}, the leader,"
+    return _join_nodes(fault.nodes)
+
+
+def _join_nodes(nodes: Sequence[str]) -> str:
+    return join_words([sanitize(node, 40) for node in nodes])
+
+
+def _spell_number(number: int) -> str:
+    return _NUMBER_WORDS[number] if number < len(_NUMBER_WORDS) else str(number)

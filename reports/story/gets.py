@@ -28,40 +28,51 @@ def explain_gets(history: History, anomalies: Sequence[Anomaly]) -> Iterator[tup
             get = next((call for call in calls if call.index == anomaly.culprit and call.f == "get"), None)
             if get is None or any(call.f == "append" for call in calls):
                 continue
-            if (explained := _explain(get, calls, history.header.initial)) is not None:
-                kind, example = explained
+            explanation = _explain_get(get, calls, history.header.initial)
+            if explanation is not None:
+                kind, example = explanation
                 yield kind, replace(example, anomaly=anomaly)
 
 
-def _explain(get: ClientCall, calls: Sequence[ClientCall], initial: Any) -> tuple[AnomalyKind, AnomalyExample] | None:
+def _explain_get(
+    get: ClientCall, calls: Sequence[ClientCall], initial: Any
+) -> tuple[AnomalyKind, AnomalyExample] | None:
+    """Apply the rules to a get, given all operations on its key."""
+    value = _normalize(get.result)
     changes = [call for call in calls if call.f != "get" and call.index < get.response]
-    attempts = [call for call in changes if _string(_left_by(call)) == _string(get.result)]
-    writers = [call for call in attempts if call.status != "fail"]
+    attempts = [change for change in changes if _value_after(change) == value]
+    writers = [change for change in attempts if change.status != "fail"]
     key = "the key" if get.key is None else format_key(get.key)
-    found = f"{get.client} read {key} and found {format_call_value(get.result)}"
-    if not writers and _string(get.result) != _string(initial):
-        if attempts:
-            return REFUSED_PUT, AnomalyExample((attempts[-1], get), get, f"{found}, but that change had been refused.")
-        return NEVER_PUT, AnomalyExample((get,), get, f"{found}, but nobody had written that.")
+    observation = f"{get.client} read {key} and found {format_call_value(get.result)}"
 
-    finished = [call for call in changes if call.status == "ok" and call.response < get.index]
+    if not writers and value != _normalize(initial):
+        if attempts:
+            summary = f"{observation}, but that change had been refused."
+            return REFUSED_PUT, AnomalyExample(calls=(attempts[-1], get), decisive=get, summary=summary)
+        summary = f"{observation}, but nobody had written that."
+        return NEVER_PUT, AnomalyExample(calls=(get,), decisive=get, summary=summary)
+
+    # The get missed the last finished change if every write of its value was over before that change began.
+    finished = [change for change in changes if change.status == "ok" and change.response < get.index]
     if not finished or any(writer.response > finished[-1].index for writer in writers):
         return None
     missed = finished[-1]
-    shown = (*writers[-1:], missed, get)
     if missed.f == "delete":
-        summary = f"{missed.client}'s deletion of {key} was acknowledged. {describe_delay(missed, get)} {found}."
-        return UNDELETED, AnomalyExample(
-            shown, get, summary, ending=f": {format_call_value(get.result)}, the deleted value."
-        )
-    summary = f"{missed.client}'s write of {format_call_value(missed.argument)} to {key} was acknowledged."
-    return MISSED_PUT, AnomalyExample(shown, get, f"{summary} {describe_delay(missed, get)} {found}.")
+        kind = UNDELETED
+        change = f"deletion of {key}"
+        ending = f": {format_call_value(get.result)}, the deleted value."
+    else:
+        kind = MISSED_PUT
+        change = f"write of {format_call_value(missed.argument)} to {key}"
+        ending = ""
+    summary = f"{missed.client}'s {change} was acknowledged. {describe_delay(missed, get)} {observation}."
+    return kind, AnomalyExample(calls=(*writers[-1:], missed, get), decisive=get, summary=summary, ending=ending)
 
 
-def _left_by(change: ClientCall) -> Any:
-    return None if change.f == "delete" else change.argument
+def _value_after(change: ClientCall) -> Any:
+    return "" if change.f == "delete" else _normalize(change.argument)
 
 
-def _string(value: Any) -> Any:
+def _normalize(value: Any) -> Any:
     """Treat null as the empty string, as the model does."""
     return "" if value is None else value

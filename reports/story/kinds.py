@@ -1,6 +1,7 @@
 """Puts the kinds of anomalies into words.
 
-Verdicts say how to speak of their anomalies. A kind that none describes gets phrases built from its name.
+Each verdict carries the headlines and phrases for its kinds of anomalies. A kind that no verdict describes gets phrases
+that are built from its name.
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ LOCK_ORDER: Final = AnomalyKind(
 
 
 def find_kind(name: str, guarantee: str = "", verdicts: Iterable[Verdict] = ()) -> AnomalyKind:
-    """The kind with this name as one of the verdicts describes it, or else as its name and guarantee do."""
+    """Look a kind up in the verdicts. If none describes it, make up phrases from its name and its guarantee."""
     for verdict in flat(verdicts):
         for kind in verdict.kinds:
             if kind.name == name:
@@ -103,6 +104,9 @@ def with_count(
         phrase = kind.one
     else:
         phrase = kind.many
+    text = f"{format_number(count)} {phrase}"
+    if at_least:
+        text = f"at least {text}"
     return msgspec.structs.replace(
         group,
         name=kind.name,
@@ -110,5 +114,5 @@ def with_count(
         at_least=at_least,
         headline=kind.single if count == 1 and kind.single else kind.headline,
         phrase=phrase,
-        text=f"{'at least ' if at_least else ''}{format_number(count)} {phrase}",
+        text=text,
     )

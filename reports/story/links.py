@@ -22,18 +22,22 @@ _REASONS: Final = {
     "rt": "{source} had ended before {target} began",
     "cm": "{reader} had to see {source} and yet read {key} from {target}",
 }
-_SUSPECTS: Final = ("rt", "so", "wr", "ww", "cm", "rw")
+_BY_SUSPICION: Final = ("rt", "so", "wr", "ww", "cm", "rw")
 """The kinds of links, from those that clients saw for themselves to those that the system chose."""
+_NAMED_BY_CLIENT: Final = ("log-consistency", "offset-consistency", "watch-consistency")
+"""The guarantees whose checkers name clients in their sentences, and not transactions."""
 
 
 def name_transactions(example: AnomalyExample) -> dict[int, str]:
     """Map the invocation indices of an example's transactions to "T1", "T2", ..., in order of time."""
-    if example.anomaly and example.anomaly.guarantee in ("log-consistency", "offset-consistency", "watch-consistency"):
-        return {}  # their sentences name the clients
-    shown = sorted(call.index for call in example.calls if call.f == "txn")
-    # The checker's sentence also counts the transactions that the example leaves out.
-    counted = sorted(example.anomaly.ops) if example.anomaly and example.anomaly.rule.startswith("txn-") else shown
-    return {index: f"T{number}" for number, index in enumerate(counted, 1) if index in shown}
+    anomaly = example.anomaly
+    if anomaly is not None and anomaly.guarantee in _NAMED_BY_CLIENT:
+        return {}
+    shown = [call.index for call in example.calls if call.f == "txn"]
+    numbered: Sequence[int] = shown
+    if anomaly is not None and anomaly.rule.startswith("txn-"):
+        numbered = anomaly.ops  # the checker's sentence also counts the transactions that the example leaves out
+    return {index: f"T{number}" for number, index in enumerate(sorted(numbered), 1) if index in shown}
 
 
 def build_links(example: AnomalyExample, names: Mapping[int, str]) -> tuple[CycleLink, ...]:
@@ -59,7 +63,8 @@ def build_links(example: AnomalyExample, names: Mapping[int, str]) -> tuple[Cycl
 
 def describe_cycle(links: Sequence[CycleLink]) -> str:
     """Say why no order fits. The sentence ends with the link that is most likely to be the mistake."""
-    last = max(range(len(links)), key=lambda place: (_SUSPECTS.index(links[place].kind), place))
-    reasons = [link.text for link in (*links[last + 1 :], *links[:last])]
+    last = max(range(len(links)), key=lambda place: (_BY_SUSPICION.index(links[place].kind), place))
+    others = [*links[last + 1 :], *links[:last]]  # once around the cycle
+    reasons = ", ".join(link.text for link in others)
     conjunction = "and" if len({link.kind for link in links}) == 1 else "but"
-    return f"No order fits: {', '.join(reasons)}, {conjunction} {links[last].text}."
+    return f"No order fits: {reasons}, {conjunction} {links[last].text}."

@@ -9,6 +9,8 @@ So: ...
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.reports.story.build import StorySources
@@ -18,23 +20,30 @@ from splitbrain.reports.story.faults import backdate_fault_ends, describe_fault_
 _ROLE_CHANGES = {"elected": "is elected", "deposed": "steps down"}
 
 
-def list_run(result: Result, known: StorySources, anomaly: Anomaly | None) -> str:
+def list_run(result: Result, sources: StorySources, anomaly: Anomaly | None) -> str:
     """Return a line for each fault, operation and change of leader, and last the sentence of `anomaly`."""
-    lines: list[tuple[int, str]] = []
-    earlier_leaders = [event.node for event in known.events if event.kind == "elected" and event.time_ns < 0]
+    entries = sorted(_list_entries(result, sources), key=lambda entry: entry[0])
+    lines = [f"{time_ns / 1e9:8.3f} s  {sentence}\n" for time_ns, sentence in entries]
+    if anomaly is not None:
+        lines.append(f"So: {anomaly.sentence}\n")
+    return "".join(lines)
+
+
+def _list_entries(result: Result, sources: StorySources) -> Iterator[tuple[int, str]]:
+    """Yield (time in nanoseconds, sentence), in no particular order."""
+    earlier_leaders = [event.node for event in sources.events if event.kind == "elected" and event.time_ns < 0]
     if earlier_leaders:
-        lines.append((0, f"{earlier_leaders[-1]} leads."))
-    for event in known.events:
+        yield 0, f"{earlier_leaders[-1]} leads."
+    for event in sources.events:
         if event.kind in _ROLE_CHANGES and event.time_ns >= 0:
-            lines.append((event.time_ns, f"{event.node} {_ROLE_CHANGES[event.kind]}."))
-    if known.history is not None:
-        for fault in backdate_fault_ends(result.faults, known.history.fault_events):
-            lines.append((fault.start_ns, describe_fault_start(fault, known.fault_summaries.get(fault.kind, ""))))
-            if fault.stop_ns is not None:
-                lines.append((fault.stop_ns, describe_fault_end(fault)))
-        for row in range(len(known.history.operations)):
-            call = read_call(known.history.operations, row)
-            lines.append((call.start_ns or 0, describe_call(call)))
-    lines.sort(key=lambda line: line[0])
-    text = "".join(f"{time_ns / 1e9:8.3f} s  {what}\n" for time_ns, what in lines)
-    return text if anomaly is None else f"{text}So: {anomaly.sentence}\n"
+            yield event.time_ns, f"{event.node} {_ROLE_CHANGES[event.kind]}."
+    history = sources.history
+    if history is None:
+        return
+    for fault in backdate_fault_ends(result.faults, history.fault_events):
+        yield fault.start_ns, describe_fault_start(fault, sources.fault_summaries.get(fault.kind, ""))
+        if fault.stop_ns is not None:
+            yield fault.stop_ns, describe_fault_end(fault)
+    for row in range(len(history.operations)):
+        call = read_call(history.operations, row)
+        yield call.start_ns or 0, describe_call(call)

@@ -15,7 +15,6 @@ Limits: at most ROWS_MAX transactions with ELEMENTS_MAX elements in their reads.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
@@ -30,14 +29,6 @@ ELEMENTS_MAX: Final = 5_000_000
 READS_MIN: Final = 3
 
 
-class _ListRead(NamedTuple):
-    """A list as a transaction read it, and the transaction."""
-
-    begun: int
-    call: ClientCall
-    elements: frozenset[Any]
-
-
 class _ListAppend(NamedTuple):
     """An acknowledged append. `token` is the hashable form of its value."""
 
@@ -47,11 +38,16 @@ class _ListAppend(NamedTuple):
 
 
 @dataclass
-class _List:
-    """One list: its reads in order of invocation, its acknowledged appends, and when each element was last seen."""
+class _ListHistory:
+    """What successful transactions did with one list.
+
+    Attributes:
+        reads: The transactions that read it, in the order of their invocations.
+        last_seen: For the token of each element, the invocation index of the last read that showed it.
+    """
 
     key: Any
-    reads: list[_ListRead] = field(default_factory=list)
+    reads: list[ClientCall] = field(default_factory=list)
     appends: list[_ListAppend] = field(default_factory=list)
     last_seen: dict[Any, int] = field(default_factory=dict)
 
@@ -66,24 +62,30 @@ class MissingAppends:
 
 
 def find_missing_appends(history: History) -> MissingAppends | None:
-    """The appends that later reads lack; None when the history has no lists, or is too long."""
+    """Find the appends that all later reads lack; None if the history has no lists, or is too long."""
     operations = history.operations
     if "txn" not in operations.fs or len(operations) > ROWS_MAX:
         return None
     lists = _collect_lists(operations)
     if lists is None:
         return None
-    missing = [pair for target in lists.values() for append in target.appends for pair in _check_append(target, append)]
-    return MissingAppends(
-        sum(len(target.appends) for target in lists.values()),
-        tuple(example for is_gone, example in missing if is_gone),
-        tuple(example for is_gone, example in missing if not is_gone),
-    )
+    gone = []
+    missed = []
+    for list_history in lists:
+        for append in list_history.appends:
+            reads = _find_reads_without(list_history, append)
+            if len(reads) >= READS_MIN:
+                gone.append(_make_example(list_history.key, append, reads, state="gone"))
+            elif reads:
+                missed.append(_make_example(list_history.key, append, reads, state="missing"))
+    total = sum(len(list_history.appends) for list_history in lists)
+    return MissingAppends(total=total, gone=tuple(gone), missed=tuple(missed))
 
 
-def _collect_lists(operations: Operations) -> dict[Any, _List] | None:
-    lists: dict[Any, _List] = {}
-    elements = 0
+def _collect_lists(operations: Operations) -> list[_ListHistory] | None:
+    """Sort the steps of all transactions by list; None if a step is not about a list, or the reads are too long."""
+    lists: dict[Any, _ListHistory] = {}
+    element_count = 0
     for row in range(len(operations)):
         checkpoint()
         call = read_call(operations, row)
@@ -91,41 +93,43 @@ def _collect_lists(operations: Operations) -> dict[Any, _List] | None:
             continue
         for step in call.result:
             if not isinstance(step, list) or len(step) != 3 or step[0] not in ("r", "append"):
-                return None  # not a list-append history
+                return None
             f, key, value = step
-            target = lists.setdefault(Interner.token(key), _List(key))
+            list_history = lists.setdefault(Interner.token(key), _ListHistory(key))
             if f == "append":
-                target.appends.append(_ListAppend(Interner.token(value), value, call))
+                list_history.appends.append(_ListAppend(Interner.token(value), value, call))
             elif isinstance(value, list | None):
-                shown = frozenset(map(Interner.token, value or ()))
-                elements += len(shown)
-                target.reads.append(_ListRead(call.index, call, shown))
-                target.last_seen |= dict.fromkeys(shown, call.index)
-        if elements > ELEMENTS_MAX:
+                elements = frozenset(map(Interner.token, value or ()))
+                element_count += len(elements)
+                list_history.reads.append(call)
+                list_history.last_seen |= dict.fromkeys(elements, call.index)
+        if element_count > ELEMENTS_MAX:
             return None
-    return lists
+    return list(lists.values())
 
 
-def _check_append(target: _List, append: _ListAppend) -> Iterator[tuple[bool, AnomalyExample]]:
-    """If all reads from some point on lack an append, yield (whether it counts as gone, an example)."""
-    begin = bisect_right(target.reads, append.call.response, key=lambda read: read.begun)
-    last_seen = target.last_seen.get(append.token, -1)
-    later_reads = [read for read in target.reads[begin:] if read.begun > last_seen]
-    if not later_reads:
-        return
-    own = next((read for read in later_reads if read.call.process == append.call.process), None)
-    read = own or later_reads[0]
+def _find_reads_without(list_history: _ListHistory, append: _ListAppend) -> list[ClientCall]:
+    """Return the reads that began after an append was acknowledged, and after the last read that showed its value."""
+    first = bisect_right(list_history.reads, append.call.response, key=lambda read: read.index)
+    last_seen = list_history.last_seen.get(append.token, -1)
+    return [read for read in list_history.reads[first:] if read.index > last_seen]
+
+
+def _make_example(key: Any, append: _ListAppend, reads: list[ClientCall], state: str) -> AnomalyExample:
+    """Pair an append with the first read that lacks it. A read of the same client is preferred."""
     writer = append.call
-    key = format_name(target.key, 24)
+    reader = next((read for read in reads if read.process == writer.process), reads[0])
     value = format_call_value(append.value)
-    is_gone = len(later_reads) >= READS_MIN
-    state = "gone" if is_gone else "missing"
     summary = (
-        f"{writer.client}'s append of {value} to {key} was acknowledged. "
-        f"{describe_delay(writer, read.call)} {read.call.client} read the list, and {value} was {state}."
+        f"{writer.client}'s append of {value} to {format_name(key, 24)} was acknowledged. "
+        f"{describe_delay(writer, reader)} {reader.client} read the list, and {value} was {state}."
     )
-    ending = f". {value} is {state}."
-    yield (
-        is_gone,
-        AnomalyExample((writer, read.call), read.call, summary, ending, missed=writer, value=value, keys=(target.key,)),
+    return AnomalyExample(
+        calls=(writer, reader),
+        decisive=reader,
+        summary=summary,
+        ending=f". {value} is {state}.",
+        missed=writer,
+        value=value,
+        keys=(key,),
     )

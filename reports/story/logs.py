@@ -15,7 +15,7 @@ An index is the second number of `Op.version`, so that a deleted entry can be ma
 
 A system without patterns gets COMMON_EVENTS, the words of well-known consensus libraries.
 
-A line begins with its time: seconds since the start of the cluster (in the simulation) or since 1970, or a date. Of a
+A line begins with its time: seconds since the start of the cluster (in the simulation) or since 1970, or a date. In a
 JSON line, the time and the message are taken from their usual fields. The run recorded both clocks when the history
 began (`log.jsonl`, event "history").
 
@@ -31,7 +31,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -45,6 +45,7 @@ TEXT_MAX: Final = 300
 LINES_MAX: Final = 20_000
 EPOCH_S: Final = 1e8
 """A number of seconds above this counts from 1970, not from the start of the cluster."""
+SECOND_NS: Final = 1_000_000_000
 _SECONDS: Final = re.compile(r"^\s*(\d+\.\d+)\s+")
 _DATE: Final = re.compile(
     r"(\d{4})[-/](\d\d)[-/](\d\d)[T ](\d\d):(\d\d):(\d\d)(?:[.,](\d{1,9}))?\s*(Z|UTC|[+-]\d\d:?\d\d)?"
@@ -83,9 +84,12 @@ class Origin:
 
 @dataclass(frozen=True)
 class LogEvent:
-    """One event in a node's log; see the module docstring for the groups.
+    """One event in a node's log. The module docstring lists the kinds, and the groups that fill the fields.
 
-    An election that the harness saw itself has no `log`. It `is_inferred` if the system did not name its leader.
+    Attributes:
+        log: None for an election that the harness saw itself.
+        log_end: The (generation, index) of the last entry in the node's replicated log.
+        is_inferred: Whether the harness guessed the leader, because the system does not name it.
     """
 
     time_ns: int
@@ -96,7 +100,7 @@ class LogEvent:
     leader: str = ""
     count: int = 0
     after: int | None = None
-    end: Version | None = None
+    log_end: Version | None = None
     is_inferred: bool = False
 
 
@@ -109,72 +113,95 @@ class TimedLogLine:
     kind: str
 
 
+class _RawLine(NamedTuple):
+    """A line as it is in the file. `message` is the line without leading seconds and the node's name."""
+
+    node: str
+    file: str
+    number: int
+    text: str
+    message: str
+
+    def to_log_line(self, text: str) -> LogLine:
+        return LogLine(node=self.node, file=self.file, line=self.number, text=sanitize(text, TEXT_MAX))
+
+
 def read_origin(log: Path) -> Origin | None:
-    """The clocks at the start of the history, from a run's `log.jsonl`; None when it does not say."""
+    """Read the clocks at the start of the history from a run's `log.jsonl`; None if it does not say."""
     try:
-        lines = [] if log.is_symlink() or not log.is_file() else log.read_bytes().splitlines()
+        if log.is_symlink() or not log.is_file():
+            return None
+        lines = log.read_bytes().splitlines()
     except OSError:
         return None
     for line in lines:
         try:
             event = msgspec.json.decode(line)
             if event["event"] == "history":
-                return Origin(int(event["clock_ns"]), round(datetime.fromisoformat(event["at"]).timestamp() * 1e9))
+                wall_s = datetime.fromisoformat(event["at"]).timestamp()
+                return Origin(clock_ns=int(event["clock_ns"]), wall_ns=round(wall_s * 1e9))
         except (msgspec.MsgspecError, KeyError, TypeError, ValueError):
             continue
     return None
 
 
 def read_events(
-    nodes: Path,
+    folder: Path,
     patterns: Mapping[str, str],
     origin: Origin | None,
     errors: Container[tuple[str, int]] = (),
     skipped: Container[str] = (),
 ) -> list[LogEvent]:
-    """The events in the logs of all nodes, by time.
+    """Return the events in the logs of all nodes, by time.
 
     Args:
-        nodes: the run's folder with a folder for each node.
-        patterns: a regular expression by event.
-        origin: None: the logs cannot be placed beside the history, so nothing is read.
-        errors: (file, line) of lines that are errors whatever the patterns say.
-        skipped: nodes whose timestamps cannot be trusted.
+        folder: Holds a folder of logs for each node.
+        patterns: A regular expression for each kind of event.
+        origin: If None, the logs cannot be placed beside the history, so nothing is read.
+        errors: The (file, line number) of lines that are errors whatever the patterns say.
+        skipped: The nodes whose timestamps cannot be trusted.
     """
     if origin is None:
         return []
     compiled = {kind: re.compile(pattern) for kind, pattern in patterns.items()}
     events: list[LogEvent] = []
-    for node, file, number, line, message in _scan_logs(nodes, skipped):
-        matches = [(kind, match) for kind, pattern in compiled.items() if (match := pattern.search(message))]
-        is_error = (file, number) in errors
-        if not (matches or is_error) or (time_ns := _parse_time_ns(line, origin)) is None:
+    for line in _scan_logs(folder, skipped):
+        matches = [(kind, match) for kind, pattern in compiled.items() if (match := pattern.search(line.message))]
+        is_error = (line.file, line.number) in errors
+        if not matches and not is_error:
             continue
-        log = LogLine(node, file, number, sanitize(_find_message(message), TEXT_MAX))
+        time_ns = _parse_time_ns(line.text, origin)
+        if time_ns is None:
+            continue
+        log = line.to_log_line(_find_message(line.message))
         if is_error:
-            events.append(LogEvent(time_ns, node, "error", log))
-        events += (_make_event(time_ns, node, kind, log, match.groupdict()) for kind, match in matches)
+            events.append(LogEvent(time_ns=time_ns, node=line.node, kind="error", log=log))
+        for kind, match in matches:
+            events.append(_make_event(time_ns, kind, log, match.groupdict()))
     return sorted(events, key=lambda event: event.time_ns)
 
 
 def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
-    """The changes of leader that the harness recorded in a history, as elections. The first leader was there before."""
+    """Return the changes of leader that the harness recorded in a history, as elections."""
     elections: list[LogEvent] = []
     for op in fault_events:
         if op.f != LEADER_SEEN or not isinstance(op.value, dict) or not isinstance(op.value.get("node"), str):
             continue
-        time_ns = (op.time or 0) if elections else -1
+        time_ns = op.time or 0
+        if not elections:
+            time_ns = -1  # the first leader was elected before the history began
+        node = sanitize(op.value["node"], 40)
         is_inferred = op.value.get("known_by") in ("traffic", "answers")
-        elections.append(LogEvent(time_ns, sanitize(op.value["node"], 40), "elected", None, is_inferred=is_inferred))
+        elections.append(LogEvent(time_ns=time_ns, node=node, kind="elected", log=None, is_inferred=is_inferred))
     return elections
 
 
 def read_lines(
-    nodes: Path, events: Iterable[LogEvent], origin: Origin | None, about_ns: int, skipped: Container[str] = ()
+    folder: Path, events: Iterable[LogEvent], origin: Origin | None, about_ns: int, skipped: Container[str] = ()
 ) -> list[TimedLogLine]:
-    """Return the LINES_MAX log lines nearest to `about_ns`, by time, with `events` marked.
+    """Return the LINES_MAX log lines nearest to `about_ns`, by time, with those of `events` marked.
 
-    `nodes`, `origin` and `skipped` are as for `read_events`.
+    `folder`, `origin` and `skipped` are as for `read_events`.
     """
     if origin is None:
         return []
@@ -182,35 +209,39 @@ def read_lines(
     for event in events:
         if event.log is not None:
             kinds[event.log.file, event.log.line] = "error" if event.kind == "error" else "event"
-    lines = [
-        TimedLogLine(time_ns, LogLine(node, file, number, sanitize(message, TEXT_MAX)), kinds.get((file, number), ""))
-        for node, file, number, line, message in _scan_logs(nodes, skipped)
-        if (time_ns := _parse_time_ns(line, origin)) is not None
-    ]
+    lines = []
+    for line in _scan_logs(folder, skipped):
+        time_ns = _parse_time_ns(line.text, origin)
+        if time_ns is not None:
+            kind = kinds.get((line.file, line.number), "")
+            lines.append(TimedLogLine(time_ns=time_ns, log=line.to_log_line(line.message), kind=kind))
     nearest = heapq.nsmallest(LINES_MAX, lines, key=lambda line: abs(line.time_ns - about_ns))
     return sorted(nearest, key=lambda line: line.time_ns)
 
 
-def _scan_logs(nodes: Path, skipped: Container[str]) -> Iterator[tuple[str, str, int, str, str]]:
-    """Every line of every log: (node, file, number, the line, the line without its time)."""
-    for path in sorted(nodes.glob("*/*")) if nodes.is_dir() and not nodes.is_symlink() else ():
+def _scan_logs(folder: Path, skipped: Container[str]) -> Iterator[_RawLine]:
+    """Yield every line of every log. The run directory may be someone else's, so no link is followed."""
+    if not folder.is_dir() or folder.is_symlink():
+        return
+    for path in sorted(folder.glob("*/*")):
         checkpoint()
         node = path.parent.name
-        size = 0
         if path.is_symlink() or path.parent.is_symlink() or not path.is_file() or node in skipped:
             continue
+        file = f"{node}/{path.name}"
+        size = 0
         with path.open("rb") as lines:
             for number, raw in enumerate(lines, 1):
                 size += len(raw)
                 if size > BYTES_MAX:
                     break
-                line = raw.decode("utf-8", "replace").rstrip("\r\n")
-                message = _SECONDS.sub("", line, count=1).removeprefix(f"{node} ")
-                yield node, f"{node}/{path.name}", number, line, message
+                text = raw.decode("utf-8", "replace").rstrip("\r\n")
+                message = _SECONDS.sub("", text, count=1).removeprefix(f"{node} ")
+                yield _RawLine(node, file, number, text, message)
 
 
 def _parse_fields(line: str) -> dict[str, Any]:
-    """The fields of a JSON line; {} for any other."""
+    """Return the fields of a JSON line; {} for any other line."""
     if not line.startswith("{"):
         return {}
     try:
@@ -220,52 +251,69 @@ def _parse_fields(line: str) -> dict[str, Any]:
 
 
 def _find_message(line: str) -> str:
+    """Return the message of a JSON line, or else the whole line."""
     fields = _parse_fields(line)
-    return next((fields[name] for name in MESSAGE_FIELDS if isinstance(fields.get(name), str)), line)
+    for name in MESSAGE_FIELDS:
+        message = fields.get(name)
+        if isinstance(message, str):
+            return message
+    return line
 
 
-def _make_event(time_ns: int, node: str, kind: str, log: LogLine, groups: Mapping[str, str | None]) -> LogEvent:
-    def number(name: str) -> int | None:
-        text = groups.get(name)
-        return int(text) if text is not None and text.isdecimal() else None
-
-    end_index = number("end_index")
+def _make_event(time_ns: int, kind: str, log: LogLine, groups: Mapping[str, str | None]) -> LogEvent:
+    numbers = {name: int(text) for name, text in groups.items() if name != "leader" and text and text.isdecimal()}
+    log_end = None
+    if "end_index" in numbers:
+        log_end = (numbers.get("end_generation", 0), numbers["end_index"])
     return LogEvent(
-        time_ns,
-        node,
-        kind,
-        log,
-        generation=number("generation") or 0,
+        time_ns=time_ns,
+        node=log.node,
+        kind=kind,
+        log=log,
+        generation=numbers.get("generation", 0),
         leader=groups.get("leader") or "",
-        count=number("count") or 0,
-        after=number("after"),
-        end=None if end_index is None else (number("end_generation") or 0, end_index),
+        count=numbers.get("count", 0),
+        after=numbers.get("after"),
+        log_end=log_end,
     )
 
 
 def _parse_time_ns(line: str, origin: Origin) -> int | None:
-    """When a line was written, since the start of the history; None when it does not say."""
-    if (seconds := _SECONDS.match(line)) is not None:
+    """Return when a line was written, counted from the start of the history; None if it does not say."""
+    seconds = _SECONDS.match(line)
+    if seconds is not None:
         whole, _, fraction = seconds[1].partition(".")
-        stamp_ns = int(whole) * 1_000_000_000 + int(fraction[:9].ljust(9, "0"))
-        return stamp_ns - (origin.wall_ns if int(whole) > EPOCH_S else origin.clock_ns)
+        origin_ns = origin.wall_ns if int(whole) > EPOCH_S else origin.clock_ns
+        return int(whole) * SECOND_NS + _parse_fraction_ns(fraction) - origin_ns
+
     fields = _parse_fields(line)
     stamp = next((fields[name] for name in TIME_FIELDS if name in fields), None)
     if isinstance(stamp, int | float) and EPOCH_S < stamp < 1e20:
-        while stamp < EPOCH_S * 1e9:  # the unit may be seconds, milliseconds or microseconds
+        while stamp < EPOCH_S * SECOND_NS:  # the unit may be seconds, milliseconds or microseconds
             stamp *= 1000
         return round(stamp) - origin.wall_ns
-    if isinstance(stamp, str):
-        line = stamp
-    if (date := _DATE.search(line[:200])) is None:
+
+    date_ns = _parse_date_ns(stamp if isinstance(stamp, str) else line)
+    return None if date_ns is None else date_ns - origin.wall_ns
+
+
+def _parse_date_ns(text: str) -> int | None:
+    """Find a date near the start of a text, and return it in nanoseconds since 1970. The default time zone is UTC."""
+    date = _DATE.search(text[:200])
+    if date is None:
         return None
-    *parts, fraction, zone = date.groups()
+    *numbers, fraction, zone = date.groups()
+    year, month, day, hour, minute, second = map(int, numbers)
     try:
-        moment = datetime(*(int(part) for part in parts), tzinfo=UTC)  # type: ignore[misc, arg-type]  # six numbers
+        seconds = round(datetime(year, month, day, hour, minute, second, tzinfo=UTC).timestamp())
     except ValueError:
         return None
-    shift_s = 0
-    if zone and zone[0] in "+-":
-        shift_s = int(f"{zone[0]}1") * (int(zone[1:3]) * 3600 + int(zone[-2:]) * 60)
-    stamp_ns = (round(moment.timestamp()) - shift_s) * 1_000_000_000 + int((fraction or "").ljust(9, "0"))
-    return stamp_ns - origin.wall_ns
+    if zone and zone[0] in "+-":  # "+02:00" or "+0200"
+        offset_s = int(zone[1:3]) * 3600 + int(zone[-2:]) * 60
+        seconds -= offset_s if zone[0] == "+" else -offset_s
+    return seconds * SECOND_NS + _parse_fraction_ns(fraction or "")
+
+
+def _parse_fraction_ns(digits: str) -> int:
+    """Convert the digits after the decimal point of a number of seconds: "25" is 250,000,000 ns."""
+    return int(digits[:9].ljust(9, "0"))

@@ -11,7 +11,7 @@ from dataclasses import replace
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.operations import Interner
 from splitbrain.reports.story.calls import ClientCall
-from splitbrain.reports.story.examples import AnomalyExample, read_calls_by_key
+from splitbrain.reports.story.examples import AnomalyExample, read_calls_by_key, sort_calls
 
 
 def narrow_loss(operations: Operations, example: AnomalyExample) -> AnomalyExample:
@@ -19,29 +19,29 @@ def narrow_loss(operations: Operations, example: AnomalyExample) -> AnomalyExamp
     missed = example.missed
     if missed is None or missed.f not in ("add", "enqueue") or example.decisive.f not in ("read", "dequeue"):
         return example
-    calls = [call for of_key in read_calls_by_key(operations, [missed.key]) for call in of_key if call.status == "ok"]
+    calls = next(read_calls_by_key(operations, [missed.key]), [])
+    calls = [call for call in calls if call.status == "ok"]
     between = [call for call in calls if missed.response < call.index < example.decisive.index]
-    endings: dict[int, str] = {}
-    last_sight = None
     if missed.f == "add":
         last_sight, first_sign = _bracket_in_set(missed, between)
-        if last_sight is not None:
-            endings[last_sight.index] = f": {example.value} is there."
-        if first_sign is not None:
-            endings[first_sign.index] = f": {example.value} is not there."
+        sight_ending = f": {example.value} is there."
+        sign_ending = f": {example.value} is not there."
     else:
         last_sight, first_sign = _bracket_in_queue(missed, calls, between)
-        if last_sight is not None:
-            endings[last_sight.index] = f", which was put in before {example.value}."
-        if first_sign is not None:
-            endings[first_sign.index] = f", which was put in after {example.value}."
-    added = [call for call in (last_sight, first_sign) if call is not None]
-    shown = tuple(sorted([*example.calls, *added], key=lambda call: call.index))
-    return replace(example, calls=shown, endings=endings, last_sight=last_sight, first_sign=first_sign)
+        sight_ending = f", which was put in before {example.value}."
+        sign_ending = f", which was put in after {example.value}."
+
+    shown = list(example.calls)
+    endings = {}
+    for call, ending in ((last_sight, sight_ending), (first_sign, sign_ending)):
+        if call is not None:
+            shown.append(call)
+            endings[call.index] = ending
+    return replace(example, calls=sort_calls(shown), endings=endings, last_sight=last_sight, first_sign=first_sign)
 
 
 def _bracket_in_set(add: ClientCall, calls: Sequence[ClientCall]) -> tuple[ClientCall | None, ClientCall | None]:
-    """The last read that has the element, and the first read after that."""
+    """Return the last read that has the element, and the first read after that."""
     last_sight = None
     first_sign = None
     for call in reversed(calls):
@@ -57,7 +57,7 @@ def _bracket_in_set(add: ClientCall, calls: Sequence[ClientCall]) -> tuple[Clien
 def _bracket_in_queue(
     lost: ClientCall, calls: Sequence[ClientCall], between: Sequence[ClientCall]
 ) -> tuple[ClientCall | None, ClientCall | None]:
-    """The last dequeue of an element that was enqueued before the lost one, and the first of one enqueued after it."""
+    """Return the last dequeue of an element that was ahead of the lost one, and the first of one that was behind it."""
     enqueues = {Interner.token(call.argument): call for call in calls if call.f == lost.f}
     last_sight = None
     for call in between:
@@ -69,5 +69,7 @@ def _bracket_in_queue(
         elif enqueue.index > lost.response:
             # If a later entry of the same leader survived, no rollback took the element: it was lost at its turn.
             has_survived = enqueue.version and lost.version and enqueue.version[0] == lost.version[0]
-            return (last_sight if has_survived else None), call
+            if has_survived:
+                return last_sight, call
+            return None, call
     return None, None

@@ -1,7 +1,7 @@
 """Tells what happened, in at most seven numbered lines: faults, elections, what servers deleted, what the client saw.
 
-The lines come from proven faults, from the nodes' logs and from the operations of the example. Of faults and elections
-only those appear that relate to the operations (`relations.py`):
+The lines come from the operations of the example, and from the faults and log events that relate to them
+(`relations.py`):
 
     1  11.83 s  The network cuts n2, the leader, off from the other four.
     2  12.15 s  The others elect n4. n2 still says "done" to 287 writes.
@@ -10,8 +10,8 @@ only those appear that relate to the operations (`relations.py`):
     5  15.20 s  n2 follows n4, and deletes 324 log entries, 1543 among them.
     6  15.22 s  p5 reads k8 from n4: nothing there.
 
-If there are more than seven lines, those with the lowest weight are dropped. A fault whose end does not fit says
-how long it lasts.
+The operations always get their lines. If the others don't all fit, those with the lowest weight are dropped. If there
+is no room for the end of a fault, the line of its start says how long it lasts.
 """
 
 from __future__ import annotations
@@ -31,33 +31,49 @@ from splitbrain.reports.story.calls import ClientCall, describe_call, format_cal
 from splitbrain.reports.story.examples import AnomalyExample, written_value
 from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
 from splitbrain.reports.story.logs import LogEvent
-from splitbrain.reports.story.nodes import role_at, trouble_at
-from splitbrain.reports.story.relations import EXPLAINS, POSSIBLE, TOUCHES, Relations, answer_ns
+from splitbrain.reports.story.nodes import fault_at, role_at
+from splitbrain.reports.story.relations import EXPLAINS, POSSIBLE, TOUCHES, Relations, answer_ns, find_followed_leader
 from splitbrain.reports.story.structure import Form, LogLine, Moment, NodeRow, RoleSpan
 from splitbrain.reports.text import format_count, format_pause
 
 LINES_MAX: Final = 7
-WRITES: Final = frozenset({"write", "cas", "append", "add"})
+DELETION_WEIGHT: Final = 90
+"""Higher than all weights of `relations.py`: a log line that deletes the missing value is the best evidence."""
+_WRITES: Final = frozenset({"write", "cas", "append", "add"})
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class _DraftMoment:
-    """A line before it has a number.
-
-    Attributes:
-        weight: its priority. The operations of the example have the highest.
-    """
+    """A `Moment` that has no number yet, and may still be dropped if its `weight` is low."""
 
     time_ns: int | None
     form: Form
     text: str
-    weight: int
+    weight: int = 0
     nodes: tuple[str, ...] = ()
     stop_ns: int | None = None
-    call: ClientCall | None = None
+    operation: int | None = None
     fault: str = ""
     decisive: bool = False
     log: LogLine | None = None
+
+    def sort_key(self) -> tuple[int, bool, int]:
+        """Order by time. At equal times, operations come first, in the order of their invocations."""
+        return self.time_ns or 0, self.operation is None, self.operation or 0
+
+    def to_moment(self, number: int) -> Moment:
+        return Moment(
+            number=number,
+            time_ns=self.time_ns,
+            form=self.form,
+            text=self.text,
+            stop_ns=self.stop_ns,
+            nodes=self.nodes,
+            operation=self.operation,
+            fault=self.fault,
+            decisive=self.decisive,
+            log=self.log,
+        )
 
 
 @dataclass(frozen=True)
@@ -65,10 +81,11 @@ class Narrator:
     """Builds the numbered lines of a story.
 
     Attributes:
-        relations: the anomaly to explain, and what has to do with it.
-        names: the names of the example's transactions, by invocation index.
-        fault_summaries: as in `Known`.
-        injected_ns: from `find_injections_ns`.
+        operations: All client operations of the history.
+        relations: The example, and the events that have to do with it.
+        names: The names of the example's transactions, by invocation index.
+        fault_summaries: What the system's own faults do, by kind.
+        injected_ns: When the injection of each fault was complete, by its id.
     """
 
     operations: Operations
@@ -81,95 +98,94 @@ class Narrator:
     def example(self) -> AnomalyExample:
         return self.relations.example
 
-    def moments(self) -> tuple[Moment, ...]:
-        """The numbered lines."""
+    def build_moments(self) -> tuple[Moment, ...]:
+        """Return at most LINES_MAX moments, by time."""
         room = LINES_MAX - len(self.example.calls)
-        context = sorted(self._context_lines(), key=lambda line: -line.weight)[:room]
-        context = self._add_ends(context, room - len(context))
-        lines = [*self._operation_lines(), *context]
-        lines.sort(key=lambda line: (line.time_ns or 0, line.call is None, line.call.index if line.call else 0))
-        return tuple(_make_moment(number, line) for number, line in enumerate(lines, 1))
+        context = sorted(self._draft_context(), key=lambda draft: -draft.weight)[:room]
+        context = self._add_fault_ends(context, room - len(context))
+        drafts = [self._draft_operation(call) for call in self.example.calls] + context
+        drafts.sort(key=_DraftMoment.sort_key)
+        return tuple(draft.to_moment(number) for number, draft in enumerate(drafts, 1))
 
-    def _operation_lines(self) -> Iterator[_DraftMoment]:
-        for call in self.example.calls:
-            decisive = call is self.example.decisive
-            ending = self.example.ending if decisive else self.example.endings.get(call.index, "")
-            yield _DraftMoment(
-                time_ns=self._place_operation_ns(call),
-                form="operation",
-                text=describe_call(call, ending, self.names.get(call.index, ""), self.example.keys),
-                weight=100,
-                nodes=(call.node,) if call.node else (),
-                stop_ns=call.stop_ns,
-                call=call,
-                decisive=decisive,
-            )
+    def _draft_context(self) -> Iterator[_DraftMoment]:
+        """Yield the elections, faults, deletions, upgrades and restarts that relate to the operations."""
+        if any(call.start_ns is None for call in self.example.calls):
+            return
+        relations = self.relations
+        for election, weight in relations.elections.items():
+            yield self._draft_election(election, weight)
+        for fault, weight in relations.weigh_faults().items():
+            yield self._draft_fault(fault, weight)
+        if relations.deletion is not None and self._origin_value:
+            yield self._draft_deletion(relations.deletion)
+        elif (rollback := relations.rollback) is not None:
+            yield _draft_log_event(rollback, "deletion", f"{rollback.node} rolls its log back.", EXPLAINS)
+        for row in relations.upgrades:
+            yield _draft_upgrade(row)
+        if (restart := relations.restart) is not None:
+            yield _draft_log_event(restart, "restart", f"{restart.node} starts again.", POSSIBLE)
+
+    # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _draft_operation(self, call: ClientCall) -> _DraftMoment:
+        is_decisive = call is self.example.decisive
+        ending = self.example.ending if is_decisive else self.example.endings.get(call.index, "")
+        return _DraftMoment(
+            time_ns=self._place_operation_ns(call),
+            form="operation",
+            text=describe_call(call, ending, name=self.names.get(call.index, ""), keys=self.example.keys),
+            nodes=(call.node,) if call.node else (),
+            stop_ns=call.stop_ns,
+            operation=call.index,
+            decisive=is_decisive,
+        )
 
     def _place_operation_ns(self, call: ClientCall) -> int | None:
-        """An operation stands where it was sent. If it waited for its node or its leader, it stands at its answer."""
+        """Return when an operation was sent or, if it waited for its node or its leader, when it was answered."""
         if call.start_ns is None or call.stop_ns is None or call.status != "ok":
             return call.start_ns
         if self.example.fault:
             return call.stop_ns  # the answer ends a slow recovery
-        awaited_ns = [
-            fault.stop_ns
-            for fault in self.relations.faults
-            if fault.kind in CRASHING | PAUSING and call.node in fault.nodes and fault.stop_ns is not None
-        ]
-        leader = self.relations.find_leader(call)
-        if leader is not None and leader in self.relations.elections:
-            awaited_ns.append(leader.time_ns)
+        awaited_ns = []
+        for fault in self.relations.faults:
+            if fault.kind in CRASHING | PAUSING and call.node in fault.nodes and fault.stop_ns is not None:
+                awaited_ns.append(fault.stop_ns)
+        election = self.relations.find_leader(call)
+        if election is not None and election in self.relations.elections:
+            awaited_ns.append(election.time_ns)
         has_waited = any(call.start_ns < time_ns < call.stop_ns for time_ns in awaited_ns)
         return call.stop_ns if has_waited else call.start_ns
 
-    # ── faults and servers ───────────────────────────────────────────────────────────────────────────────────────────
+    @property
+    def _origin_value(self) -> str:
+        """The value that the origin wrote or read; "" if there is no single one."""
+        origin = self.relations.origin
+        if origin is None or self.example.missed is not None:
+            return self.example.value
+        if origin.f == "read" and isinstance(origin.result, int | str):
+            return format_call_value(origin.result)
+        if origin.f in ("write", "cas"):
+            return format_call_value(written_value(origin))
+        return ""
 
-    def _context_lines(self) -> Iterator[_DraftMoment]:
-        """Yield the faults, elections, deletions, upgrades and restarts that relate to the operations."""
-        if any(call.start_ns is None for call in self.example.calls):
-            return
-        relations = self.relations
-        for event, weight in relations.elections.items():
-            yield self._election_line(event, weight)
-        for fault, weight in relations.weigh_faults().items():
-            text = describe_fault_start(fault, self.fault_summaries.get(fault.kind, ""))
-            yield _DraftMoment(
-                self._find_start_ns(fault), "fault", text, weight, fault.nodes, fault.stop_ns, fault=fault.fault
-            )
-        if relations.deletion is not None and self._value:
-            yield self._deletion_line(relations.deletion)
-        elif (rollback := relations.rollback) is not None:
-            text = f"{rollback.node} rolls its log back."
-            yield _DraftMoment(rollback.time_ns, "deletion", text, EXPLAINS, (rollback.node,), log=rollback.log)
-        for row in relations.upgrades:
-            old, new = row.versions
-            text = f"{row.node} is upgraded from version {old.version} to {new.version}."
-            if (old.version, new.version) == (OLD, NEW):
-                text = f"{row.node} is upgraded, and starts the new version on its old files."
-            yield _DraftMoment(new.start_ns, "upgrade", text, TOUCHES, (row.node,))
-        if (restart := relations.restart) is not None:
-            text = f"{restart.node} starts again."
-            yield _DraftMoment(restart.time_ns, "restart", text, POSSIBLE, (restart.node,), log=restart.log)
+    # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _add_ends(self, context: Sequence[_DraftMoment], room: int) -> list[_DraftMoment]:
-        """Say when each fault ends, if that is before the last operation. Otherwise, a dead node would answer."""
-        faults = {fault.fault: fault for fault in self.relations.faults}
-        end_ns = max(self._place_operation_ns(call) or 0 for call in self.example.calls)
-        lines = []
-        for line in context:
-            if line.form != "fault" or line.stop_ns is None or line.stop_ns > end_ns:
-                lines.append(line)
-            elif room > 0:
-                room -= 1
-                text = describe_fault_end(faults[line.fault])
-                lines += [line, _DraftMoment(line.stop_ns, "lifted", text, line.weight, line.nodes, fault=line.fault)]
-            else:
-                length = format_pause(line.stop_ns - (line.time_ns or 0))
-                lines.append(replace(line, text=f"{line.text[:-1]}, for {length}."))
-        return lines
+    def _draft_fault(self, fault: FaultProof, weight: int) -> _DraftMoment:
+        return _DraftMoment(
+            time_ns=self._place_fault_ns(fault),
+            form="fault",
+            text=describe_fault_start(fault, self.fault_summaries.get(fault.kind, "")),
+            weight=weight,
+            nodes=fault.nodes,
+            stop_ns=fault.stop_ns,
+            fault=fault.fault,
+        )
 
-    def _find_start_ns(self, fault: FaultProof) -> int:
-        """A kill or a pause takes a moment. If its victim still answered an operation, it came after that."""
+    def _place_fault_ns(self, fault: FaultProof) -> int:
+        """Return when a fault begins in the story.
+
+        A kill or a pause takes a moment. If its victim still answered an operation, the fault struck after that.
+        """
         start_ns = fault.start_ns
         if fault.kind not in CRASHING | PAUSING or fault.stop_ns is None:
             return start_ns
@@ -177,40 +193,60 @@ class Narrator:
             was_answered_meanwhile = fault.start_ns <= (call.start_ns or 0) and answer_ns(call) < fault.stop_ns
             if call.node in fault.nodes and call.status == "ok" and was_answered_meanwhile:
                 start_ns = max(start_ns, answer_ns(call))
-        # A power failure waits for unsynced data. Until it strikes, its victims still help other nodes to answer.
-        struck_ns = self.injected_ns.get(fault.fault, 0) if fault.kind == "power" else 0
-        for call in self.example.calls:
-            if call.status == "ok" and fault.start_ns <= (call.start_ns or 0) <= struck_ns:
-                start_ns = max(start_ns, min(struck_ns, answer_ns(call)))
+        if fault.kind == "power":
+            # A power failure waits for unsynced data. Until it strikes, its victims still help other nodes to answer.
+            struck_ns = self.injected_ns.get(fault.fault, 0)
+            for call in self.example.calls:
+                if call.status == "ok" and fault.start_ns <= (call.start_ns or 0) <= struck_ns:
+                    start_ns = max(start_ns, min(struck_ns, answer_ns(call)))
         return start_ns
 
-    @property
-    def _value(self) -> str:
-        """The value that the origin wrote or read; "" if it is no single one."""
-        origin = self.relations.origin
-        if origin is None or self.example.missed is not None:
-            return self.example.value
-        if origin.f == "read" and isinstance(origin.result, int | str):
-            return format_call_value(origin.result)
-        return format_call_value(written_value(origin)) if origin.f in ("write", "cas") else ""
+    def _add_fault_ends(self, context: Sequence[_DraftMoment], room: int) -> list[_DraftMoment]:
+        """Say when each fault ends, if that is before the last operation. Otherwise a dead node would seem to answer.
 
-    def _election_line(self, event: LogEvent, weight: int) -> _DraftMoment:
-        before = self._leader_before(event)
-        hit = before is not None and trouble_at(before, event.time_ns) is not None
-        text = f"The others elect {event.node}" if hit else f"{event.node} is elected"
-        twin = self.relations.find_twin(event)
-        if event.is_inferred:
-            text = f"{event.node} probably leads now"
-        elif twin is not None and twin.time_ns <= event.time_ns:
-            text = f"{event.node} is elected for the same generation as {twin.node}"
-        elif event is self.relations.lacking and self._value:
-            text += f", whose log lacks {self._value}"
-        aftermath = "" if before is None or event.is_inferred else self._describe_old_leader(before, event)
-        nodes = (event.node,) if before is None else (event.node, before.node)
-        return _DraftMoment(event.time_ns, "election", f"{text}.{aftermath}", weight, nodes, log=event.log)
+        The first `room` ends get lines of their own.
+        """
+        faults = {fault.fault: fault for fault in self.relations.faults}
+        last_operation_ns = max(self._place_operation_ns(call) or 0 for call in self.example.calls)
+        drafts = []
+        for draft in context:
+            if draft.form != "fault" or draft.stop_ns is None or draft.stop_ns > last_operation_ns:
+                drafts.append(draft)
+            elif room > 0:
+                room -= 1
+                text = describe_fault_end(faults[draft.fault])
+                end = replace(draft, time_ns=draft.stop_ns, stop_ns=None, form="lifted", text=text)
+                drafts += [draft, end]
+            else:
+                duration = format_pause(draft.stop_ns - (draft.time_ns or 0))
+                drafts.append(replace(draft, text=f"{draft.text.removesuffix('.')}, for {duration}."))
+        return drafts
 
-    def _leader_before(self, election: LogEvent) -> NodeRow | None:
-        """Return the row of the node that was leading just before this election."""
+    # ── elections and deletions ──────────────────────────────────────────────────────────────────────────────────────
+
+    def _draft_election(self, election: LogEvent, weight: int) -> _DraftMoment:
+        old_leader = self._find_old_leader(election)
+        draft = _draft_log_event(election, "election", self._describe_election(election, old_leader), weight)
+        if old_leader is None:
+            return draft
+        aftermath = "" if election.is_inferred else self._describe_old_leader(old_leader, election)
+        return replace(draft, text=draft.text + aftermath, nodes=(election.node, old_leader.node))
+
+    def _describe_election(self, election: LogEvent, old_leader: NodeRow | None) -> str:
+        winner = election.node
+        if election.is_inferred:
+            return f"{winner} probably leads now."
+        twin = self.relations.find_twin(election)
+        if twin is not None and twin.time_ns <= election.time_ns:
+            return f"{winner} is elected for the same generation as {twin.node}."
+        is_old_leader_hit = fault_at(old_leader, election.time_ns) is not None
+        text = f"The others elect {winner}" if is_old_leader_hit else f"{winner} is elected"
+        if election is self.relations.election_without_change and self._origin_value:
+            return f"{text}, whose log lacks {self._origin_value}."
+        return f"{text}."
+
+    def _find_old_leader(self, election: LogEvent) -> NodeRow | None:
+        """Return the row of another node that was leading just before this election."""
         for row in self.relations.nodes.values():
             role = role_at(row, election.time_ns - 1)
             if row.node != election.node and role is not None and role.state == "leader":
@@ -218,76 +254,70 @@ class Narrator:
         return None
 
     def _describe_old_leader(self, row: NodeRow, election: LogEvent) -> str:
-        """Return a sentence about what a replaced leader still served; "" if nothing."""
+        """Say what a replaced leader still served, after a space; "" if it served nothing."""
         role = role_at(row, election.time_ns)
         if role is None or role.state != "replaced":
             return ""
-        changes, reads, noun = served(self.operations, row.node, role)
+        calls = _list_served_calls(self.operations, row.node, role)
+        reads = [call for call in calls if call.is_read]
+        changes = [call for call in calls if not call.is_read]
+        if role.generation:
+            # After it stepped down, the node may have passed requests on to the next leader. Those don't count.
+            changes = [call for call in changes if call.version is None or call.version[0] == role.generation]
         if changes:
-            return f' {row.node} still says "done" to {format_count(changes, noun)}.'
-        return f" {row.node} still answers {format_count(reads, 'read')}." if reads else ""
+            return f' {row.node} still says "done" to {format_count(len(changes), _choose_noun(changes))}.'
+        if reads:
+            return f" {row.node} still answers {format_count(len(reads), 'read')}."
+        return ""
 
-    # ── what a server deleted ────────────────────────────────────────────────────────────────────────────────────────
+    def _draft_deletion(self, deletion: LogEvent) -> _DraftMoment:
+        leader = find_followed_leader(self.relations.events, deletion.node, deletion.time_ns)
+        subject = f"{deletion.node} follows {leader}, and" if leader else deletion.node
+        entries = format_count(deletion.count, "log entry", "log entries")
+        value = self._origin_value
+        which = f"{value} among them" if deletion.count > 1 else f"that of {value}"
+        return _draft_log_event(deletion, "deletion", f"{subject} deletes {entries}, {which}.", DELETION_WEIGHT)
 
-    def _deletion_line(self, event: LogEvent) -> _DraftMoment:
-        leader = ""
-        for other in self.relations.events:
-            if other.node == event.node and other.kind == "following" and other.time_ns <= event.time_ns:
-                leader = other.leader
-        follows = f"{event.node} follows {leader}, and" if leader else event.node
-        value = self._value
-        which = f"{value} among them" if event.count > 1 else f"that of {value}"
-        text = f"{follows} deletes {format_count(event.count, 'log entry', 'log entries')}, {which}."
-        return _DraftMoment(event.time_ns, "deletion", text, 90, (event.node,), log=event.log)
+
+def _draft_log_event(event: LogEvent, form: Form, text: str, weight: int) -> _DraftMoment:
+    return _DraftMoment(time_ns=event.time_ns, form=form, text=text, weight=weight, nodes=(event.node,), log=event.log)
+
+
+def _draft_upgrade(row: NodeRow) -> _DraftMoment:
+    old, new = row.versions
+    if old.version == OLD and new.version == NEW:  # the system does not report its version
+        text = f"{row.node} is upgraded, and starts the new version on its old files."
+    else:
+        text = f"{row.node} is upgraded from version {old.version} to {new.version}."
+    return _DraftMoment(time_ns=new.start_ns, form="upgrade", text=text, weight=TOUCHES, nodes=(row.node,))
+
+
+def _list_served_calls(operations: Operations, node: str, role: RoleSpan) -> list[ClientCall]:
+    """Return the successful operations that were sent to a node while it had a role."""
+    if node not in operations.names:
+        return []
+    is_served = (operations.node == operations.names.index(node)) & (operations.status == OK)
+    is_during_role = (operations.invoke_ns >= role.start_ns) & (operations.invoke_ns <= role.stop_ns)
+    return [read_call(operations, int(row)) for row in np.flatnonzero(is_served & is_during_role)]
+
+
+def _choose_noun(changes: Sequence[ClientCall]) -> str:
+    functions = {call.f for call in changes}
+    if functions == {"txn"}:
+        return "transaction"
+    return "write" if functions <= _WRITES else "request"
 
 
 def find_deleted_changes(operations: Operations, events: Iterable[LogEvent]) -> set[int]:
-    """The invocations of all acknowledged changes that the node which acknowledged them deleted later."""
+    """Return the invocation indices of all changes that a node first acknowledged and later deleted."""
+    read_codes = [code for code, f in enumerate(operations.fs) if f == "read"]
+    is_acknowledged_change = (operations.status == OK) & ~np.isin(operations.f, read_codes)
     deleted: set[int] = set()
-    reads = [code for code, f in enumerate(operations.fs) if f == "read"]
-    changes = (operations.status == OK) & ~np.isin(operations.f, reads)
     for event in events:
-        if event.kind == "dropped" and event.after is not None and event.node in operations.names:
-            rows = changes & (operations.node == operations.names.index(event.node))
-            rows &= (operations.log_index > event.after) & (operations.log_index <= event.after + event.count)
-            rows &= operations.response_ns <= event.time_ns
-            deleted.update(operations.invoke[rows].tolist())
+        if event.kind != "dropped" or event.after is None or event.node not in operations.names:
+            continue
+        is_on_node = operations.node == operations.names.index(event.node)
+        is_in_range = (operations.log_index > event.after) & (operations.log_index <= event.after + event.count)
+        is_earlier = operations.response_ns <= event.time_ns
+        deleted.update(operations.invoke[is_acknowledged_change & is_on_node & is_in_range & is_earlier].tolist())
     return deleted
-
-
-def served(operations: Operations, node: str, role: RoleSpan) -> tuple[int, int, str]:
-    """Return (writes, reads, the noun for those writes) that a `node` served during its `role` as replaced leader.
-
-    One of the `operations` counts if it was sent in that time. If it has a version, that must be of the node's
-    own generation: after it stepped down, a node may pass requests on to the next leader.
-    """
-    if node not in operations.names:
-        return 0, 0, ""
-    rows = np.flatnonzero(
-        (operations.node == operations.names.index(node))
-        & (operations.status == OK)
-        & (operations.invoke_ns >= role.start_ns)
-        & (operations.invoke_ns <= role.stop_ns)
-    )
-    calls = [read_call(operations, int(row)) for row in rows]
-    changes = [call for call in calls if not call.is_read]
-    if role.generation:
-        changes = [call for call in changes if call.version is None or call.version[0] == role.generation]
-    fs = {call.f for call in changes}
-    noun = "transaction" if fs == {"txn"} else "write" if fs <= WRITES else "request"
-    return len(changes), sum(call.is_read for call in calls), noun
-
-
-def _make_moment(number: int, line: _DraftMoment) -> Moment:
-    return Moment(
-        number=number,
-        time_ns=line.time_ns,
-        form=line.form,
-        text=line.text,
-        stop_ns=line.stop_ns,
-        nodes=line.nodes,
-        operation=None if line.call is None else line.call.index,
-        fault=line.fault,
-        decisive=line.decisive,
-        log=line.log,
-    )

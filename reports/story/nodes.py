@@ -9,6 +9,7 @@ Limits: a node whose log names no election has only the leaderships that the har
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import zip_longest
 from types import MappingProxyType
 from typing import Final
 
@@ -29,7 +30,7 @@ _STATE_AFTER: Final[dict[str, State]] = {
     "up": "follower",
 }
 NO_UPGRADES: Final[Mapping[str, NodeUpgrade]] = MappingProxyType({})
-MARKS: Final = {"dropped": "deleted", "standing": "candidate", "up": "started", "error": "error"}
+_MARK_FORMS: Final = {"dropped": "deleted", "standing": "candidate", "up": "started", "error": "error"}
 
 
 def find_condition(fault: FaultProof) -> str:
@@ -38,7 +39,9 @@ def find_condition(fault: FaultProof) -> str:
         return "paused"
     if fault.kind in CRASHING and not fault.program:
         return "off"
-    return "cut off" if fault.kind == "partition" and find_sides(fault) else sanitize(fault.kind, 24)
+    if fault.kind == "partition" and find_sides(fault):
+        return "cut off"
+    return sanitize(fault.kind, 24)
 
 
 def build_node_rows(
@@ -48,36 +51,50 @@ def build_node_rows(
     end_ns: int,
     upgrades: Mapping[str, NodeUpgrade] = NO_UPGRADES,
 ) -> tuple[NodeRow, ...]:
-    """A row for each node.
+    """Return the roles, faults, log events and versions of each of the named nodes.
 
     Args:
-        names: the nodes.
-        events: the log events, by time.
-        faults: the faults of the run; only proven ones count.
-        end_ns: the end of the run, from the start of the history.
-        upgrades: by node, if the run has a rolling upgrade.
+        events: The log events of all nodes, by time.
+        faults: The faults of the run. Only proven ones count.
+        end_ns: The end of the run, from the start of the history.
+        upgrades: By node, if the run has a rolling upgrade.
     """
-    rows = []
-    for name in names:
-        own = [event for event in events if event.node == name]
-        troubles = tuple(
-            FaultSpan(find_condition(fault), fault.start_ns, fault.stop_ns, sanitize(fault.fault, 60))
-            for fault in faults
-            if fault.proven and name in fault.nodes
-        )
-        upgrade = upgrades.get(name)
-        if upgrade is not None and upgrade.stopping_ns is not None:
-            troubles += (FaultSpan("off", upgrade.stopping_ns, upgrade.started_ns, UPGRADE),)
-        marks = tuple(
-            LogMark(MARKS[event.kind], event.time_ns, event.count, event.log) for event in own if event.kind in MARKS
-        )
-        roles = _find_roles(_with_restarts(name, own, troubles), troubles, end_ns)
-        others = [event for event in events if event.node != name]
-        has_log = any(event.kind == "elected" and event.log is not None for event in own)
-        spans = _split_replaced(roles, others, has_log=has_log)
-        versions = () if upgrade is None else _find_versions(upgrade, end_ns)
-        rows.append(NodeRow(node=name, roles=tuple(spans), troubles=troubles, marks=marks, versions=versions))
-    return tuple(rows)
+    return tuple(_build_row(name, events, faults, end_ns, upgrades.get(name)) for name in names)
+
+
+def _build_row(
+    node: str, events: Sequence[LogEvent], faults: Sequence[FaultProof], end_ns: int, upgrade: NodeUpgrade | None
+) -> NodeRow:
+    own_events = [event for event in events if event.node == node]
+    rival_elections = [event for event in events if event.node != node and event.kind == "elected"]
+    fault_spans = _find_fault_spans(node, faults, upgrade)
+    outages = [span for span in fault_spans if span.condition == "off"]
+    roles = _find_roles(_with_restarts(node, own_events, outages), outages, end_ns)
+    has_log = any(event.kind == "elected" and event.log is not None for event in own_events)
+    marks = [
+        LogMark(form=_MARK_FORMS[event.kind], time_ns=event.time_ns, count=event.count, log=event.log)
+        for event in own_events
+        if event.kind in _MARK_FORMS
+    ]
+    return NodeRow(
+        node=node,
+        roles=tuple(_split_replaced(roles, rival_elections, has_log=has_log)),
+        troubles=tuple(fault_spans),
+        marks=tuple(marks),
+        versions=() if upgrade is None else _find_versions(upgrade, end_ns),
+    )
+
+
+def _find_fault_spans(node: str, faults: Sequence[FaultProof], upgrade: NodeUpgrade | None) -> list[FaultSpan]:
+    spans = []
+    for fault in faults:
+        if fault.proven and node in fault.nodes:
+            condition = find_condition(fault)
+            fault_id = sanitize(fault.fault, 60)
+            spans.append(FaultSpan(condition, start_ns=fault.start_ns, stop_ns=fault.stop_ns, fault=fault_id))
+    if upgrade is not None and upgrade.stopping_ns is not None:
+        spans.append(FaultSpan("off", start_ns=upgrade.stopping_ns, stop_ns=upgrade.started_ns, fault=UPGRADE))
+    return spans
 
 
 def describe_versions(row: NodeRow) -> str:
@@ -91,31 +108,35 @@ def describe_versions(row: NodeRow) -> str:
 
 
 def with_fault_starts(row: NodeRow, starts_ns: Mapping[str, int]) -> NodeRow:
-    """Let faults begin when the story says, by their id. A kill takes a moment, in which its victim may answer."""
-    troubles = []
+    """Move the starts of a node's faults to `starts_ns`, by their id, and let its roles last until then.
+
+    A kill takes a moment, in which its victim may still answer. The story then places the kill after that answer.
+    """
+    faults = []
     roles = list(row.roles)
-    for trouble in row.troubles:
-        start_ns = starts_ns.get(trouble.fault, trouble.start_ns)
-        troubles.append(replace(trouble, start_ns=start_ns))
-        for position, span in enumerate(roles):
-            if trouble.condition == "off" and span.stop_ns == trouble.start_ns:
-                roles[position] = replace(span, stop_ns=start_ns)
-    return replace(row, roles=tuple(roles), troubles=tuple(troubles))
+    for fault in row.troubles:
+        start_ns = starts_ns.get(fault.fault, fault.start_ns)
+        faults.append(replace(fault, start_ns=start_ns))
+        for position, role in enumerate(roles):
+            if fault.condition == "off" and role.stop_ns == fault.start_ns:
+                roles[position] = replace(role, stop_ns=start_ns)
+    return replace(row, roles=tuple(roles), troubles=tuple(faults))
 
 
 def role_at(row: NodeRow | None, time_ns: int) -> RoleSpan | None:
-    """The role of a node at a moment; None when it is unknown, or the node was off."""
-    for span in row.roles if row else ():
-        if span.start_ns <= time_ns < span.stop_ns:
-            return span
-    return None
+    """Return a node's role at this time; None if it is unknown, or the node was off."""
+    if row is None:
+        return None
+    return next((role for role in row.roles if role.start_ns <= time_ns < role.stop_ns), None)
 
 
-def trouble_at(row: NodeRow | None, time_ns: int) -> FaultSpan | None:
+def fault_at(row: NodeRow | None, time_ns: int) -> FaultSpan | None:
     """Return the first fault that affected a node at this time."""
-    for trouble in row.troubles if row else ():
-        if trouble.start_ns <= time_ns and (trouble.stop_ns is None or time_ns <= trouble.stop_ns):
-            return trouble
+    if row is None:
+        return None
+    for fault in row.troubles:
+        if fault.start_ns <= time_ns and (fault.stop_ns is None or time_ns <= fault.stop_ns):
+            return fault
     return None
 
 
@@ -132,76 +153,74 @@ def _find_versions(upgrade: NodeUpgrade, end_ns: int) -> tuple[VersionSpan, ...]
     return old, new
 
 
-def _with_restarts(node: str, events: Sequence[LogEvent], troubles: Sequence[FaultSpan]) -> Sequence[LogEvent]:
-    """Add an event "up" for each restart, if the log has events but announces no start. Or the node would stay dead."""
+def _with_restarts(node: str, events: Sequence[LogEvent], outages: Sequence[FaultSpan]) -> Sequence[LogEvent]:
+    """Add an "up" event at the end of each outage if the log never announces a start, or the node would seem dead."""
     if not events or any(event.kind == "up" for event in events):
         return events
-    ends_ns = [trouble.stop_ns for trouble in troubles if trouble.condition == "off" and trouble.stop_ns is not None]
-    restarts = [LogEvent(time_ns, node, "up", None) for time_ns in ends_ns]
+    ends_ns = [outage.stop_ns for outage in outages if outage.stop_ns is not None]
+    restarts = [LogEvent(time_ns=end_ns, node=node, kind="up", log=None) for end_ns in ends_ns]
     return sorted([*events, *restarts], key=lambda event: event.time_ns)
 
 
-def _find_roles(events: Sequence[LogEvent], troubles: Sequence[FaultSpan], end_ns: int) -> Iterator[RoleSpan]:
+def _find_roles(events: Sequence[LogEvent], outages: Sequence[FaultSpan], end_ns: int) -> Iterator[RoleSpan]:
     """Yield the spans of leading and following, according to the node's own log."""
-    state: State | None = None
-    since_ns = 0
+    changes = [event for event in events if event.kind in _STATE_AFTER]
+    final_outages_ns = [outage.start_ns for outage in outages if outage.stop_ns is None]
+    alive_until_ns = min([end_ns, *final_outages_ns])
     generation = 0
-    for event in events:
-        if event.kind not in _STATE_AFTER:
-            continue
-        until_ns = event.time_ns
-        if event.kind == "up":  # the previous role ended with the previous process
-            until_ns = _end_of_process(troubles, since_ns, event.time_ns)
+    # Each change begins a role, which lasts until the next change unless an outage ends it sooner.
+    for change, next_change in zip_longest(changes, changes[1:]):
+        state = _STATE_AFTER[change.kind]
+        if change.generation or change.kind != "deposed":  # a leader that steps down stays in its generation
+            generation = change.generation
+        stop_ns = alive_until_ns if next_change is None else next_change.time_ns
+        if next_change is not None and next_change.kind == "up":
+            stop_ns = _find_end_of_process(outages, change.time_ns, stop_ns)
         elif state == "leader":
-            until_ns = _end_of_leadership(troubles, since_ns, until_ns)
-        if state is not None and until_ns > max(0, since_ns):
-            yield RoleSpan(state, max(0, since_ns), until_ns, generation)
-        state = _STATE_AFTER[event.kind]
-        since_ns = event.time_ns
-        generation = event.generation or (generation if event.kind == "deposed" else 0)
-    gone = [trouble.start_ns for trouble in troubles if trouble.condition == "off" and trouble.stop_ns is None]
-    until_ns = min([end_ns, *gone])
-    if state == "leader":
-        until_ns = _end_of_leadership(troubles, since_ns, until_ns)
-    if state is not None and until_ns > max(0, since_ns):
-        yield RoleSpan(state, max(0, since_ns), until_ns, generation)
+            stop_ns = _find_end_of_leadership(outages, change.time_ns, stop_ns)
+        start_ns = max(0, change.time_ns)
+        if stop_ns > start_ns:
+            yield RoleSpan(state=state, start_ns=start_ns, stop_ns=stop_ns, generation=generation)
 
 
-def _end_of_leadership(troubles: Sequence[FaultSpan], since_ns: int, until_ns: int) -> int:
-    """When a leader was first turned off, or else `until_ns`. Not every product's log announces a restart."""
-    off_ns = [
-        trouble.start_ns
-        for trouble in troubles
-        if trouble.condition == "off" and trouble.stop_ns and since_ns <= trouble.start_ns <= trouble.stop_ns < until_ns
-    ]
-    return min(off_ns, default=until_ns)
+def _find_end_of_leadership(outages: Sequence[FaultSpan], since_ns: int, until_ns: int) -> int:
+    """Return when a leader was first turned off, or else `until_ns`. Not every product's log announces a restart."""
+    starts_ns = []
+    for outage in outages:
+        if outage.stop_ns and since_ns <= outage.start_ns <= outage.stop_ns < until_ns:
+            starts_ns.append(outage.start_ns)
+    return min(starts_ns, default=until_ns)
 
 
-def _end_of_process(troubles: Sequence[FaultSpan], since_ns: int, started_ns: int) -> int:
-    """When the process that ran from `since_ns` on ended, at the latest when the next one started."""
-    ended_ns = [
-        max(since_ns, trouble.start_ns)
-        for trouble in troubles
-        if trouble.condition == "off"
-        and trouble.start_ns <= started_ns
-        and (trouble.stop_ns is None or trouble.stop_ns >= since_ns)
-    ]
-    return max(ended_ns, default=started_ns)
+def _find_end_of_process(outages: Sequence[FaultSpan], since_ns: int, restart_ns: int) -> int:
+    """Return when the process that was running at `since_ns` ended. At the latest, that was at the restart."""
+    ends_ns = []
+    for outage in outages:
+        if outage.start_ns <= restart_ns and (outage.stop_ns is None or outage.stop_ns >= since_ns):
+            ends_ns.append(max(since_ns, outage.start_ns))
+    return max(ends_ns, default=restart_ns)
 
 
-def _split_replaced(spans: Iterable[RoleSpan], others: Sequence[LogEvent], *, has_log: bool) -> Iterator[RoleSpan]:
-    """Split each leader's span at the election of a newer leader. The second part is "replaced"."""
-    for span in spans:
-        newer_ns = [
-            event.time_ns
-            for event in others
-            if event.kind == "elected"
-            and span.start_ns < event.time_ns < span.stop_ns
-            and (event.generation > span.generation or not event.generation)
-        ]
-        if span.state != "leader" or not newer_ns:
-            yield span
-            continue
-        yield RoleSpan("leader", span.start_ns, newer_ns[0], span.generation)
-        # Without a log, nothing says when a leader learned of its successor.
-        yield RoleSpan("replaced" if has_log else "follower", newer_ns[0], span.stop_ns, span.generation)
+def _split_replaced(
+    roles: Iterable[RoleSpan], rival_elections: Sequence[LogEvent], *, has_log: bool
+) -> Iterator[RoleSpan]:
+    """Split each leadership at the election of a newer leader. The second part is "replaced"."""
+    # Without a log, nothing says when a leader learned of its successor.
+    state_afterwards: State = "replaced" if has_log else "follower"
+    for role in roles:
+        replaced_ns = _find_replacement_ns(role, rival_elections)
+        if replaced_ns is None:
+            yield role
+        else:
+            yield replace(role, stop_ns=replaced_ns)
+            yield replace(role, state=state_afterwards, start_ns=replaced_ns)
+
+
+def _find_replacement_ns(role: RoleSpan, rival_elections: Sequence[LogEvent]) -> int | None:
+    if role.state != "leader":
+        return None
+    for election in rival_elections:
+        may_be_newer = election.generation > role.generation or election.generation == 0  # 0 means unknown
+        if may_be_newer and role.start_ns < election.time_ns < role.stop_ns:
+            return election.time_ns
+    return None

@@ -1,5 +1,6 @@
 """Adds to an example the operations without which it would prove nothing to a reader.
 
+the example has                              it gets
 T1 appends 1 to x, T2 appends 2 to x         the read that shows their order: p3 reads x: [2, 1]
 T1 writes 2 to x, T2 reads x: 1              the write of 1, which came first
 a get that nothing explains                  the last change of its key that had finished
@@ -34,24 +35,29 @@ def add_observers(operations: Operations, example: AnomalyExample) -> AnomalyExa
 
 
 def _find_reads_of_unanswered(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
-    shown = [call.result for call in example.calls if call.f == "read"]
+    """For each indeterminate cas, yield the first read that shows its value, unless the example has one."""
+    shown_values = [call.result for call in example.calls if call.f == "read"]
     for change in example.calls:
-        is_unanswered = change.f == "cas" and change.status not in ("ok", "fail")
-        if not is_unanswered or written_value(change) in shown:
+        value = written_value(change)
+        if change.f != "cas" or not change.is_indeterminate or value in shown_values:
             continue
-        for of_key in read_calls_by_key(operations, [change.key]):
-            reads = [call for call in of_key if call.f == "read" and call.status == "ok"]
-            yield from [read for read in reads if read.result == written_value(change)][:1]
+        for calls in read_calls_by_key(operations, [change.key]):
+            reads = [call for call in calls if call.f == "read" and call.status == "ok" and call.result == value]
+            yield from reads[:1]
 
 
 def _find_last_change(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
-    """A search for an order may blame one answer alone, because it begins with the state that others left."""
+    """Yield the last change before an answer that stands alone.
+
+    A search for an order may blame one answer alone, because it begins with the state that others left.
+    """
     anomaly = example.anomaly
     if anomaly is None or anomaly.rule != "no-order" or len(example.calls) > 1:
         return
-    for of_key in read_calls_by_key(operations, [anomaly.key]):
-        changes = [call for call in of_key if call.f in WRITES and call.status == "ok"]
-        yield from [change for change in changes if change.response < example.decisive.index][-1:]
+    for calls in read_calls_by_key(operations, [anomaly.key]):
+        changes = [call for call in calls if call.f in WRITES and call.status == "ok"]
+        finished = [change for change in changes if change.response < example.decisive.index]
+        yield from finished[-1:]
 
 
 def _find_reads_of_order(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
@@ -64,10 +70,12 @@ def _find_reads_of_order(operations: Operations, example: AnomalyExample) -> Ite
     calls = {call.index: call for call in example.calls}
     for source, target, kind, key in list_dependencies(anomaly):
         if kind == "ww" and source in calls and target in calls:
-            yield from _find_list(operations, key, _list_appends(calls[source], key), _list_appends(calls[target], key))
-    if anomaly.name == "write-order":
+            earlier = _list_appends(calls[source], key)
+            later = _list_appends(calls[target], key)
+            yield from _find_read_of_order(operations, key, earlier, later)
+    if anomaly.name == "write-order":  # a read shows one transaction's appends in the wrong order
         appends = _list_appends(example.decisive, anomaly.key)
-        yield from _find_list(operations, anomaly.key, appends[1:], appends[:-1])
+        yield from _find_read_of_order(operations, anomaly.key, earlier=appends[1:], later=appends[:-1])
 
 
 def _find_older_writes(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
@@ -75,31 +83,37 @@ def _find_older_writes(operations: Operations, example: AnomalyExample) -> Itera
     anomaly = example.anomaly
     if anomaly is None or anomaly.rule != "txn-proof":
         return
-    decisions = anomaly.certificate.get("proof", {}).get("decisions", ())
-    older = [one["first"] for one in decisions if one["then"] in anomaly.ops and one["key"] in example.keys]
-    yield from (read_call(operations, row) for row in find_rows(operations, older))
+    older_writes = []
+    for decision in anomaly.certificate.get("proof", {}).get("decisions", ()):
+        if decision["then"] in anomaly.ops and decision["key"] in example.keys:
+            older_writes.append(decision["first"])
+    for row in find_rows(operations, older_writes):
+        yield read_call(operations, row)
 
 
 def _list_appends(call: ClientCall, key: Any) -> list[Any]:
     return [value for f, step_key, value in normalize_steps(call.argument) if f == "append" and step_key == key]
 
 
-def _find_list(operations: Operations, key: Any, firsts: list[Any], seconds: list[Any]) -> list[ClientCall]:
-    """Return a read of a list with one of `firsts` before one of `seconds`; or else one that lacks the latter."""
-    lacking: list[ClientCall] = []
-    if not firsts or not seconds:
-        return lacking
+def _find_read_of_order(operations: Operations, key: Any, earlier: list[Any], later: list[Any]) -> list[ClientCall]:
+    """Return at most one read of a list that has one of the `earlier` elements before one of the `later` ones.
+
+    If there is none, a read that has an earlier element and lacks a later one will do.
+    """
+    if not earlier or not later:
+        return []
+    fallback: list[ClientCall] = []
     for row in with_checkpoints(range(min(len(operations), ROWS_MAX))):
         if operations.status[row] != OK:
             continue
         for f, step_key, elements in normalize_steps(operations.values[operations.result[row]]):
             if f != "r" or step_key != key or not isinstance(elements, list):
                 continue
-            place = next((place for place, element in enumerate(elements) if element in firsts), None)
+            place = next((place for place, element in enumerate(elements) if element in earlier), None)
             if place is None:
                 continue
-            if any(second in elements[place + 1 :] for second in seconds):
+            if any(element in elements[place + 1 :] for element in later):
                 return [read_call(operations, row)]
-            if not lacking and any(second not in elements for second in seconds):
-                lacking = [read_call(operations, row)]
-    return lacking
+            if not fallback and any(element not in elements for element in later):
+                fallback = [read_call(operations, row)]
+    return fallback

@@ -11,14 +11,14 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.reports.story.calls import ClientCall, read_call
-from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample
+from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample, sort_calls
 from splitbrain.reports.text import format_count, sanitize
 
 
 def find_slow_recoveries(
     history: History, anomalies: Sequence[Anomaly], faults: Sequence[FaultProof]
 ) -> Iterator[AnomalyExample]:
-    """For each anomaly that names a lifted fault: the first failure after it, and the first success if there is one."""
+    """Yield an example for each anomaly that names a lifted fault: the first answer after it, and the first success."""
     lifted_ns = {fault.fault: fault.stop_ns for fault in faults if fault.stop_ns is not None}
     for anomaly in anomalies:
         fault = anomaly.certificate.get("fault")
@@ -28,13 +28,12 @@ def find_slow_recoveries(
         if not calls:
             continue
         summary = sanitize(anomaly.sentence, 600) + _describe_failures(history, calls)
-        ends = (calls[0], calls[-1]) if len(calls) > 1 else (calls[0],)
-        shown = tuple(sorted(ends, key=lambda call: call.index))
-        yield AnomalyExample(calls=shown, decisive=calls[-1], summary=summary, fault=fault)
+        first_and_last = calls if len(calls) == 1 else [calls[0], calls[-1]]
+        yield AnomalyExample(calls=sort_calls(first_and_last), decisive=calls[-1], summary=summary, fault=fault)
 
 
 def _list_until_success(history: History, since_ns: int) -> list[ClientCall]:
-    """The operations that were sent from then on, in the order of their answers, up to the first success."""
+    """Return the operations that were sent from then on, in the order of their answers, up to the first success."""
     rows = np.flatnonzero(history.operations.invoke_ns >= since_ns)[:ROWS_MAX]
     completions = history.operations.completion[rows]
     calls = []
@@ -48,7 +47,8 @@ def _list_until_success(history: History, since_ns: int) -> list[ClientCall]:
 
 
 def _describe_failures(history: History, calls: Sequence[ClientCall]) -> str:
-    errors = Counter(history.events[call.end].error for call in calls if call.status != "ok" and call.end is not None)
+    completions = [call.end for call in calls if call.status != "ok" and call.end is not None]
+    errors = Counter(history.events[index].error for index in completions)
     if not errors:
         return ""
     error, count = errors.most_common(1)[0]

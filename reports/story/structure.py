@@ -1,9 +1,9 @@
-"""The story of a run as data: what `story.json` holds, and what every report renders.
+"""Defines the story of a run as data: what `story.json` holds, and what every report renders.
 
 Times are nanoseconds since the first event of the history, as in `Op.time`; None where the history has no times. An
-operation is named by the index of its invocation event, as in `Anomaly.ops`. Every text is inert: it holds no control
-character, so a page or a terminal may show it as it is (HTML still has to be escaped). Objects (`keys`, `key`) are
-values as they are in the history.
+operation is named by the index of its invocation event, as in `Anomaly.ops`. Every text is sanitized: it holds no
+control character, so a terminal may show it as it is (HTML still has to be escaped). Objects (`keys`, `key`) are values
+as they are in the history.
 
 The story says only what history, verdicts and node logs show. Where they show nothing, a field has its default value,
 and is left out of the file.
@@ -27,7 +27,10 @@ class LogLine(msgspec.Struct, frozen=True):
     """A line of a node's log.
 
     Attributes:
-        node: the node that wrote it; file: relative to `nodes/`; line: counted from 1; text: the line, shortened.
+        node: the node that wrote it.
+        file: relative to `nodes/`.
+        line: counted from 1.
+        text: the line, shortened.
     """
 
     node: str
@@ -68,8 +71,10 @@ class StoryOperation(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
     """An operation of the example.
 
     Attributes:
-        index: of its invocation event; moment: the number of the line that describes it, 0 for none.
-        client: "p5"; name: "T1" for a transaction that the story names, else "".
+        index: the index of its invocation event.
+        moment: the number of the line that describes it; 0 if none does.
+        client: such as "p5".
+        name: such as "T1", for a transaction that the story names; else "".
         text: in a few words: "write 1543", "read: nothing".
         status: "ok", "fail", "info", or "running" when no answer was recorded.
         node: the node that answered, "" when unknown.
@@ -100,7 +105,8 @@ class CycleLink(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     Attributes:
         source, target: names of transactions, "T1".
         kind: "wr", "ww", "rw", "so" (same session), "rt" (real time) or "cm" (forced by a third transaction).
-        text: the reason in words; key: the object that it is about.
+        text: the reason in words.
+        key: the object that it is about.
     """
 
     source: str
@@ -130,7 +136,8 @@ class FaultSpan(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         condition: "cut off", "paused", "off" (killed, or without power), or the kind of any other fault.
-        start_ns, stop_ns: stop is None when the fault was never lifted; fault: its id, or "upgrade".
+        start_ns, stop_ns: stop is None when the fault was never lifted.
+        fault: the id of the fault, or "upgrade".
     """
 
     condition: str
@@ -144,7 +151,9 @@ class LogMark(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         form: "deleted" (entries of its log), "candidate" (it stands for election), "started" or "error".
-        time_ns: when; count: deleted entries; log: the line.
+        time_ns: when it happened.
+        count: how many entries the node deleted.
+        log: the line that shows it.
     """
 
     form: str
@@ -172,7 +181,10 @@ class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
     """One node over the whole run.
 
     Attributes:
-        node: its name; roles: without overlap, empty when nothing is known; troubles: may overlap; marks: by time.
+        node: its name.
+        roles: by time and without overlap; empty when nothing is known.
+        troubles: the faults that hit it; they may overlap.
+        marks: the events in its log, by time.
         place: its position in the story's picture, from 1; 0 if the story does not involve it.
         versions: by time; empty unless the run has a rolling upgrade.
     """
@@ -190,8 +202,10 @@ class Why(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         promised: whether the guarantee holds in this configuration under these faults; then the anomaly is a bug.
-        text: one sentence; reason: the system's own reason why it holds or does not.
-        option: the option that gives the promise up: "--replication async"; remedy: the value of it that would keep it.
+        text: one sentence.
+        reason: the system's own reason why the guarantee holds or does not.
+        option: the setting that gives the promise up, such as "--replication async".
+        remedy: the setting that would keep the promise.
     """
 
     promised: bool
@@ -205,7 +219,9 @@ class GroupPart(msgspec.Struct, frozen=True, omit_defaults=True):
     """The anomalies of a group that happened under the same circumstances.
 
     Attributes:
-        count: how many; text: "acknowledged by n1 while it was cut off"; fault: the id of the fault, if any.
+        count: how many there are.
+        text: the circumstances, such as "acknowledged by n1 while it was cut off".
+        fault: the id of the fault, if any.
         start_ns, stop_ns: when the first and the last of them happened.
     """
 
@@ -223,9 +239,11 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
         name: the kind of anomaly: "lost-write".
         guarantee: the promise that they break.
         checker: the checker that found them.
-        count: how many there are; at_least: there may be more, since verdicts keep a hundred anomalies each.
-        headline: of a run whose worst finding this is: "Acknowledged writes were lost".
-        text: a summary: "856 of 2,923 acknowledged writes are gone"; phrase: its words after the count.
+        count: how many there are.
+        at_least: whether there may be more, since verdicts keep a hundred anomalies each.
+        headline: the headline of a run whose worst finding this is: "Acknowledged writes were lost".
+        text: a summary: "856 of 2,923 acknowledged writes are gone".
+        phrase: the words of the summary after the count.
         promises: the names under which a system may promise that this does not happen, the most exact first.
         cause: what all of them have in common: "all acknowledged by a leader that was cut off"; "" for nothing.
         more: what else is known: "another 825 were deleted, but later writes cover them".
@@ -256,7 +274,8 @@ class PassedCheck(msgspec.Struct, frozen=True):
     """Something that was looked for and not found.
 
     Attributes:
-        checker: the checker, or its part, that looked; summary: what it says.
+        checker: the checker, or its part, that looked.
+        summary: what it says.
     """
 
     checker: str
@@ -297,5 +316,5 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     untested: tuple[str, ...] = ()
 
     def to_json(self) -> bytes:
-        """Canonical JSON: equal runs give equal bytes."""
+        """Encode the story as canonical JSON: equal runs give equal bytes."""
         return msgspec.json.format(format_json(self).encode(), indent=1)

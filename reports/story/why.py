@@ -1,7 +1,7 @@
 """Explains an anomaly from the system's promises: either the configuration allows it, or it is a bug.
 
-A system that does not say what it promises gives no reason. Neither does one whose promises leave out a kind of fault
-that the run had, unless they hold under every kind.
+There is no explanation if the system does not say what it promises. There is none either if the run had a kind of
+fault that the promises don't mention, and the promise depends on the faults.
 """
 
 from __future__ import annotations
@@ -28,30 +28,29 @@ def explain_anomaly(
     """Say whether the system promises that an anomaly does not happen; None if it does not say.
 
     Args:
-        promises, options, faults: As for `why`.
+        promises, options, faults: As for `explain_promise`.
         anomaly: Its kind.
         broken: The guarantees that it breaks, the most exact first: `Group.promises`.
     """
     if anomaly in MISSING_AT_THE_END and "durability" in promises.guarantees:
-        return _why_missing(promises, options, faults, broken)
+        return _explain_missing(promises, options, faults, broken)
     guarantee = find_declared(promises, broken)
     if guarantee is None:
         return None
     if guarantee == TRANSACTIONS:
         guarantee = _name_level(broken)
-    reason = explain_promise(promises, options, faults, guarantee, anomaly)
-    if "fenced-lock" in broken and guarantee != "fenced-lock" and reason and reason.promised:
+    why = explain_promise(promises, options, faults, guarantee, anomaly)
+    if "fenced-lock" in broken and guarantee != "fenced-lock" and why is not None and why.promised:
         return None  # a lock needs linearizability, but also leases and tokens, which nobody has promised
-    return reason
+    return why
 
 
 def explain_promise(
     promises: Promises, options: Mapping[str, Setting], faults: Collection[str], guarantee: str, anomaly: str = ""
 ) -> Why | None:
-    """The reason, None when the system does not give one.
+    """Say whether the system promises a guarantee in this run, and why; None if it does not say.
 
     Args:
-        promises: The system's table of promises.
         options: All options of the run.
         faults: The kinds of its proven faults.
         guarantee, anomaly: As for `Promises.promise`.
@@ -59,27 +58,29 @@ def explain_promise(
     configuration = {name: options[name] for name in promises.dimensions if name in options}
     if len(configuration) < len(promises.dimensions):
         return None
-    known = frozenset().union(*promises.faults)
-    happened = known & frozenset(faults)
-    promise = promises.promise(configuration, happened, guarantee, anomaly)
-    if promise.holds and set(faults) - known:
-        promise = promises.promise(configuration, known, guarantee, anomaly)
+    mentioned_faults = frozenset().union(*promises.faults)
+    relevant_faults = mentioned_faults & frozenset(faults)
+    promise = promises.promise(configuration, relevant_faults, guarantee, anomaly)
+    if promise.holds and set(faults) - mentioned_faults:
+        # The run had a fault that the table does not mention. Trust only a promise that holds under all faults.
+        promise = promises.promise(configuration, mentioned_faults, guarantee, anomaly)
         if not promise.holds:
-            return None  # the promises do not cover this fault
+            return None
     reason = sanitize(promise.reason, 300)
     if promise.holds:
-        return Why(True, "This is a bug: the configuration promises it.", reason)
-    option = promising_option(promises, configuration, happened, guarantee, anomaly)
+        return Why(promised=True, text="This is a bug: the configuration promises it.", reason=reason)
+
+    option = promising_option(promises, configuration, relevant_faults, guarantee, anomaly)
     if option is None:
-        return Why(False, f"This configuration does not promise it: {reason}.", reason)
-    name, value = option
-    now = sanitize(option_text(name, configuration[name]), 80)
-    better = sanitize(option_text(name, value), 80)
-    return Why(False, f"With {now}, {reason}.", reason, now, better)
+        return Why(promised=False, text=f"This configuration does not promise it: {reason}.", reason=reason)
+    name, safe_value = option
+    setting = sanitize(option_text(name, configuration[name]), 80)
+    remedy = sanitize(option_text(name, safe_value), 80)
+    return Why(promised=False, text=f"With {setting}, {reason}.", reason=reason, option=setting, remedy=remedy)
 
 
 def _name_level(broken: Sequence[str]) -> str:
-    """The isolation level that an anomaly breaks, by a name that no guarantee of single objects has."""
+    """Name the isolation level that an anomaly breaks, so that it cannot be taken for a guarantee of single objects."""
     if "long-fork" in broken:
         return "snapshot-isolation"
     if broken[0] == "causal":
@@ -87,13 +88,21 @@ def _name_level(broken: Sequence[str]) -> str:
     return broken[0] if level_of(broken[0]) else TRANSACTIONS
 
 
-def _why_missing(
+def _explain_missing(
     promises: Promises, options: Mapping[str, Setting], faults: Collection[str], broken: Sequence[str]
 ) -> Why | None:
-    """Where only stale reads are allowed, there is no reason: they excuse no loss, but the last read may be one."""
-    durable = explain_promise(promises, options, faults, "durability")
-    if durable is None or not durable.promised:
-        return durable
+    """Explain a last read that lacks something.
+
+    If durability is promised but stale reads are allowed, there is no explanation: the read may show a loss, which is
+    a bug, or may just be stale.
+    """
+    durability = explain_promise(promises, options, faults, "durability")
+    if durability is None or not durability.promised:
+        return durability
     guarantee = find_declared(promises, broken)
-    fresh = explain_promise(promises, options, faults, guarantee, "stale-read") if guarantee else None
-    return durable if fresh and fresh.promised else None
+    if not guarantee:
+        return None
+    freshness = explain_promise(promises, options, faults, guarantee, "stale-read")
+    if freshness is None or not freshness.promised:
+        return None
+    return durability

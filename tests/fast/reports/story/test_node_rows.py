@@ -1,6 +1,6 @@
 """A node's row in the picture agrees with the numbered lines."""
 
-from splitbrain.reports.story.nodes import role_at, trouble_at, with_fault_starts
+from splitbrain.reports.story.nodes import fault_at, role_at, with_fault_starts
 from splitbrain.reports.story.structure import FaultSpan, NodeRow, RoleSpan
 
 
@@ -8,6 +8,6 @@ def test_a_node_keeps_its_role_until_the_step_at_which_it_is_killed():
     row = NodeRow("n1", (RoleSpan("leader", 0, 100, 1),), (FaultSpan("off", 100, 300, "kill-1"),), ())
     moved = with_fault_starts(row, {"kill-1": 120})
     assert role_at(moved, 110).state == "leader"
-    assert trouble_at(moved, 110) is None
+    assert fault_at(moved, 110) is None
     assert role_at(moved, 130) is None
-    assert trouble_at(moved, 130).condition == "off"
+    assert fault_at(moved, 130).condition == "off"

@@ -54,7 +54,7 @@ def logged(time_ms: int, node: str, kind: str = "elected", **groups: Any) -> Log
     return LogEvent(time_ms * MS, node, kind, LogLine(node, "server.log", 1, kind), **groups)
 
 
-FIRST = logged(-1, "n1", generation=1, end=(0, 0))
+FIRST = logged(-1, "n1", generation=1, log_end=(0, 0))
 
 
 def test_a_kill_of_a_node_that_has_no_part_in_it_is_left_out() -> None:
@@ -62,8 +62,8 @@ def test_a_kill_of_a_node_that_has_no_part_in_it_is_left_out() -> None:
 
 
 def test_the_election_of_the_first_leader_without_the_write_is_shown_with_its_cause() -> None:
-    events = [FIRST, logged(300, "n3", generation=2, end=(1, 9)), logged(600, "n2", generation=3, end=(1, 4))]
-    later = logged(950, "n3", generation=4, end=(3, 1))
+    events = [FIRST, logged(300, "n3", generation=2, log_end=(1, 9)), logged(600, "n2", generation=3, log_end=(1, 4))]
+    later = logged(950, "n3", generation=4, log_end=(3, 1))
     assert steps(record(MISSED), [kill("n1", 200, 250), kill("n3", 500, 990)], [*events, later]) == [
         WRITE,
         "n3 is killed.",
@@ -73,7 +73,7 @@ def test_the_election_of_the_first_leader_without_the_write_is_shown_with_its_ca
 
 
 def test_an_election_is_left_out_if_its_winner_had_the_write_and_a_follower_answered() -> None:
-    events = [FIRST, logged(300, "n3", generation=2, end=(1, 9)), logged(310, "n2", "following", leader="n3")]
+    events = [FIRST, logged(300, "n3", generation=2, log_end=(1, 9)), logged(310, "n2", "following", leader="n3")]
     assert steps(record(MISSED), [kill("n1", 200, 250)], events) == [WRITE, READ]
 
 
@@ -92,7 +92,7 @@ def test_a_power_failure_that_waited_for_a_write_stands_after_it() -> None:
 
 
 def test_of_several_restarts_only_the_one_that_built_the_answering_state_is_shown() -> None:
-    events = [FIRST, logged(700, "n2", generation=2, end=(1, 9))]
+    events = [FIRST, logged(700, "n2", generation=2, log_end=(1, 9))]
     shown = steps(record(MISSED), [kill("n2", 200, 250), kill("n2", 400, 450), kill("n1", 600, 650)], events)
     assert shown == [WRITE, "n2 is killed.", "n2 starts again.", "n2 is elected.", READ]
 

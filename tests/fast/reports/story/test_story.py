@@ -219,7 +219,7 @@ def test_a_line_of_a_log_is_placed_beside_the_history(line: str, tmp_path: Path)
     (tmp_path / "n1" / "server.log").write_text(f"3.0 started\nno time\n{line}\n")
     [event] = read_events(tmp_path, EVENTS, ORIGIN)
     assert (event.time_ns, event.node, event.kind) == (1_500_000_000, "n1", "elected")
-    assert (event.generation, event.end, event.log.line) == (4, (3, 17), 3)
+    assert (event.generation, event.log_end, event.log.line) == (4, (3, 17), 3)
 
 
 @pytest.mark.parametrize(
