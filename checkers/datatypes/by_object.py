@@ -1,9 +1,10 @@
-"""Judges the objects of a history one by one until the budget is spent: by rules, else by search.
+"""Judges the objects of a history one by one, until the budget is spent.
 
-    objects = Objects.of(history, {"append", "read"}, rules, "log", budget)
+    objects = judge_objects(history, {"append", "read"}, rules, "log", budget)
     objects.anomalies, objects.orders, objects.undecided
 
-What is known of an object when time runs out is kept, so a slow object never hides the violation of another.
+All objects go through the checker's rules first. Those that the rules cannot decide are then searched, smallest first.
+Results are kept when time runs out, so a slow object never hides the violation of another.
 """
 
 from __future__ import annotations
@@ -38,68 +39,69 @@ class Ruling(NamedTuple):
     inapplicable: str = ""
     unknowable: str = ""
 
-    def decision(self) -> Decision:
-        """Reduce the ruling to a `Decision`, keeping the violation with the fewest operations."""
-        if not self.anomalies:
-            return None if self.inapplicable or self.unknowable else list(self.order)
-        best = min(self.anomalies, key=lambda anomaly: (len(anomaly.ops), anomaly.culprit or 0))
-        return BrokenRule(
-            name=best.name,
-            rule=best.rule,
-            ops=best.ops,
-            culprit=best.culprit or best.ops[-1],
-            sentence=best.sentence,
-            certificate=best.certificate,
-            other_cause=best.other_cause,
-        )
+    def to_decision(self) -> Decision:
+        """Reduce the ruling to a `Decision`, keeping the anomaly with the fewest operations."""
+        if self.anomalies:
+            smallest = min(self.anomalies, key=lambda anomaly: (len(anomaly.ops), anomaly.culprit or 0))
+            return BrokenRule(
+                name=smallest.name,
+                rule=smallest.rule,
+                ops=smallest.ops,
+                culprit=smallest.culprit or smallest.ops[-1],
+                sentence=smallest.sentence,
+                certificate=smallest.certificate,
+                other_cause=smallest.other_cause,
+            )
+        if self.inapplicable or self.unknowable:
+            return None
+        return list(self.order)
 
 
 Rules = Callable[[Sequence[Call]], Ruling]
 
 
+def judge_objects(history: History, fs: Collection[str], rules: Rules, model: str, budget: Budget) -> ObjectResults:
+    """Judge every object that has a call of one of the functions `fs`.
+
+    Args:
+        rules: Judges one object without a search.
+        model: The name of the model for the search, where the rules do not apply.
+        budget: The time for all objects together.
+    """
+    objects = ObjectResults(calls_by_key=by_key(history, frozenset(fs)), model=model)
+    if not objects.calls_by_key:
+        objects.undecided = f"no operation is {' or '.join(sorted(fs))}"
+    try:
+        with deadline_after(budget.limit_s(SEARCH_ENDS)):
+            objects.judge(rules, history.header, budget)
+    except TimeIsUp:
+        objects.undecided = "the time ran out"
+    return objects
+
+
 @dataclass
-class Objects:
+class ObjectResults:
     """The results for the objects of a history.
 
     Attributes:
-        keys: The calls on each object, by the token of its key.
+        calls_by_key: The calls on each object, by the token of its key.
         model: The name of the objects' model.
         orders: The certificate's entry for each decided object.
         decided: The number of decided objects.
         undecided: Why some objects are undecided, or "".
     """
 
-    keys: Mapping[Hashable, Sequence[Call]]
+    calls_by_key: Mapping[Hashable, Sequence[Call]]
     model: str
     anomalies: list[Anomaly] = field(default_factory=list)
     orders: list[dict[str, Any]] = field(default_factory=list)
     decided: int = 0
     undecided: str = ""
 
-    @classmethod
-    def of(cls, history: History, fs: Collection[str], rules: Rules, model: str, budget: Budget) -> Objects:
-        """Judge every object that has a call of these functions.
-
-        Args:
-            history: The history to judge.
-            fs: The functions of the objects.
-            rules: Judges one object without a search.
-            model: The model for the search, where the rules do not apply.
-            budget: The time for all objects together.
-        """
-        objects = cls(by_key(history, frozenset(fs)), model)
-        if not objects.keys:
-            objects.undecided = f"no operation is {' or '.join(sorted(fs))}"
-        try:
-            with deadline_after(budget.limit_s(SEARCH_ENDS)):
-                objects._judge(rules, history.header, budget)
-        except TimeIsUp:
-            objects.undecided = "the time ran out"
-        return objects
-
-    def _judge(self, rules: Rules, header: Header, budget: Budget) -> None:
+    def judge(self, rules: Rules, header: Header, budget: Budget) -> None:
+        """Apply the rules to every object, and then search the objects that they leave open."""
         to_search: list[tuple[Sequence[Call], Ruling]] = []
-        for calls in self.keys.values():
+        for calls in self.calls_by_key.values():
             if budget.spent():
                 self.undecided = "the time ran out"
                 return
@@ -108,7 +110,8 @@ class Objects:
                 to_search.append((calls, ruling))
             else:
                 self._record(calls, ruling)
-        for calls, ruling in sorted(to_search, key=lambda item: len(item[0])):
+        to_search.sort(key=lambda pair: len(pair[0]))  # fewest calls first
+        for calls, ruling in to_search:
             self._search(calls, ruling, header, budget)
 
     def _record(self, calls: Sequence[Call], ruling: Ruling) -> None:
@@ -125,8 +128,8 @@ class Objects:
         from splitbrain.checkers.linearizability.by_model import decide_object
         from splitbrain.checkers.linearizability.objects import object_of
 
-        decided = self.decided
-        anomalies = self.anomalies
+        decided_before = self.decided
+        anomalies_before = self.anomalies
         try:
             target = object_of(model(self.model), calls, header)
             for decision in decide_object(target, budget.spent):
@@ -134,38 +137,45 @@ class Objects:
                     order = [target.calls[step].invoke for step in decision]
                     self._record(calls, Ruling(order=order, unknowable=ruling.unknowable))
                 elif isinstance(decision, Anomaly):
-                    self.anomalies = [*anomalies, record_proven(decision)]
-                    self.decided = decided + 1
+                    self.anomalies = [*anomalies_before, record_proven(decision)]
+                    self.decided = decided_before + 1
                 else:
                     self.undecided = self.undecided or ruling.inapplicable
         except (TypeError, ValueError, LookupError):  # the model cannot handle one of the values
             self.undecided = self.undecided or ruling.inapplicable
 
-    def verdict(self, name: str, header: Header, counts: Mapping[str, int], wrong: str, right: str) -> Verdict:
-        """The verdict of a checker on all objects.
-
-        Args:
-            name: The name of the checker.
-            header: The header of the history.
-            counts: Counts in addition to those of anomalies and objects.
-            wrong: The summary if the verdict is invalid.
-            right: The summary if it is valid.
-        """
-        counts = {"anomalies": len(self.anomalies), "keys": len(self.keys), **counts}
+    def build_verdict(
+        self, checker: str, header: Header, counts: Mapping[str, int], *, invalid_summary: str, valid_summary: str
+    ) -> Verdict:
+        """Combine the results for all objects. `counts` are added to the numbers of anomalies and keys."""
+        counts = {"anomalies": len(self.anomalies), "keys": len(self.calls_by_key), **counts}
         if self.anomalies:
             from splitbrain.checkers.linearizability.entering import entered
 
-            anomalies = entered(first_anomalies(self.anomalies), self.keys.values(), self.model, header)
-            return Verdict(name, "invalid", wrong, anomalies, counts, undecided_keys=self._list_undecided_keys())
+            anomalies = entered(first_anomalies(self.anomalies), self.calls_by_key.values(), self.model, header)
+            return Verdict(
+                checker=checker,
+                answer="invalid",
+                summary=invalid_summary,
+                anomalies=anomalies,
+                counts=counts,
+                undecided_keys=self._list_undecided_keys(),
+            )
         if self.undecided:
-            reason = f"{self.undecided}; objects decided: {self.decided} of {len(self.keys)}."
-            summary = "Not every object could be decided."
-            keys = self._list_undecided_keys()
-            return Verdict(name, "unknown", summary, counts=counts, reason=reason, undecided_keys=keys)
-        return Verdict(name, "valid", right, counts=counts, certificate={"keys": self.orders})
+            return Verdict(
+                checker=checker,
+                answer="unknown",
+                summary="Not every object could be decided.",
+                counts=counts,
+                reason=f"{self.undecided}; objects decided: {self.decided} of {len(self.calls_by_key)}.",
+                undecided_keys=self._list_undecided_keys(),
+            )
+        return Verdict(
+            checker=checker, answer="valid", summary=valid_summary, counts=counts, certificate={"keys": self.orders}
+        )
 
     def _list_undecided_keys(self) -> tuple[Any, ...]:
         decided = {token_of(entry["key"]) for entry in self.orders}
         decided |= {token_of(anomaly.key) for anomaly in self.anomalies}
-        keys = [calls[0].key for calls in self.keys.values() if token_of(calls[0].key) not in decided]
+        keys = [calls[0].key for calls in self.calls_by_key.values() if token_of(calls[0].key) not in decided]
         return tuple(keys[:UNDECIDED_KEYS_MAX])

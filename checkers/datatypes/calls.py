@@ -1,9 +1,9 @@
-"""Calls: operations with both of their events, as the checkers of data types use them.
+"""Calls: client operations with their invocation and completion in one record.
 
-    call.response < other.invoke        call ended before the other began
+Times are event indices, so `call.response < other.invoke` means that `call` ended before `other` began.
 
-An indeterminate call responds NEVER: it may take effect at any time, or not at all. A failed call did nothing, but its
-error can still reveal something, such as that the queue was "empty" or the lock was "held".
+The response of an indeterminate call is NEVER: it may take effect at any later time, or not at all. A failed call did
+nothing, but its error can still reveal something, such as that the queue was "empty" or the lock was "held".
 """
 
 from __future__ import annotations
@@ -22,15 +22,18 @@ from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operati
 from splitbrain.harness.history.verdict import Anomaly
 
 ANOMALIES_MAX = 100
-_CHUNK = 65_536
+"""A verdict lists at most this many anomalies."""
+_CHUNK_ROWS = 65_536
 
 
 class Call(msgspec.Struct, frozen=True, gc=False):
-    """An operation of a client. A Struct, as a history has very many.
+    """One operation of a client. It is a Struct because a history can have millions.
 
     Attributes:
-        invoke, response: The indices of its events; `response` is NEVER if it is indeterminate.
-        argument, result: The values of these events.
+        invoke, response: The indices of its two events; `response` is NEVER if it is indeterminate.
+        status: OK, FAIL or INFO.
+        f: The function, such as "read".
+        argument, result: The values of its two events.
         error: For a failed call, its error up to the first colon; otherwise "".
     """
 
@@ -46,12 +49,12 @@ class Call(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def ok(self) -> bool:
-        """It succeeded."""
+        """Whether it succeeded."""
         return self.status == OK
 
     @property
     def indeterminate(self) -> bool:
-        """It may or may not have happened."""
+        """Whether it is unknown if it happened."""
         return self.status == INFO
 
     def refused(self, error: str) -> bool:
@@ -60,61 +63,75 @@ class Call(msgspec.Struct, frozen=True, gc=False):
 
 
 def calls_of(history: History) -> Iterator[Call]:
-    """Every client operation, in order of invocation."""
-    return chain.from_iterable(_chunks(history))
+    """Yield every client operation, in order of invocation."""
+    return chain.from_iterable(_build_chunks(history))
 
 
 def by_key(history: History, fs: frozenset[str] | None = None) -> dict[Hashable, list[Call]]:
     """Group the calls by the token of their key. `fs` selects functions; None selects all."""
-    groups: dict[int, list[Call]] = {}
-    for key, call in zip(history.operations.key.tolist(), calls_of(history), strict=True):
+    calls_by_code: dict[int, list[Call]] = {}
+    for key_code, call in zip(history.operations.key.tolist(), calls_of(history), strict=True):
         if fs is None or call.f in fs:
-            groups.setdefault(key, []).append(call)
-    return {token_of(calls[0].key): calls for calls in groups.values()}
+            calls_by_code.setdefault(key_code, []).append(call)
+    return {token_of(calls[0].key): calls for calls in calls_by_code.values()}
 
 
-def _chunks(history: History) -> Iterator[Sequence[Call]]:
+def _build_chunks(history: History) -> Iterator[Sequence[Call]]:
     """Build the calls in chunks, since converting whole columns to Python integers takes much memory."""
     rows = history.operations
+    columns = (rows.invoke, rows.response, rows.status, rows.f, rows.key, rows.argument, rows.result, rows.process)
+    # The last five columns hold codes, which are indices into these tables.
     fs = rows.fs
     keys = rows.keys
     values = list(rows.values)
     names = rows.names
-    columns = (rows.invoke, rows.response, rows.status, rows.f, rows.key, rows.argument, rows.result, rows.process)
-    for start in range(0, len(rows), _CHUNK):
+    for start in range(0, len(rows), _CHUNK_ROWS):
         checkpoint()
-        part = [column[start : start + _CHUNK].tolist() for column in columns]
-        errors = _errors(rows, slice(start, start + _CHUNK))
+        chunk = slice(start, start + _CHUNK_ROWS)
+        fields = [column[chunk].tolist() for column in columns]
+        errors = _list_error_codes(rows, chunk)
+        # This runs once per operation, and positional arguments are faster than keywords.
         yield [
             Call(invoke, response, status, fs[f], keys[key], values[argument], values[result], error, names[process])
-            for invoke, response, status, f, key, argument, result, process, error in zip(*part, errors, strict=True)
+            for invoke, response, status, f, key, argument, result, process, error in zip(*fields, errors, strict=True)
         ]
 
 
-def _errors(rows: Operations, part: slice) -> list[str]:
-    """The error code of each failed call, and "" for the others."""
-    failed = rows.status[part] == FAIL
+def _list_error_codes(rows: Operations, chunk: slice) -> list[str]:
+    """List the error of each failed call up to its first colon, and "" for the other calls."""
+    failed = rows.status[chunk] == FAIL
     if rows.error is not None:
-        words = ["" if error is None else error.partition(":")[0] for error in rows.errors]
-        return [words[code] for code in np.where(failed, rows.error[part], 0).tolist()]
-    errors = [""] * len(failed)
+        codes = [_cut_at_colon(error) for error in rows.errors]
+        error_indices = np.where(failed, rows.error[chunk], 0)  # entry 0 of the table is "no error"
+        return [codes[index] for index in error_indices.tolist()]
+
+    # There is no column of errors, so look up the event of each failure.
+    codes = [""] * len(failed)
+    completions = rows.completion[chunk]
     for index in np.flatnonzero(failed).tolist():
-        errors[index] = (rows.events[int(rows.completion[part][index])].error or "").partition(":")[0]
-    return errors
+        completion = rows.events[int(completions[index])]
+        codes[index] = _cut_at_colon(completion.error)
+    return codes
+
+
+def _cut_at_colon(error: str | None) -> str:
+    return (error or "").partition(":")[0]
 
 
 def is_marked_final(history: History, read: Call) -> bool:
     """Whether either event of a read is marked `final?`."""
-    return history.events[read.invoke].final or (read.response != NEVER and history.events[read.response].final)
+    if history.events[read.invoke].final:
+        return True
+    return read.response != NEVER and history.events[read.response].final
 
 
-def first_to_end(calls: Sequence[Call]) -> list[Call]:
-    """For each position, the call that ends first among this one and all that follow it."""
-    firsts = list(calls)
-    for index in reversed(range(len(firsts) - 1)):
-        if firsts[index + 1].response < firsts[index].response:
-            firsts[index] = firsts[index + 1]
-    return firsts
+def find_earliest_ends(calls: Sequence[Call]) -> list[Call]:
+    """For each position i, find the call that ends first among `calls[i:]`."""
+    earliest = list(calls)
+    for index in reversed(range(len(earliest) - 1)):
+        if earliest[index + 1].response < earliest[index].response:
+            earliest[index] = earliest[index + 1]
+    return earliest
 
 
 def first_anomalies(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:

@@ -9,7 +9,6 @@ Limits: the answer is "unknown" where no rule applies, such as for a queue into 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
 
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.datatypes.calls import by_key, first_anomalies
@@ -25,7 +24,7 @@ from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Anomaly, Verd
 
 @dataclass(frozen=True)
 class Structure:
-    """Linearizability of objects of one kind.
+    """Checks that all objects of one model are linearizable.
 
     Attributes:
         model: A key of `FAST_PATHS`.
@@ -43,9 +42,9 @@ class Structure:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge every object."""
         from splitbrain.checkers.linearizability.entering import entered
 
+        decide = FAST_PATHS[self.model]
         anomalies: list[Anomaly] = []
         orders = []
         undecided = ""
@@ -53,45 +52,62 @@ class Structure:
         keys = by_key(history)
         for calls in keys.values():
             key = calls[0].key
-            decision = None if budget.spent() else FAST_PATHS[self.model](calls, history.header.initial)
+            decision = None if budget.spent() else decide(calls, history.header.initial)
             if isinstance(decision, BrokenRule):
-                anomalies.append(record_proven(decision.anomaly(key)))
+                anomalies.append(record_proven(decision.to_anomaly(key)))
             elif decision is None:
-                undecided = "the time ran out" if budget.spent() else f"{self.model}{format_name(key)} takes a search"
                 undecided_keys.append(key)
+                if budget.spent():
+                    undecided = "the time ran out"
+                else:
+                    undecided = f"{self.model}{format_name(key)} takes a search"
             else:
                 orders.append({"key": key, "order": decision})
         decided = len(orders) + len(anomalies)
         counts = {"anomalies": len(anomalies), "keys": len(keys), "keys_decided": decided}
-        certificate: dict[str, Any] = {"model": self.model}
         if anomalies:
-            summary = f"{len(anomalies):,} of {len(keys):,} objects are not linearizable."
-            shown = entered(first_anomalies(anomalies), keys.values(), self.model, history.header)
-            return Verdict(self.info.name, "invalid", summary, shown, counts, certificate=certificate)
+            listed = entered(first_anomalies(anomalies), keys.values(), self.model, history.header)
+            return Verdict(
+                checker=self.info.name,
+                answer="invalid",
+                summary=f"{len(anomalies):,} of {len(keys):,} objects are not linearizable.",
+                anomalies=listed,
+                counts=counts,
+                certificate={"model": self.model},
+            )
         if undecided:
-            reason = f"{undecided}; objects decided: {decided} of {len(keys)}."
-            summary = "Not every object could be decided."
-            left = tuple(undecided_keys[:UNDECIDED_KEYS_MAX])
-            return Verdict(self.info.name, "unknown", summary, counts=counts, reason=reason, undecided_keys=left)
-        summary = f"All {len(keys):,} objects are linearizable."
-        return Verdict(self.info.name, "valid", summary, counts=counts, certificate=certificate | {"keys": orders})
+            return Verdict(
+                checker=self.info.name,
+                answer="unknown",
+                summary="Not every object could be decided.",
+                counts=counts,
+                reason=f"{undecided}; objects decided: {decided} of {len(keys)}.",
+                undecided_keys=tuple(undecided_keys[:UNDECIDED_KEYS_MAX]),
+            )
+        return Verdict(
+            checker=self.info.name,
+            answer="valid",
+            summary=f"All {len(keys):,} objects are linearizable.",
+            counts=counts,
+            certificate={"model": self.model, "keys": orders},
+        )
 
 
 def linearizable_queue() -> Structure:
-    """First in, first out."""
+    """Create the checker for first-in, first-out queues."""
     return Structure("queue", cost="O(n log n)", source="Lee, Mathur, OOPSLA 2025; Abdulla et al., PLDI 2025")
 
 
 def linearizable_stack() -> Structure:
-    """Last in, first out."""
+    """Create the checker for last-in, first-out stacks."""
     return Structure("stack", cost="O(n log n) typical, O(n²) at worst", source="Lee, Mathur, OOPSLA 2025")
 
 
 def linearizable_set() -> Structure:
-    """Adds, removes and contains, by element."""
+    """Create the checker for sets with add, remove and contains."""
     return Structure("set", cost="O(n)", source="Abdulla et al., PLDI 2025")
 
 
 def linearizable_mutex() -> Structure:
-    """Acquires and releases take turns."""
+    """Create the checker for locks whose acquires and releases must alternate."""
     return Structure("mutex", cost="O(n log n)", source="sections as zones")

@@ -1,38 +1,37 @@
-"""Counters: every increment counts once, and every number that clients see is the count at some moment.
+"""Checks counters: every increment counts once, and every number that a client sees was the count at some moment.
 
-Which rules apply depends on what the operations return:
-
-    increments return the new number    Each number belongs to one increment: `_Numbered`. Exact for increments by one.
-    adds return nothing                 Only their number matters: `_Unnumbered`. Exact for adds of one amount.
-    anything else                       Numbers must lie within `Bounds`; beyond that, a search decides (NP-hard).
-
-    increment → 1, increment → 1        the second increment lost the first
+    increment → 1, increment → 1        the second increment overwrote the first
     increment → 3, then read → 2        a stale read, or a lost increment
     add 1 → ok, read → 0                a stale read, or a lost add
 
-`Counter` checks linearizability, `CounterBounds` only that reads are within bounds. `counter_stream` judges counters
-while a run goes on.
+`LinearizableCounter` chooses an algorithm by what the operations return:
+
+    increments by one return the new number   `_NumberedCounter`: the numbers give the order. Exact, O(n log n).
+    adds of one amount return nothing         `_UnnumberedCounter`: only how many were counted matters. Exact.
+    anything else                             Numbers must lie within `Bounds`. Then a search decides (NP-hard).
+
+`CounterBounds` checks only the bounds, like the counter test of Jepsen. `counter_stream` judges during a run.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate
 from operator import attrgetter, itemgetter
 from types import NoneType
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
 from splitbrain.checkers.certificates.invariants import verify_counter_bounds
 from splitbrain.checkers.certificates.objects import verify_objects
-from splitbrain.checkers.datatypes.by_object import Objects, Ruling
-from splitbrain.checkers.datatypes.calls import Call, by_key, first_to_end
-from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order, violation
-from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
+from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
+from splitbrain.checkers.datatypes.calls import Call, by_key, find_earliest_ends
+from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order, build_broken_rule
+from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_name, format_value, maybe_retried
@@ -46,75 +45,68 @@ ADDS_SHOWN: Final = 4
 """The most adds that an anomaly shows between two reads."""
 
 
-class Bounds:
-    """The range in which a counter must be at any time, whatever the amounts.
+class _RunningTotals:
+    """Prefix sums of the amounts of changes, in the order of one of their two events.
 
-    Changes that have ended count; those that are open may count.
+    For the changes +5 at event 1 and -2 at event 9:
 
-        >>> Bounds([(0, 1, 5), (2, 9, -2)], start=0).at(3, 4)      # add 5 has ended, add -2 is open
-        (3, 5)
-
-    Args:
-        changes: The invocation, response and amount of each change.
-        start: The number before all changes.
+        events      [1, 9]
+        increases   [0, 5, 5]       entry i is the sum over the first i changes
+        decreases   [0, 0, -2]
     """
 
-    def __init__(self, changes: Iterable[tuple[int, int, int]], start: int) -> None:
-        known = list(changes)
-        begun = sorted((begin, amount) for begin, _, amount in known)
-        ended = sorted((end, amount) for _, end, amount in known)
-        self._begun = [begin for begin, _ in begun]
-        self._ended = [end for end, _ in ended]
-        self._sure = list(accumulate((amount for _, amount in ended), initial=start))
-        # Prefix sums of the decreases and of the increases, by invocation and by response. The difference between the
-        # two is the sum of the changes that are still open.
-        self._open = [
-            (
-                list(accumulate((clamp(amount, 0) for _, amount in begun), initial=0)),
-                list(accumulate((clamp(amount, 0) for _, amount in ended), initial=0)),
-            )
-            for clamp in (min, max)
-        ]
-
-    def at(self, begin: int, end: int, own: int = 0) -> tuple[int, int]:
-        """Return the least and the greatest number that an operation may show.
-
-        Args:
-            begin: The event of its invocation.
-            end: The event of its completion.
-            own: The amount by which the operation itself changed the counter.
-        """
-        ended_before = bisect_left(self._ended, begin)
-        begun = bisect_left(self._begun, end)
-        sure = self._sure[ended_before] + own
-        (low_begun, low_ended), (high_begun, high_ended) = self._open
-        return (
-            sure + low_begun[begun] - low_ended[ended_before] - min(own, 0),
-            sure + high_begun[begun] - high_ended[ended_before] - max(own, 0),
-        )
+    def __init__(self, events_and_amounts: Iterable[tuple[int, int]]) -> None:
+        changes = sorted(events_and_amounts)
+        self.events = [event for event, _ in changes]
+        self.increases = list(accumulate((max(amount, 0) for _, amount in changes), initial=0))
+        self.decreases = list(accumulate((min(amount, 0) for _, amount in changes), initial=0))
 
 
-def _bounds_of(changes: Sequence[Call], start: int) -> Bounds:
-    return Bounds(((call.invoke, call.response, call.argument) for call in changes), start)
+class Bounds:
+    """The range of numbers that a call can return, whatever the amounts of the changes.
+
+    Changes that ended before the call began must count. Those that began before it ended may count. If "add 5" has
+    ended and "add -2" is open, a read returns 3 to 5. Building takes O(n log n), and each query O(log n).
+    """
+
+    def __init__(self, changes: Sequence[Call], start: int) -> None:
+        self._start = start
+        self._begun = _RunningTotals((call.invoke, call.argument) for call in changes)
+        self._ended = _RunningTotals((call.response, call.argument) for call in changes)
+
+    def find_range(self, call: Call) -> tuple[int, int]:
+        """Return the least and the greatest number that a read or an increment may return."""
+        begun = self._begun
+        ended = self._ended
+        begun_count = bisect_left(begun.events, call.response)
+        ended_count = bisect_left(ended.events, call.invoke)
+        least = self._start + ended.increases[ended_count] + begun.decreases[begun_count]
+        most = self._start + begun.increases[begun_count] + ended.decreases[ended_count]
+        if call.f == "increment":
+            # So far its own amount is among those that may count, but it must count.
+            least += max(call.argument, 0)
+            most += min(call.argument, 0)
+        return least, most
 
 
-def _explain_bounds(call: Call, number: int, bounds: tuple[int, int]) -> str:
-    least, most = bounds
-    did = "read" if call.f == "read" else "got"
+def _get_number(call: Call, start: int) -> Any:
+    """Return the number that a call returned. A counter that does not exist yet reads as null, and is at its start."""
+    if call.result is None and call.f == "read":
+        return start
+    return call.result
+
+
+def _explain_range(call: Call, number: int, least: int, most: int) -> str:
+    verb = "read" if call.f == "read" else "got"
     return (
-        f"p{call.process} {did} {number:,} from counter{format_name(call.key)}, which was at least {least:,} and at "
+        f"p{call.process} {verb} {number:,} from counter{format_name(call.key)}, which was at least {least:,} and at "
         f"most {most:,} by then."
     )
 
 
-def _number(read: Call, start: int) -> Any:
-    """The number that a call returned. A counter that does not exist yet reads as null and is at its start."""
-    return start if read.result is None and read.f == "read" else read.result
-
-
 @dataclass(frozen=True)
 class CounterBounds:
-    """Every read lies between what was certainly and what may have been counted by then."""
+    """Checks that every read lies between what was certainly counted by then and what may have been."""
 
     info = CheckerInfo(
         name="counter-bounds",
@@ -127,42 +119,44 @@ class CounterBounds:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge every counter."""
         keys = by_key(history, FS)
         start = history.header.initial or 0
         anomalies: list[Anomaly] = []
         undecided = "" if keys else "the history has no counter"
-        reads = 0
+        read_count = 0
         for calls in keys.values():
-            adds = [call for call in calls if call.f != "read" and (call.ok or call.indeterminate)]
-            numbers = [call.argument for call in adds]
-            if any(type(number) is not int for number in [*numbers, start]):
+            changes = [call for call in calls if call.f != "read" and call.status != FAIL]
+            if type(start) is not int or any(type(call.argument) is not int for call in changes):
                 undecided = f"counter{format_name(calls[0].key)} is changed by something other than whole numbers"
                 continue
-            bounds = _bounds_of(adds, start)
+            bounds = Bounds(changes, start)
             for call in calls:
                 if call.f != "read" or not call.ok:
                     continue
-                if call.result is not None and type(call.result) is not int:
+                number = _get_number(call, start)
+                if type(number) is not int:
                     undecided = f"a read of counter{format_name(call.key)} is not a whole number"
                     continue
-                reads += 1
-                shown = _number(call, start)
-                least, most = bounds.at(call.invoke, call.response)
-                if not least <= shown <= most:
-                    sentence = _explain_bounds(call, shown, (least, most))
+                read_count += 1
+                least, most = bounds.find_range(call)
+                if not least <= number <= most:
+                    sentence = _explain_range(call, number, least, most)
                     anomaly = finding("out-of-bounds", "counter-bounds", [], call, sentence)
-                    anomalies.append(maybe_retried(anomaly) if shown > most else anomaly)
-        return verdict_of(self.info.name, anomalies, {"keys": len(keys), "reads": reads}, _summary(reads), undecided)
+                    if number > most:
+                        anomaly = maybe_retried(anomaly)
+                    anomalies.append(anomaly)
 
-
-def _summary(reads: int) -> str:
-    return f"All of {reads:,} reads are within bounds." if reads else "No counter was read, so nothing can be wrong."
+        if read_count:
+            summary = f"All of {read_count:,} reads are within bounds."
+        else:
+            summary = "No counter was read, so nothing can be wrong."
+        counts = {"keys": len(keys), "reads": read_count}
+        return verdict_of(self.info.name, anomalies, counts, summary, undecided)
 
 
 @dataclass(frozen=True)
 class LinearizableCounter:
-    """Increments are counted once each, in an order that agrees with real time."""
+    """Checks that increments are counted once each, in an order that agrees with real time."""
 
     info = CheckerInfo(
         name="counter",
@@ -175,74 +169,77 @@ class LinearizableCounter:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge every counter."""
         rules = partial(_apply_rules, start=history.header.initial or 0)
-        objects = Objects.of(history, FS, rules, "counter", budget)
-        increments = sum(call.ok and call.f != "read" for calls in objects.keys.values() for call in calls)
-        wrong = f"{len(objects.anomalies):,} operations returned impossible numbers."
-        right = f"All of {increments:,} acknowledged increments were counted once."
-        return objects.verdict(self.info.name, history.header, {"increments": increments}, wrong, right)
-
-
-def _apply_rules(calls: Sequence[Call], start: Any) -> Ruling:
-    """Judge one counter.
-
-    A value that is not a whole number makes the counter undecidable from there on. Contradictions before it stay.
-    """
-    if type(start) is not int:
-        return Ruling(unknowable="counters do not start with a whole number")
-    if not any(map(_has_non_integer, calls)):
-        return _judge(calls, start)
-    # Failed calls count here: one that was still open at the cutoff might have taken effect, as far as was known.
-    cutoff = min(event for event in map(_non_integer_event, calls) if event is not None)
-    earlier = _calls_before(cutoff, calls)
-    anomalies = _judge(earlier, start).anomalies if earlier else ()
-    if not anomalies:
-        return Ruling(unknowable=f"a value of counter{format_name(calls[0].key)} is not a whole number")
-    # The verifier has to stop reading there as well.
-    return Ruling([replace(anomaly, certificate={**anomaly.certificate, "before": cutoff}) for anomaly in anomalies])
-
-
-def _non_integer_event(call: Call) -> int | None:
-    """Find the event of a call whose value is not a whole number."""
-    if call.f != "read" and type(call.argument) is not int:
-        return call.invoke
-    return call.response if call.ok and call.f != "add" and type(call.result) not in (int, NoneType) else None
-
-
-def _has_non_integer(call: Call) -> bool:
-    return call.status != FAIL and _non_integer_event(call) is not None
-
-
-def _calls_before(event: int, calls: Sequence[Call]) -> list[Call]:
-    """Return the calls as they were known before an event: those still open then may or may not take effect."""
-    return [
-        call if call.response < event else replace(call, response=NEVER, status=INFO, result=None)
-        for call in calls
-        if call.invoke < event
-    ]
-
-
-def _judge(calls: Sequence[Call], start: int) -> Ruling:
-    name = f"counter{format_name(calls[0].key)}"
-    if _returns_numbers(calls):
-        return _NumberedCounter(calls[0].key, calls, start).judge()
-    decision = _judge_unnumbered(calls, start)
-    if decision is None:
-        return Ruling(inapplicable=f"{name} is changed by several amounts")
-    return Ruling(order=decision) if isinstance(decision, list) else Ruling([decision.anomaly(calls[0].key)])
-
-
-def _returns_numbers(calls: Sequence[Call]) -> bool:
-    return any(call.f == "increment" and call.ok and call.result is not None for call in calls)
+        objects = judge_objects(history, FS, rules, "counter", budget)
+        increments = sum(call.ok and call.f != "read" for calls in objects.calls_by_key.values() for call in calls)
+        return objects.build_verdict(
+            self.info.name,
+            history.header,
+            {"increments": increments},
+            invalid_summary=f"{len(objects.anomalies):,} operations returned impossible numbers.",
+            valid_summary=f"All of {increments:,} acknowledged increments were counted once.",
+        )
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Apply the fast rule of the model "counter"; see `decision`."""
+    """Judge one counter, as a fast rule; see `decision`."""
     start = initial or 0
     if type(start) is not int or any(call.f not in FS for call in calls):
         return None
-    return _apply_rules(calls, start).decision() if calls else []
+    if not calls:
+        return []
+    return _apply_rules(calls, start).to_decision()
+
+
+def _apply_rules(calls: Sequence[Call], start: Any) -> Ruling:
+    """Judge one counter. From the first value that is not a whole number, it is undecidable."""
+    if type(start) is not int:
+        return Ruling(unknowable="counters do not start with a whole number")
+    if all(call.status == FAIL or _find_non_integer_event(call) is None for call in calls):
+        return _judge_integers(calls, start)
+
+    # A violation before that value still counts. Failed calls matter for the cutoff: one that was still open then
+    # might have taken effect, as far as was known.
+    cutoff = min(event for event in map(_find_non_integer_event, calls) if event is not None)
+    earlier_calls = _cut_off(calls, cutoff)
+    anomalies = _judge_integers(earlier_calls, start).anomalies if earlier_calls else ()
+    if not anomalies:
+        return Ruling(unknowable=f"a value of counter{format_name(calls[0].key)} is not a whole number")
+    # The verifier has to stop reading at the cutoff as well.
+    anomalies = [replace(anomaly, certificate={**anomaly.certificate, "before": cutoff}) for anomaly in anomalies]
+    return Ruling(anomalies=anomalies)
+
+
+def _find_non_integer_event(call: Call) -> int | None:
+    """Find the event of a call whose value is not a whole number. The result of an add is ignored."""
+    if call.f != "read" and type(call.argument) is not int:
+        return call.invoke
+    if call.ok and call.f != "add" and type(call.result) not in (int, NoneType):
+        return call.response
+    return None
+
+
+def _cut_off(calls: Sequence[Call], cutoff: int) -> list[Call]:
+    """Return the calls as they were known before an event: those that were still open become indeterminate."""
+    known = []
+    for call in calls:
+        if call.response < cutoff:
+            known.append(call)
+        elif call.invoke < cutoff:
+            known.append(replace(call, response=NEVER, status=INFO, result=None))
+    return known
+
+
+def _judge_integers(calls: Sequence[Call], start: int) -> Ruling:
+    key = calls[0].key
+    if any(call.f == "increment" and call.ok and call.result is not None for call in calls):
+        return _NumberedCounter(key=key, calls=calls, start=start).judge()
+    decision = _judge_unnumbered(calls, start)
+    if decision is None:
+        return Ruling(inapplicable=f"counter{format_name(key)} is changed by several amounts")
+    if isinstance(decision, BrokenRule):
+        return Ruling(anomalies=[decision.to_anomaly(key)])
+    return Ruling(order=decision)
 
 
 # ── increments return the new number ─────────────────────────────────────────────────────────────────────────────────
@@ -252,288 +249,358 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
 class _NumberedCounter:
     """A counter whose increments return the new number.
 
-    The increment that returns 7 is the seventh, so numbers order all acknowledged increments. A number that no client
-    was given belongs to an indeterminate increment. Rules, each with a small witness:
+    The increment that returns 7 is the seventh, so the numbers order all acknowledged increments; see `ranks`. The
+    increment that returns n has rank 2n, and the reads of n follow it with rank 2n + 1. A number that no increment
+    returned must belong to an indeterminate one. Each rule has a small witness:
 
-        counter-same      two increments returned the same number: one of them is lost
-        counter-order     a higher number was there before an operation that shows a lower one began
-        counter-many      the number is higher than increments can have made it
-        counter-bounds    the number is outside of its `Bounds`
+        counter-same      two increments returned the same number, so one of them is lost
+        counter-order     a call returned a higher number before one that returned a lower number began
+        counter-many      the number is higher than the increments can have made it
+        counter-bounds    the number is outside its `Bounds`
     """
 
     key: Any
     calls: Sequence[Call]
     start: int
 
+    @property
+    def name(self) -> str:
+        """The counter's name for a sentence, such as "counter k3"."""
+        return f"counter{format_name(self.key)}"
+
     def judge(self) -> Ruling:
         """Apply the rules. They are exact for increments by one; otherwise only bounds are checked."""
-        name = f"counter{format_name(self.key)}"
         increments = [call for call in self.calls if call.f != "read" and call.status != FAIL]
-        seen = [call for call in self.calls if call.ok]
-        if any(call.f == "add" or (call.ok and self._number(call) is None) for call in self.calls):
-            return Ruling(inapplicable=f"{name} has changes of several kinds")
+        answered = [call for call in self.calls if call.ok]
+        has_adds = any(call.f == "add" for call in self.calls)
+        if has_adds or any(call.result is None and call.f != "read" for call in answered):
+            return Ruling(inapplicable=f"{self.name} has changes of several kinds")
         if all(call.argument == 1 for call in increments):
-            return self._judge_ones(increments, seen)
-        bounds = _bounds_of(increments, self.start)
-        outside = [self._out_of_bounds(call, bounds) for call in seen if not self._is_within(call, bounds)]
-        return Ruling(outside, inapplicable=f"{name} has increments by more or less than one")
+            return self._judge_increments_by_one(increments, answered)
+        return Ruling(
+            anomalies=self._find_out_of_bounds(answered, increments),
+            inapplicable=f"{self.name} has increments by more or less than one",
+        )
 
-    def _judge_ones(self, increments: Sequence[Call], seen: Sequence[Call]) -> Ruling:
-        increment_of: dict[int, Call] = {}
+    def _judge_increments_by_one(self, increments: Sequence[Call], answered: Sequence[Call]) -> Ruling:
         anomalies = []
-        for call in sorted((call for call in increments if call.ok), key=attrgetter("response")):
-            first = increment_of.setdefault(call.result, call)
+        increment_by_number: dict[int, Call] = {}
+        acknowledged = [call for call in increments if call.ok]
+        for call in sorted(acknowledged, key=attrgetter("response")):
+            first = increment_by_number.setdefault(call.result, call)
             if first is not call:
-                anomalies.append(self._duplicate_number(first, call))
-        # Increment n has rank 2n, reads of n have rank 2n + 1: they follow it and may come in any order.
-        placed = [Placed(2 * self._number(call) + (call.f == "read"), call) for call in seen]
-        anomalies += [self._order(higher.call, lower.call) for higher, lower in inversions(placed)]
-        low = [call for call in seen if self._number(call) < self.start + (call.f == "increment")]
-        if low:
-            bounds = _bounds_of(increments, self.start)
-            anomalies += [self._out_of_bounds(call, bounds) for call in low]
+                anomalies.append(self._describe_same_number(first, call))
+
+        ranked = []
+        for call in answered:
+            if call.f == "read":
+                ranked.append(RankedCall(2 * _get_number(call, self.start) + 1, call))
+            else:
+                ranked.append(RankedCall(2 * call.result, call))
+        for higher, lower in find_inversions(ranked):
+            anomalies.append(self._describe_inversion(higher.call, lower.call))
+
+        lowest_rank = 2 * self.start + 1  # that of a read before all increments
+        too_low = [call for rank, call in ranked if rank < lowest_rank]
+        if too_low:
+            anomalies += self._find_out_of_bounds(too_low, increments)
+
         indeterminate = [call for call in increments if call.indeterminate]
-        filled, too_many = self._fill_gaps(placed, increment_of, indeterminate)
-        if too_many is not None:
-            anomalies.append(too_many)
-        return Ruling(anomalies, () if anomalies else order([*placed, *filled]))
+        fillers = self._fill_gaps(ranked, increment_by_number, indeterminate)
+        if isinstance(fillers, Anomaly):
+            return Ruling(anomalies=[*anomalies, fillers])
+        if anomalies:
+            return Ruling(anomalies=anomalies)
+        return Ruling(order=order_by_rank(ranked + fillers))
 
     def _fill_gaps(
-        self, placed: Sequence[Placed], increment_of: dict[int, Call], indeterminate: Sequence[Call]
-    ) -> tuple[list[Placed], Anomaly | None]:
-        """Give the numbers that no increment returned to indeterminate ones, in order of invocation.
+        self, ranked: Sequence[RankedCall], returned: Container[int], indeterminate: Sequence[Call]
+    ) -> list[RankedCall] | Anomaly:
+        """Give the numbers that no increment returned to the indeterminate increments, in order of invocation.
 
-        That order is the best one, as they may all take effect arbitrarily late.
+        No other order is better, since they may all take effect arbitrarily late.
 
         Returns:
-            The increments with their ranks, and an anomaly if there are not enough of them.
+            The increments with their ranks, or an anomaly if too few of them began in time.
         """
-        ranked = sorted(placed, key=itemgetter(0))
-        earliest_ends: list[Call] = []
-        ranks = [entry.rank for entry in ranked]
-        filled: list[Placed] = []
-        value = self.start + 1
-        while ranked and 2 * value <= ranks[-1]:
-            if value not in increment_of:
-                earliest_ends = earliest_ends or first_to_end([call for _, call in ranked])
-                first = earliest_ends[bisect_left(ranks, 2 * value)]
-                if len(filled) == len(indeterminate) or indeterminate[len(filled)].invoke > first.response:
-                    return filled, self._too_many(first, value)
-                filled.append(Placed(2 * value, indeterminate[len(filled)]))
-            value += 1
-        return filled, None
+        if not ranked:
+            return []
+        by_rank = sorted(ranked, key=itemgetter(0))
+        ranks = [entry.rank for entry in by_rank]
+        earliest_ends: list[Call] = []  # computed at the first gap; most histories have none
+        unused = iter(indeterminate)
+        fillers = []
+        highest_number = ranks[-1] // 2
+        for number in range(self.start + 1, highest_number + 1):
+            if number in returned:
+                continue
+            if not earliest_ends:
+                earliest_ends = find_earliest_ends([entry.call for entry in by_rank])
+            # The increment must have begun before any call that returned this number or a higher one ended.
+            first_to_need_it = earliest_ends[bisect_left(ranks, 2 * number)]
+            increment = next(unused, None)
+            if increment is None or increment.invoke > first_to_need_it.response:
+                return self._describe_too_high(first_to_need_it, number)
+            fillers.append(RankedCall(2 * number, increment))
+        return fillers
 
-    def _number(self, call: Call) -> Any:
-        return _number(call, self.start)
+    def _find_out_of_bounds(self, calls: Sequence[Call], increments: Sequence[Call]) -> list[Anomaly]:
+        bounds = Bounds(increments, self.start)
+        anomalies = []
+        for call in calls:
+            number = _get_number(call, self.start)
+            least, most = bounds.find_range(call)
+            if least <= number <= most:
+                continue
+            sentence = _explain_range(call, number, least, most)
+            if number < least:
+                anomalies.append(self._build_anomaly("lost-increment", "counter-bounds", [call], sentence))
+            else:
+                anomaly = self._build_anomaly("counted-twice", "counter-bounds", [call], sentence)
+                anomalies.append(maybe_retried(anomaly))
+        return anomalies
 
-    def _range(self, call: Call, bounds: Bounds) -> tuple[int, int]:
-        return bounds.at(call.invoke, call.response, call.argument if call.f == "increment" else 0)
+    def _build_anomaly(self, name: str, rule: str, calls: Sequence[Call], sentence: str, **certificate: int) -> Anomaly:
+        """The last of the calls is the culprit."""
+        invocations = [call.invoke for call in calls]
+        return Anomaly(
+            name=name,
+            guarantee="linearizability",
+            sentence=sentence,
+            key=self.key,
+            ops=tuple(sorted(invocations)),
+            culprit=invocations[-1],
+            rule=rule,
+            certificate={"ops": invocations, **certificate},
+        )
 
-    def _is_within(self, call: Call, bounds: Bounds) -> bool:
-        least, most = self._range(call, bounds)
-        return bool(least <= self._number(call) <= most)
-
-    # ── anomalies ────────────────────────────────────────────────────────────────────────────────────────────────────
-
-    def _anomaly(self, name: str, rule: str, ops: Sequence[Call], sentence: str, **more: int) -> Anomaly:
-        indices = tuple(sorted(call.invoke for call in ops))
-        certificate = {"ops": [call.invoke for call in ops], **more}
-        return Anomaly(name, "linearizability", sentence, self.key, indices, ops[-1].invoke, "", rule, certificate)
-
-    def _duplicate_number(self, first: Call, other: Call) -> Anomaly:
-        counter = f"counter{format_name(self.key)}"
-        if first.process == other.process:
-            seen = f"p{first.process} incremented {counter} twice and got {other.result} both times"
+    def _describe_same_number(self, first: Call, second: Call) -> Anomaly:
+        if first.process == second.process:
+            sentence = f"p{first.process} incremented {self.name} twice and got {second.result} both times."
         else:
-            seen = f"p{first.process} and p{other.process} both incremented {counter} and both got {other.result}"
-        sentence = f"{seen}. One increment was lost."
-        return self._anomaly("lost-increment", "counter-same", (first, other), sentence)
+            sentence = (
+                f"p{first.process} and p{second.process} both incremented {self.name} and both got {second.result}."
+            )
+        sentence += " One increment was lost."
+        return self._build_anomaly("lost-increment", "counter-same", [first, second], sentence)
 
-    def _order(self, higher: Call, lower: Call) -> Anomaly:
-        is_read = lower.f == "read"
+    def _describe_inversion(self, higher: Call, lower: Call) -> Anomaly:
+        if lower.f == "read":
+            name = "stale-read"
+            verb = "read"
+        else:
+            name = "lost-increment"
+            verb = "got"
         sentence = (
-            f"p{lower.process} {'read' if is_read else 'got'} {self._number(lower)} from "
-            f"counter{format_name(self.key)} "
-            f"after p{higher.process} had got {self._number(higher)}: the counter went back."
+            f"p{lower.process} {verb} {_get_number(lower, self.start)} from {self.name} "
+            f"after p{higher.process} had got {_get_number(higher, self.start)}: the counter went back."
         )
-        name = "stale-read" if is_read else "lost-increment"
-        return self._anomaly(name, "counter-order", (higher, lower), sentence)
+        return self._build_anomaly(name, "counter-order", [higher, lower], sentence)
 
-    def _too_many(self, call: Call, value: int) -> Anomaly:
+    def _describe_too_high(self, call: Call, unreachable: int) -> Anomaly:
         sentence = (
-            f"p{call.process} got {self._number(call)} from counter{format_name(self.key)}, but there were "
-            f"too few increments by then to take the counter to {value}."
+            f"p{call.process} got {_get_number(call, self.start)} from {self.name}, but there were "
+            f"too few increments by then to take the counter to {unreachable}."
         )
-        return maybe_retried(self._anomaly("counted-twice", "counter-many", (call,), sentence, value=value))
-
-    def _out_of_bounds(self, call: Call, bounds: Bounds) -> Anomaly:
-        number = self._number(call)
-        limits = self._range(call, bounds)
-        name = "lost-increment" if number < limits[0] else "counted-twice"
-        anomaly = self._anomaly(name, "counter-bounds", (call,), _explain_bounds(call, number, limits))
-        return maybe_retried(anomaly) if number > limits[1] else anomaly
+        return maybe_retried(self._build_anomaly("counted-twice", "counter-many", [call], sentence, value=unreachable))
 
 
 # ── adds return nothing ──────────────────────────────────────────────────────────────────────────────────────────────
+
+# The kinds of events in the sweep of `_UnnumberedCounter`.
+_ADD_ENDS, _READ_ENDS, _READ_BEGINS = range(3)
 
 
 def _judge_unnumbered(calls: Sequence[Call], start: int) -> Decision:
     adds = [call for call in calls if call.f != "read" and call.status != FAIL]
     reads = [call for call in calls if call.f == "read" and call.ok]
     amounts = {call.argument for call in adds} - {0}
-    if len(amounts) < 2:
-        return _UnnumberedCounter(adds, reads, start, amounts.pop() if amounts else 1).judge()
-    bounds = _bounds_of(adds, start)
+    if len(amounts) <= 1:
+        amount = amounts.pop() if amounts else 1
+        return _UnnumberedCounter(adds, reads, start, amount).judge()
+
+    # With several amounts, the bounds can prove a violation, but not that there is none.
+    bounds = Bounds(adds, start)
     for read in reads:
-        number = _number(read, start)
-        limits = bounds.at(read.invoke, read.response)
-        if not limits[0] <= number <= limits[1]:
-            wrong = violation("out-of-bounds", "counter-range", [], read, _explain_bounds(read, number, limits))
-            return wrong.maybe_retried() if number > limits[1] else wrong
+        number = _get_number(read, start)
+        least, most = bounds.find_range(read)
+        if not least <= number <= most:
+            sentence = _explain_range(read, number, least, most)
+            violation = build_broken_rule("out-of-bounds", "counter-range", [], read, sentence)
+            return violation.maybe_retried() if number > most else violation
     return None
 
 
 class _UnnumberedCounter:
-    """A counter whose adds are all of one amount, so only the number of counted adds matters: its level.
+    """A counter whose adds all have the same amount. Its state is its *level*: how many adds were counted.
 
-    An add is counted when it ends, not before. If a read shows more than was counted, some open adds must have been
-    counted early, and it stays undecided which ones. Each of these is a credit, and is used up by the next add to end
-    that had begun before that read, the oldest credit first. One pass over the events takes O(log c) for each of them,
-    with c open credits.
+    One sweep over the events counts each add as late as possible, which is when it ends. If a read shows a higher
+    level, some open adds must have been counted early. The sweep does not decide which ones, but issues a *credit* for
+    each. An add that ends uses up the oldest credit that was issued while it was open, and raises the level only if
+    there is none. With c credits outstanding, that lookup takes O(log c).
 
-    If a read does not fit, another read (or the start) and the adds between the two show it:
+    If a read does not fit, the witness is another read (or the start), and the adds between the two:
 
-        counter-few       more adds lay wholly between the two than their numbers differ by
-        counter-excess    fewer adds can have been between the two
+        counter-few       more adds lay wholly between the two than their levels differ by
+        counter-excess    fewer adds can have been between the two than their levels differ by
         counter-step      the number is not the start plus a multiple of the amount
+
+    Attributes:
+        adds: The adds that may have happened, in order of invocation, without adds of 0.
+        reads: The successful reads, in order of invocation. Adds of 0 are among them, as reads that fit any level.
+        levels: The level at which each of `reads` took effect.
+        counted: The add that raised the counter to each level from 1 on; None for a credit that is not used up.
     """
 
     def __init__(self, adds: Sequence[Call], reads: Sequence[Call], start: int, amount: int) -> None:
         self.start = start
         self.amount = amount
-        self.adds = [call for call in adds if call.argument]
-        idle = [call for call in adds if call.ok and not call.argument]  # adds of 0 fit at any level
-        self.reads = sorted([*reads, *idle], key=attrgetter("invoke")) if idle else list(reads)
+        self.adds = [call for call in adds if call.argument != 0]
+        zero_adds = [call for call in adds if call.ok and call.argument == 0]
+        self.reads = sorted([*reads, *zero_adds], key=attrgetter("invoke"))
         self.levels: list[int] = []
+        self.counted: list[Call | None] = []
 
     def judge(self) -> Decision:
-        """Return an order of the operations, or what is wrong."""
+        """Return a legal order, or the violation."""
         for read in self.reads:
-            level, rest = divmod(_number(read, self.start) - self.start, self.amount) if read.f == "read" else (-1, 0)
-            if rest:
-                return self._impossible_number(read)
+            if read.f != "read":
+                self.levels.append(-1)  # the sweep chooses the level of an add of 0
+                continue
+            level, remainder = divmod(_get_number(read, self.start) - self.start, self.amount)
+            if remainder:
+                return self._describe_impossible_number(read)
             self.levels.append(level)
-        counted: list[Call | None] = []
-        failed = self._count(counted)
-        return self._order(counted) if failed < 0 else self._explain(failed)
+        misfit = self._sweep()
+        if misfit is None:
+            return self._build_order()
+        return self._find_witness(self.reads[misfit], self.levels[misfit])
 
-    def _count(self, counted: list[Call | None]) -> int:
-        """Append adds as they are counted, None for credits that are not used up yet.
-
-        Returns:
-            The index of the first read that does not fit, or -1.
-        """
+    def _sweep(self) -> int | None:
+        """Fill `counted`. Returns the index of the first read that does not fit, if any."""
         adds = self.adds
         reads = self.reads
         levels = self.levels
-        # Sorted by event; the code is 3 * index + what happens: an add ends (0), a read ends (1), a read begins (2).
-        events = [(call.response, 3 * index) for index, call in enumerate(adds) if call.response != NEVER]
-        events += [(call.response, 3 * index + 1) for index, call in enumerate(reads)]
-        events += [(call.invoke, 3 * index + 2) for index, call in enumerate(reads)]
+        counted = self.counted
+        events = [(call.response, _ADD_ENDS, index) for index, call in enumerate(adds) if call.response != NEVER]
+        events += [(call.response, _READ_ENDS, index) for index, call in enumerate(reads)]
+        events += [(call.invoke, _READ_BEGINS, index) for index, call in enumerate(reads)]
         events.sort()
-        credits: list[tuple[int, int]] = []  # (event of the read, position in `counted`)
-        least: dict[int, int] = {}  # open read → the level when it began
-        begun = ended = 0
-        for event, code in events:
-            index, kind = divmod(code, 3)
-            if kind == 2:
-                least[index] = len(counted)
-            elif kind == 0:
-                ended += 1
-                credit = bisect_left(credits, (adds[index].invoke, -1)) if credits else 0
-                if credit < len(credits):
-                    counted[credits.pop(credit)[1]] = adds[index]
+
+        credits: list[tuple[int, int]] = []  # (event at which it was issued, position in `counted`), oldest first
+        level_at_start: dict[int, int] = {}  # for each open read
+        begun_adds = 0
+        ended_adds = 0
+        # Invariant: len(counted) is the lowest level that the counter can have at this event.
+        for now, kind, index in events:
+            if kind == _READ_BEGINS:
+                level_at_start[index] = len(counted)
+            elif kind == _ADD_ENDS:
+                ended_adds += 1
+                add = adds[index]
+                oldest_usable = bisect_left(credits, (add.invoke, -1)) if credits else 0
+                if oldest_usable < len(credits):
+                    _, position = credits.pop(oldest_usable)
+                    counted[position] = add
                 else:
-                    counted.append(adds[index])
+                    counted.append(add)
             elif reads[index].f != "read":
                 levels[index] = len(counted)
-            elif least.pop(index) > levels[index]:
-                return index
+            elif levels[index] < level_at_start.pop(index):
+                return index  # too low
             elif levels[index] > len(counted):
-                while begun < len(adds) and adds[begun].invoke < event:
-                    begun += 1
-                missing = levels[index] - len(counted)
-                if begun - ended - len(credits) < missing:
-                    return index
-                credits += [(event, len(counted) + number) for number in range(missing)]
-                counted += [None] * missing
-        return -1
-
-    def _order(self, counted: Sequence[Call | None]) -> Order:
-        """List the adds as counted, each followed by the reads of its level. Indeterminate adds fill unused credits."""
-        indeterminate = (call for call in self.adds if call.response == NEVER)
-        reads_of: dict[int, list[int]] = {}
-        for level, read in zip(self.levels, self.reads, strict=True):
-            reads_of.setdefault(level, []).append(read.invoke)
-        order = list(reads_of.get(0, ()))
-        for level, call in enumerate(counted, 1):
-            order.append((call or next(indeterminate)).invoke)
-            order += reads_of.get(level, ())
-        return order
-
-    # ── violations ───────────────────────────────────────────────────────────────────────────────────────────────────
-
-    def _explain(self, failed: int) -> BrokenRule | None:
-        """Find the latest other read, or else the start, such that the adds in between do not fit."""
-        read = self.reads[failed]
-        level = self.levels[failed]
-        before = sorted(call.invoke for call in self.adds if call.response < read.invoke)
-        ends = sorted(call.response for call in self.adds)
-        begun = sum(call.invoke < read.response for call in self.adds)
-        others = [index for index, call in enumerate(self.reads) if call.f == "read" and call.response < read.response]
-        for index in [*reversed(others), -1]:
-            other = self.reads[index] if index >= 0 else None
-            begin, end, other_level = (other.invoke, other.response, self.levels[index]) if other else (-1, -1, 0)
-            certain = len(before) - bisect_right(before, end)
-            if end < read.invoke and certain > level - other_level:
-                return self._too_few(other, read, certain)
-            most = begun - bisect_left(ends, begin)
-            if most < level - other_level:
-                return self._too_many(other, read, most)
+                while begun_adds < len(adds) and adds[begun_adds].invoke < now:
+                    begun_adds += 1
+                available = begun_adds - ended_adds - len(credits)
+                needed = levels[index] - len(counted)
+                if needed > available:
+                    return index  # too high
+                credits += [(now, position) for position in range(len(counted), levels[index])]
+                counted += [None] * needed
         return None
 
-    def _too_few(self, other: Call | None, read: Call, certain: int) -> BrokenRule:
-        end = other.response if other else -1
-        between = [call for call in self.adds if end < call.invoke and call.response < read.invoke]
-        since = f"p{other.process} had read {_number(other, self.start)}" if other else "the start"
-        adds = f"{certain:,} adds of {self.amount}" if certain != 1 else f"an add of {self.amount}"
-        least = (_number(other, self.start) if other else self.start) + certain * self.amount
-        why = f", but after {adds} since {since} it was at least {least}" if self.amount > 0 else f" after {adds}"
-        if not certain and other:
-            why = f" after {since}: the counter went back"
-        sentence = f"p{read.process} read {_number(read, self.start)} from the counter{why}."
-        return self._violation("stale-read", "counter-few", other, read, between, sentence)
+    def _build_order(self) -> Order:
+        """List the adds as counted, each followed by the reads of its level. Indeterminate adds fill unused credits."""
+        indeterminate = (call for call in self.adds if call.response == NEVER)
+        reads_by_level: dict[int, list[int]] = {}
+        for level, read in zip(self.levels, self.reads, strict=True):
+            reads_by_level.setdefault(level, []).append(read.invoke)
+        order = list(reads_by_level.get(0, ()))
+        for level, add in enumerate(self.counted, 1):
+            if add is None:
+                add = next(indeterminate)
+            order.append(add.invoke)
+            order += reads_by_level.get(level, ())
+        return order
 
-    def _too_many(self, other: Call | None, read: Call, most: int) -> BrokenRule:
-        since = f"since p{other.process} read {_number(other, self.start)}" if other else "since the start"
-        adds = f"{most:,} adds" if most != 1 else "one add"
+    def _find_witness(self, read: Call, level: int) -> BrokenRule | None:
+        """Find the latest other read, or else the start, such that the adds between it and `read` do not fit."""
+        baselines = [_Baseline(read=None, invoke=-1, response=-1, level=0)]
+        for other, other_level in zip(self.reads, self.levels, strict=True):
+            if other.f == "read" and other.response < read.response:
+                baselines.append(_Baseline(read=other, invoke=other.invoke, response=other.response, level=other_level))
+
+        starts_of_finished = sorted(add.invoke for add in self.adds if add.response < read.invoke)
+        ends = sorted(add.response for add in self.adds)
+        begun_count = sum(add.invoke < read.response for add in self.adds)
+        for baseline in reversed(baselines):
+            growth = level - baseline.level
+            # These adds lie wholly between the two reads, so they were counted in between.
+            least = len(starts_of_finished) - bisect_right(starts_of_finished, baseline.response)
+            if baseline.response < read.invoke and growth < least:
+                return self._describe_too_low(baseline, read, least)
+            # Only these adds overlap the time from the start of one read to the end of the other.
+            most = begun_count - bisect_left(ends, baseline.invoke)
+            if growth > most:
+                return self._describe_too_high(baseline, read, most)
+        return None
+
+    def _describe_too_low(self, baseline: _Baseline, read: Call, add_count: int) -> BrokenRule:
+        number_before = self.start + baseline.level * self.amount
+        since = "the start" if baseline.read is None else f"p{baseline.read.process} had read {number_before}"
+        adds = f"an add of {self.amount}" if add_count == 1 else f"{add_count:,} adds of {self.amount}"
+
+        sentence = f"p{read.process} read {_get_number(read, self.start)} from the counter"
+        if add_count == 0 and baseline.read is not None:
+            sentence += f" after {since}: the counter went back."
+        elif self.amount > 0:
+            least = number_before + add_count * self.amount
+            sentence += f", but after {adds} since {since} it was at least {least}."
+        else:
+            sentence += f" after {adds}."
+        between = [add for add in self.adds if baseline.response < add.invoke and add.response < read.invoke]
+        return _blame_interval("stale-read", "counter-few", baseline, read, between, sentence)
+
+    def _describe_too_high(self, baseline: _Baseline, read: Call, add_count: int) -> BrokenRule:
+        number_before = self.start + baseline.level * self.amount
+        since = "the start" if baseline.read is None else f"p{baseline.read.process} read {number_before}"
+        adds = "one add" if add_count == 1 else f"{add_count:,} adds"
         sentence = (
-            f"p{read.process} read {_number(read, self.start)} from the counter, but {since} there can have been at "
-            f"most {adds} of {self.amount}."
+            f"p{read.process} read {_get_number(read, self.start)} from the counter, but since {since} there can have "
+            f"been at most {adds} of {self.amount}."
         )
-        begin = other.invoke if other else -1
-        between = [call for call in self.adds if call.response > begin and call.invoke < read.response]
-        return self._violation("counted-twice", "counter-excess", other, read, between, sentence).maybe_retried()
+        between = [add for add in self.adds if baseline.invoke < add.response and add.invoke < read.response]
+        return _blame_interval("counted-twice", "counter-excess", baseline, read, between, sentence).maybe_retried()
 
-    def _violation(
-        self, name: str, rule: str, other: Call | None, read: Call, between: Sequence[Call], sentence: str
-    ) -> BrokenRule:
-        certificate = {"from": other.invoke if other else -1, "to": read.invoke}
-        return violation(name, rule, [other, *between[-ADDS_SHOWN:]], read, sentence, **certificate)
-
-    def _impossible_number(self, read: Call) -> BrokenRule:
+    def _describe_impossible_number(self, read: Call) -> BrokenRule:
         sentence = (
             f"p{read.process} read {format_value(read.result)} from the counter, which starts at {self.start} and only "
             f"ever changes by {self.amount}."
         )
-        return violation("impossible-number", "counter-step", [], read, sentence)
+        return build_broken_rule("impossible-number", "counter-step", [], read, sentence)
+
+
+class _Baseline(NamedTuple):
+    """What a read is compared with: an earlier read, or the start of the history, whose events are -1."""
+
+    read: Call | None
+    invoke: int
+    response: int
+    level: int
+
+
+def _blame_interval(
+    name: str, rule: str, baseline: _Baseline, read: Call, adds: Sequence[Call], sentence: str
+) -> BrokenRule:
+    certificate = {"from": baseline.invoke, "to": read.invoke}
+    return build_broken_rule(name, rule, [baseline.read, *adds[-ADDS_SHOWN:]], read, sentence, **certificate)

@@ -1,11 +1,11 @@
-"""The result of a fast rule for one object: a legal order, a violation, or nothing.
+"""What a fast rule answers for one object.
 
-    decide(calls, initial) -> Order       invocations in an order that explains every answer and agrees with real time
-                           -> Violation   the rule that is broken, and the operations that show it
-                           -> None        the rule does not apply: search instead
+    decide(calls, initial) -> Order        the invocations, in an order that explains every result and obeys real time
+                           -> BrokenRule   no such order exists, and these operations show it
+                           -> None         the rule does not apply, so the caller has to search
 
-`calls` are the operations of one object in order of invocation, including failed ones.
-`checkers.certificates.objects` checks orders and violations against the raw events.
+`calls` are the operations on one object in order of invocation, including failed ones.
+`checkers.certificates.objects` checks orders and broken rules against the raw events.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ Order = list[int]
 
 
 class BrokenRule(NamedTuple):
-    """Operations of one object that no order explains.
+    """A violation on one object: operations that no order explains. It becomes an `Anomaly` once the key is known.
 
     Attributes:
         name: The name of the anomaly, such as "fifo-inversion".
-        rule: The rule for the verifier.
+        rule: The rule that the verifier applies, such as "queue-values".
         ops: The invocations of the operations, ascending.
-        culprit: The operation that reveals the violation.
-        sentence: Explains it to a user.
-        certificate: The data that the rule needs.
+        culprit: The invocation of the operation that reveals the violation.
+        sentence: What happened, for the user.
+        certificate: The JSON data that the verifier needs for this rule.
         other_cause: As in `Anomaly`.
     """
 
@@ -46,7 +46,7 @@ class BrokenRule(NamedTuple):
         """See `checkers.wording.maybe_retried`."""
         return self._replace(sentence=f"{self.sentence} {APPLIED_TWICE}", other_cause=APPLIED_TWICE)
 
-    def anomaly(self, key: Any) -> Anomaly:
+    def to_anomaly(self, key: Any) -> Anomaly:
         """Convert it to an anomaly of the object with this key."""
         return Anomaly(
             name=self.name,
@@ -65,19 +65,17 @@ Decision = Order | BrokenRule | None
 Decide = Callable[[Sequence[Call], Any], Decision]
 
 
-def violation(
+def build_broken_rule(
     name: str, rule: str, ops: Iterable[Call | None], culprit: Call, sentence: str, **certificate: Any
 ) -> BrokenRule:
-    """Build a violation from its calls.
-
-    Args:
-        name: The name of the anomaly, such as "fifo-inversion".
-        rule: The rule for the verifier.
-        ops: The calls that show it; None is ignored.
-        culprit: The call that reveals it.
-        sentence: Explains it to a user.
-        **certificate: What the rule needs.
-    """
-    indices = {call.invoke for call in ops if call is not None} | {culprit.invoke}
-    plain = {field: thawed(values) for field, values in certificate.items()}
-    return BrokenRule(name, rule, tuple(sorted(indices)), culprit.invoke, sentence, plain)
+    """Build a `BrokenRule` from calls instead of indices. `ops` need not include the culprit, and None is skipped."""
+    invocations = {call.invoke for call in ops if call is not None}
+    invocations.add(culprit.invoke)
+    return BrokenRule(
+        name=name,
+        rule=rule,
+        ops=tuple(sorted(invocations)),
+        culprit=culprit.invoke,
+        sentence=sentence,
+        certificate={field: thawed(value) for field, value in certificate.items()},
+    )

@@ -1,9 +1,9 @@
-"""Exact, fast rules for objects with a structure: queues, stacks, sets, locks, counters, logs.
+"""The table of fast rules, by model. `decision` explains what a rule answers.
 
-    FAST_PATHS["queue"](calls, initial)     an order of the operations, a violation, or None: see `decision`
+Linearizability is NP-complete in general. For these objects it takes nearly linear time if every value is put in only
+once, which tests usually arrange. The rules are exact: where one cannot decide, it returns None, and the search does.
 
-Linearizability is NP-complete for each of these in general, and takes nearly linear time if every value is put in only
-once, as tests usually do. A rule that returns None leaves the object to the search.
+The counter and grow-only rules are imported on first use, to keep the start of a check fast.
 """
 
 from __future__ import annotations
@@ -26,25 +26,27 @@ def _decide_counter(calls: Sequence[Call], initial: Any = None) -> Decision:
 def _decide_set(calls: Sequence[Call], initial: Any = None) -> Decision:
     """Judge a set by its reads if it has any, and else element by element."""
     if any(call.f == "read" for call in calls):
-        return _decide_grown("add", calls, initial)
+        return _decide_grow_only("add", calls, initial)
     return set_members.decide(calls, initial)
 
 
-def _decide_grown(f: str, calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge a list or set that only grows by `f`."""
-    if not calls or not all(call.f in (f, "read") for call in calls):
-        return None if calls else []
+def _decide_grow_only(f: str, calls: Sequence[Call], initial: Any = None) -> Decision:
+    """Judge a list (`f` is "append") or a set ("add") that only grows."""
+    if not calls:
+        return []
+    if any(call.f not in (f, "read") for call in calls):
+        return None
     from splitbrain.checkers.datatypes.grow_only import GrowOnlyObject
 
-    return GrowOnlyObject.of(calls, f, initial).ruling().decision()
+    return GrowOnlyObject(calls, f, initial).judge().to_decision()
 
 
 FAST_PATHS: Final[dict[str, Decide]] = {
     "queue": queue.decide,
     "stack": stack.decide,
     "set": _decide_set,
-    "grow-set": partial(_decide_grown, "add"),
-    "log": partial(_decide_grown, "append"),
+    "grow-set": partial(_decide_grow_only, "add"),
+    "log": partial(_decide_grow_only, "append"),
     "mutex": mutex.decide,
     "counter": _decide_counter,
 }

@@ -1,7 +1,9 @@
-"""Fenced locks: one holder at a time, and growing tokens, so that a guarded resource can reject former holders.
+"""Decides whether a fenced lock is linearizable: it has one holder at a time, and its tokens grow.
 
-Tokens order the sections of a lock, each from an acquire to the release of its token. Rules, each shown by few
-operations:
+Growing tokens let a guarded resource reject former holders. They also order the lock's sections, each from an acquire
+to the release of its token. So the checker sorts acquires and releases into one *chain* by token, checks the chain
+against real time (see `ranks`), and then fits the refusals into it. That takes O(n log n). Each rule has a small
+witness:
 
     lock-token       two acquires got the same token
     lock-order       the order of tokens contradicts real time: a token went back, or the next holder got the lock
@@ -23,32 +25,36 @@ can be explained one by one but not together. Locks that time out are not suppor
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
 from operator import attrgetter
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 
 from splitbrain.checkers.certificates.objects import verify_objects
-from splitbrain.checkers.datatypes.by_object import Objects, Ruling
-from splitbrain.checkers.datatypes.calls import Call, first_to_end
-from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
+from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
+from splitbrain.checkers.datatypes.calls import Call, find_earliest_ends
+from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_name
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
+from splitbrain.harness.history.operations import FAIL
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 EXCLUSION: Final = "mutual-exclusion"
 FENCING: Final = "fencing"
 
+_REFUSAL_ERRORS: Final = {"acquire": "held", "release": "not-holder"}
+"""The failures that reveal the state of the lock."""
+
 
 @dataclass(frozen=True)
 class FencedLock:
-    """At most one holder at a time, and tokens that increase."""
+    """Checks that each lock has at most one holder at a time, and that its tokens increase."""
 
     info = CheckerInfo(
         name="fenced-lock",
@@ -60,89 +66,98 @@ class FencedLock:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge every lock."""
-        objects = Objects.of(history, {"acquire", "release"}, apply_rules, "fenced-lock", budget)
-        sections = sum(call.ok and call.f == "acquire" for calls in objects.keys.values() for call in calls)
-        wrong = f"{len(objects.anomalies):,} operations broke mutual exclusion or got a wrong token."
-        right = f"Locks were acquired {sections:,} times, by one holder at a time and with growing tokens."
-        return objects.verdict(self.info.name, history.header, {"acquired": sections}, wrong, right)
+        objects = judge_objects(history, {"acquire", "release"}, _apply_rules, "fenced-lock", budget)
+        acquired = sum(call.ok and call.f == "acquire" for calls in objects.calls_by_key.values() for call in calls)
+        return objects.build_verdict(
+            self.info.name,
+            history.header,
+            {"acquired": acquired},
+            invalid_summary=f"{len(objects.anomalies):,} operations broke mutual exclusion or got a wrong token.",
+            valid_summary=f"Locks were acquired {acquired:,} times, by one holder at a time and with growing tokens.",
+        )
 
 
-def apply_rules(calls: Sequence[Call]) -> Ruling:
-    """Judge one lock."""
-    lock = OneLock.of(calls)
-    return Ruling(lock.judge(), lock.order, unknowable=lock.why_not)
+def _apply_rules(calls: Sequence[Call]) -> Ruling:
+    return _LockCalls(calls).judge()
 
 
-@dataclass
-class OneLock:
-    """One lock.
+class _LockCalls:
+    """The calls on one lock, and the rules for them.
+
+    The steps of the chain are numbered from 1, and step n has rank 2n. A refusal's *position* is the number of steps
+    before it, and it has the odd rank after them. So the lock is held exactly at odd positions:
+
+        call       acquire → 4   refusal   release 4   acquire → 9
+        step       1                       2           3
+        rank       2             3         4           6
 
     Attributes:
-        acquires: Acknowledged acquires, sorted by token.
-        releases: Releases that may have happened, by token.
-        indeterminate: Indeterminate acquires.
-        refused: Acquires that failed with "held", and releases that failed with "not-holder".
-        order, why_not: Set by `judge`: a legal order, or why the lock is undecided.
+        acquires: The acknowledged acquires. `judge` sorts them by token.
+        indeterminate_acquires: In order of invocation.
+        releases: The releases that may have happened, by token.
+        refusals: Acquires that failed with "held", and releases that failed with "not-holder".
+        unknowable: Why the lock cannot be decided, or "".
     """
 
-    key: Any
-    acquires: list[Call]
-    releases: dict[int, list[Call]]
-    indeterminate: list[Call]
-    refused: list[Call]
-    order: list[int] = field(default_factory=list)
-    why_not: str = ""
-
-    @classmethod
-    def of(cls, calls: Sequence[Call]) -> OneLock:
-        """Classify the calls on one lock."""
-        lock = cls(calls[0].key, [], {}, [], [])
+    def __init__(self, calls: Sequence[Call]) -> None:
+        self.key = calls[0].key
+        self.name = f"lock{format_name(self.key)}"
+        self.acquires: list[Call] = []
+        self.indeterminate_acquires: list[Call] = []
+        self.releases: dict[int, list[Call]] = {}
+        self.refusals: list[Call] = []
+        self.unknowable = ""
         for call in calls:
-            if call.refused("held" if call.f == "acquire" else "not-holder"):
-                lock.refused.append(call)
-            elif call.f == "acquire" and (call.ok or call.indeterminate):
-                (lock.acquires if call.ok else lock.indeterminate).append(call)
-            elif call.f == "release" and (call.ok or call.indeterminate):
-                lock.releases.setdefault(token_of(call.argument), []).append(call)
-        tokens = [call.result for call in lock.acquires]
-        if all(type(token) is int for token in (*tokens, *lock.releases)):
-            lock.acquires.sort(key=lambda call: (call.result, call.invoke))
-        else:
-            lock.why_not = f"a token of lock{format_name(lock.key)} is not a whole number"
-        return lock
+            if call.status == FAIL:
+                if call.error == _REFUSAL_ERRORS[call.f]:
+                    self.refusals.append(call)
+            elif call.f == "release":
+                self.releases.setdefault(token_of(call.argument), []).append(call)
+            elif call.ok:
+                self.acquires.append(call)
+            else:
+                self.indeterminate_acquires.append(call)
 
-    def judge(self) -> list[Anomaly]:
-        """List the anomalies. If there are none, set `order` or `why_not`."""
-        if self.why_not:
-            return []
+    def judge(self) -> Ruling:
+        """Apply all rules."""
+        tokens = [*(call.result for call in self.acquires), *self.releases]
+        if any(type(token) is not int for token in tokens):
+            return Ruling(unknowable=f"a token of {self.name} is not a whole number")
+        self.acquires.sort(key=attrgetter("result", "invoke"))
         anomalies = [*self._find_repeated_tokens(), *self._find_bad_releases()]
-        first = {call.result: call for call in reversed(self.acquires)}
-        self.acquires = [call for call in self.acquires if first[call.result] is call]
+
+        # The remaining rules need one acquire for each token.
+        first_by_token = {call.result: call for call in reversed(self.acquires)}
+        self.acquires = [call for call in self.acquires if first_by_token[call.result] is call]
         anomalies += self._find_unreleased()
-        chain = self._rank_sections()
-        anomalies += [self._describe_inversion(higher.call, lower.call) for higher, lower in inversions(chain)]
-        if not anomalies and not self.why_not:
-            anomalies += self._place_refusals(chain)
-        return anomalies
+        chain = self._build_chain()
+        anomalies += [self._describe_inversion(higher.call, lower.call) for higher, lower in find_inversions(chain)]
+        if anomalies or self.unknowable:
+            return Ruling(anomalies=anomalies, unknowable=self.unknowable)
+        return self._place_refusals(chain)
 
     # ── the order of tokens ──────────────────────────────────────────────────────────────────────────────────────────
 
-    def _release_of(self, acquire: Call) -> Call | None:
-        """The acknowledged release of a token, or else the first indeterminate one."""
-        releases = self.releases.get(acquire.result, ())
-        return next((call for call in releases if call.ok), releases[0] if releases else None)
+    def _find_release(self, acquire: Call) -> Call | None:
+        """Find the acknowledged release of an acquire's token, or else the first indeterminate one."""
+        releases = self.releases.get(acquire.result)
+        if not releases:
+            return None
+        return next((call for call in releases if call.ok), releases[0])
 
-    def _rank_sections(self) -> list[Placed]:
-        """Rank acquires and releases by token: 2, 4 for one section, 6, 8 for the next. Odd ranks are refusals."""
+    def _build_chain(self) -> list[RankedCall]:
         chain = []
-        for number, acquire in enumerate(self.acquires):
-            chain.append(Placed(2 * (2 * number + 1), acquire))
-            release = self._release_of(acquire)
+        step = 1
+        ends_free = True
+        for acquire in self.acquires:
+            chain.append(RankedCall(2 * step, acquire))
+            release = self._find_release(acquire)
             if release is not None:
-                chain.append(Placed(2 * (2 * number + 2), release))
-        if self.indeterminate and (not self.acquires or self._release_of(self.acquires[-1]) is not None):
-            chain.append(Placed(2 * (2 * len(self.acquires) + 1), self.indeterminate[0]))
+                chain.append(RankedCall(2 * (step + 1), release))
+            ends_free = release is not None
+            step += 2
+        if self.indeterminate_acquires and ends_free:
+            chain.append(RankedCall(2 * step, self.indeterminate_acquires[0]))  # it may explain refusals at the end
         return chain
 
     def _find_repeated_tokens(self) -> Iterator[Anomaly]:
@@ -152,123 +167,141 @@ class OneLock:
                     f"Lock{format_name(self.key)} issued token {first.result} twice: to p{first.process} and to "
                     f"p{second.process}."
                 )
-                yield self._anomaly("token-repeated", FENCING, "lock-token", (first, second), sentence)
+                yield self._build_anomaly("token-repeated", FENCING, "lock-token", (first, second), sentence)
 
     def _find_unreleased(self) -> Iterator[Anomaly]:
         for first, second in pairwise(self.acquires):
-            if self._release_of(first) is None:
+            if self._find_release(first) is None:
                 sentence = (
                     f"Lock{format_name(self.key)} had two holders: p{first.process} with token {first.result} and "
                     f"p{second.process} with token {second.result}. The first token was never released."
                 )
-                ops = sorted((first, second), key=lambda call: call.response)
-                yield self._anomaly("two-holders", EXCLUSION, "lock-unreleased", ops, sentence)
+                calls = sorted((first, second), key=attrgetter("response"))
+                yield self._build_anomaly("two-holders", EXCLUSION, "lock-unreleased", calls, sentence)
 
     def _find_bad_releases(self) -> Iterator[Anomaly]:
         issued = {call.result for call in self.acquires}
         for token, releases in self.releases.items():
             acknowledged = [call for call in releases if call.ok]
-            if token not in issued and self.indeterminate:
-                self.why_not = f"an indeterminate acquire of lock{format_name(self.key)} may have got token {token}"
-            elif token not in issued and acknowledged:
-                sentence = (
-                    f"p{acknowledged[0].process} released lock{format_name(self.key)} with token {token}, which was "
-                    "never issued."
-                )
-                yield self._anomaly("released-by-stranger", EXCLUSION, "lock-twice", acknowledged[:1], sentence)
-            for call in acknowledged[1:] if token in issued else ():
-                sentence = (
-                    f"Token {token} of lock{format_name(self.key)} was released by p{acknowledged[0].process} and "
-                    f"again by p{call.process}, when it was no longer the holder's."
-                )
-                yield self._anomaly("released-twice", EXCLUSION, "lock-twice", (acknowledged[0], call), sentence)
+            if token in issued:
+                for repeat in acknowledged[1:]:
+                    first = acknowledged[0]
+                    sentence = (
+                        f"Token {token} of {self.name} was released by p{first.process} and again by "
+                        f"p{repeat.process}, when it was no longer the holder's."
+                    )
+                    yield self._build_anomaly("released-twice", EXCLUSION, "lock-twice", (first, repeat), sentence)
+            elif self.indeterminate_acquires:
+                self.unknowable = f"an indeterminate acquire of {self.name} may have got token {token}"
+            elif acknowledged:
+                release = acknowledged[0]
+                sentence = f"p{release.process} released {self.name} with token {token}, which was never issued."
+                yield self._build_anomaly("released-by-stranger", EXCLUSION, "lock-twice", (release,), sentence)
 
     # ── refusals ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _place_refusals(self, chain: Sequence[Placed]) -> list[Anomaly]:
+    def _place_refusals(self, chain: Sequence[RankedCall]) -> Ruling:
         """Put every refusal at the earliest position that explains it, and report those that have none."""
+        steps = [entry.call for entry in chain]
+        refusals = sorted(self.refusals, key=attrgetter("response"))
+        starts = [call.invoke for call in refusals]
+        ends = [call.response for call in refusals]
+
+        # Step i had happened by happened_by[i], and cannot have happened before not_before[i]. Both are ascending.
+        happened_by = [call.response for call in find_earliest_ends(steps)]
+        not_before = np.maximum.accumulate([call.invoke for call in steps])
+        # For each refusal: the range of positions that real time allows, and how many refusals ended before it began.
+        lowest_positions = np.searchsorted(happened_by, starts).tolist()
+        highest_positions = np.searchsorted(not_before, ends).tolist()
+        predecessor_counts = np.searchsorted(ends, starts).tolist()
+
         anomalies = []
-        placed = list(chain)
-        refused = sorted(self.refused, key=attrgetter("response"))
-        invokes = [call.invoke for call in refused]
-        responses = [call.response for call in refused]
-        # A position is the number of steps of the chain that have happened. Real time bounds it for each refusal.
-        lowest = np.searchsorted([call.response for call in first_to_end([call for _, call in chain])], invokes)
-        highest = np.searchsorted(np.maximum.accumulate([call.invoke for _, call in chain]), responses)
-        windows = zip(
-            refused, lowest.tolist(), highest.tolist(), np.searchsorted(responses, invokes).tolist(), strict=True
-        )
-        reached = [0]  # reached[n]: the position that the first n refusals prove
-        for call, least, most, ended_before in windows:
-            position = self._first_position(call, least, most)
+        ranked = list(chain)
+        # Invariant: reached[n] is the highest position of the first n refusals. No later refusal can be below it.
+        reached = [0]
+        for refusal, lowest, highest, predecessors in zip(
+            refusals, lowest_positions, highest_positions, predecessor_counts, strict=True
+        ):
+            position = self._find_position(refusal, lowest, highest)
             if position is None:
-                anomalies.append(self._describe_refusal(call, least, chain))
-            elif position < reached[ended_before]:
-                position = self._first_position(call, reached[ended_before], most)
+                anomalies.append(self._describe_refusal(refusal, lowest, steps))
+            elif position < reached[predecessors]:
+                position = self._find_position(refusal, reached[predecessors], highest)
                 if position is None:
-                    self.why_not = f"refusals of lock{format_name(self.key)} cannot be explained together"
+                    self.unknowable = f"refusals of {self.name} cannot be explained together"
+
             if position is None:
                 reached.append(reached[-1])
-                continue
-            placed.append(Placed(2 * position + 1, call))
-            reached.append(max(position, reached[-1]))
-        if not anomalies and not self.why_not:
-            self.order = order(placed)
-        return anomalies
+            else:
+                ranked.append(RankedCall(2 * position + 1, refusal))
+                reached.append(max(position, reached[-1]))
 
-    def _first_position(self, call: Call, least: int, most: int) -> int | None:
-        """The first number of steps of the chain after which the call would be refused."""
-        steps = least
-        acquires = self.acquires
-        if call.f == "acquire":
-            steps |= 1  # it is held after an odd number of steps
-            return steps if steps <= most else None
-        while steps <= most:
-            held = steps & 1 and steps >> 1 < len(acquires)
-            if (acquires[steps >> 1].result if held else None) != call.argument:
-                return steps
-            steps += 1
+        if anomalies or self.unknowable:
+            return Ruling(anomalies=anomalies, unknowable=self.unknowable)
+        return Ruling(order=order_by_rank(ranked))
+
+    def _find_position(self, refusal: Call, lowest: int, highest: int) -> int | None:
+        """Find the first position from `lowest` to `highest` at which the call would be refused."""
+        if refusal.f == "acquire":
+            first_held = lowest if lowest % 2 == 1 else lowest + 1
+            return first_held if first_held <= highest else None
+        for position in range(lowest, highest + 1):
+            section, is_held = divmod(position, 2)
+            holder_token = None  # also for the indeterminate acquire at the end of the chain
+            if is_held and section < len(self.acquires):
+                holder_token = self.acquires[section].result
+            if holder_token != refusal.argument:
+                return position
         return None
 
-    # ── in words ─────────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── anomalies ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _anomaly(self, name: str, guarantee: str, rule: str, ops: Sequence[Call], sentence: str) -> Anomaly:
-        indices = tuple(sorted({call.invoke for call in ops}))
-        certificate = {"ops": [call.invoke for call in ops]}
-        return Anomaly(name, guarantee, sentence, self.key, indices, ops[-1].invoke, "", rule, certificate)
+    def _build_anomaly(self, name: str, guarantee: str, rule: str, calls: Sequence[Call], sentence: str) -> Anomaly:
+        """The last of the calls is the culprit."""
+        invocations = [call.invoke for call in calls]
+        return Anomaly(
+            name=name,
+            guarantee=guarantee,
+            sentence=sentence,
+            key=self.key,
+            ops=tuple(sorted(set(invocations))),
+            culprit=invocations[-1],
+            rule=rule,
+            certificate={"ops": invocations},
+        )
 
     def _describe_inversion(self, higher: Call, lower: Call) -> Anomaly:
-        of_lock = f"lock{format_name(self.key)}"
-        if higher.f == lower.f == "acquire":
+        if higher.f == "acquire" and lower.f == "acquire":
             sentence = (
                 f"Lock{format_name(self.key)} issued token {lower.result} to p{lower.process} after token "
                 f"{higher.result} to p{higher.process}: tokens must grow."
             )
-            return self._anomaly("token-went-back", FENCING, "lock-order", (higher, lower), sentence)
+            return self._build_anomaly("token-went-back", FENCING, "lock-order", (higher, lower), sentence)
         if higher.f == "acquire":
             sentence = (
                 f"Lock{format_name(self.key)} had two holders: p{higher.process} got it with token {higher.result} "
                 f"before token {lower.argument} was released."
             )
-            return self._anomaly("two-holders", EXCLUSION, "lock-order", (lower, higher), sentence)
+            return self._build_anomaly("two-holders", EXCLUSION, "lock-order", (lower, higher), sentence)
         token = lower.argument if lower.f == "release" else lower.result
         sentence = (
-            f"p{higher.process} released token {higher.argument} of {of_lock} before p{lower.process} began to "
+            f"p{higher.process} released token {higher.argument} of {self.name} before p{lower.process} began to "
             f"{lower.f} token {token}, which is not greater."
         )
-        return self._anomaly("token-went-back", FENCING, "lock-order", (higher, lower), sentence)
+        return self._build_anomaly("token-went-back", FENCING, "lock-order", (higher, lower), sentence)
 
-    def _describe_refusal(self, call: Call, least: int, chain: Sequence[Placed]) -> Anomaly:
-        calls = {entry.rank // 2: entry.call for entry in chain}
-        ops = [calls[steps] for steps in (least, least + 1) if steps in calls]
-        if call.f == "acquire":
+    def _describe_refusal(self, refusal: Call, position: int, steps: Sequence[Call]) -> Anomaly:
+        """The witness shows the steps just before and just after the refusal's position."""
+        neighbours = steps[max(position - 1, 0) : position + 1]
+        if refusal.f == "acquire":
+            name = "refused-a-free-lock"
             sentence = (
-                f"p{call.process} was refused lock{format_name(self.key)} because it was held, but no client can have "
-                "held it."
+                f"p{refusal.process} was refused {self.name} because it was held, but no client can have held it."
             )
-            return self._anomaly("refused-a-free-lock", EXCLUSION, "lock-refused", (*ops, call), sentence)
-        sentence = (
-            f"p{call.process} could not release token {call.argument} of lock{format_name(self.key)}, although it held "
-            "the lock."
-        )
-        return self._anomaly("refused-its-holder", EXCLUSION, "lock-refused", (*ops, call), sentence)
+        else:
+            name = "refused-its-holder"
+            sentence = (
+                f"p{refusal.process} could not release token {refusal.argument} of {self.name}, although it held "
+                "the lock."
+            )
+        return self._build_anomaly(name, EXCLUSION, "lock-refused", (*neighbours, refusal), sentence)

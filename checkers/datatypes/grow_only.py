@@ -1,27 +1,29 @@
-"""Lists and sets that only grow and are read as a whole: appends to lists, adds to sets.
-
-A read shows which elements were there, and for a list also their order. Rules, each with a small witness:
-
-    grown-garbage    a read shows an element that was never put in
-    grown-twice      a read shows an element more often than it was put in
-    grown-missing    an element was acknowledged, or seen, and a later read lacks it: it is lost, or the read is stale
-    grown-early      a read shows an element before any client began to put it in
-    grown-reads      two reads disagree: neither is a subset (for lists: a prefix) of the other
-    grown-told       an add says that it did, or did not, change the set, and that is impossible
-    grown-order      an element was acknowledged before another one began, and a read shows the other without it
+"""Decides whether a list or set that only grows, and is read as a whole, is linearizable.
 
     append 7 → ok, then read → [3]            7 is lost, or the read is stale
-    read → [3, 7], read → [7]                 the lists disagree
+    read → [3, 7], read → [7]                 the two lists disagree
 
-Exact for linearizability. What the rules cannot decide is searched: some lists to which an element is appended twice,
-and objects that do not start empty.
+The checker first compares each read with the inserts (appends or adds), and the reads with each other. If all is well,
+each read is a part of the next larger one, so the sizes of the reads order all calls. The last rule checks that order
+against real time; see `ranks`. Each rule has a small witness:
 
-Adding an element again does not change the set. The add that inserted it is the one that returned true, or else the
+    grown-told       an add says that it did, or did not, change the set, and that is impossible
+    grown-garbage    a read shows an element that was never put in
+    grown-early      a read shows an element before any client began to put it in
+    grown-twice      a read shows an element more often than it was put in
+    grown-missing    an element was acknowledged, or seen, and a later read lacks it
+    grown-reads      two reads disagree: neither is a subset (for lists: a prefix) of the other
+    grown-order      an element was acknowledged before another one began, and a read shows the other without it
+
+The rules are exact, and take O(n log n) plus the total size of the reads. The search decides what they cannot: objects
+that do not start empty, and some lists to which an element is appended twice.
+
+Adding an element again does not change a set. The add that inserted it is the one that returned true, or else the
 first to begin that did not return false. The other adds may come anywhere after it.
 
-An element is lost if the last read that had to show it does not; if a later read shows it again, the first one was
-stale. If an acknowledged element was never read afterwards, the answer is "unknown". A read of null shows an empty
-object, as some products return it if the key is gone.
+A missing element is *lost* if the last read lacks it too; otherwise the earlier read was *stale*. If an acknowledged
+element was never read afterwards, the answer is "unknown". A read of null shows an empty object, since some products
+return null if the key is gone.
 """
 
 from __future__ import annotations
@@ -29,31 +31,37 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate, pairwise
 from operator import attrgetter, itemgetter
+from types import NoneType
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.objects import verify_objects
-from splitbrain.checkers.datatypes.by_object import Objects, Ruling
+from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
 from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
+from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
 from splitbrain.checkers.json_values import changed, thawed, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_name, format_times, format_value, maybe_retried
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import NEVER
+from splitbrain.harness.history.operations import FAIL, NEVER
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 GUARANTEE: Final = "linearizability"
 
+_LISTED_MAX: Final = 8
+"""A sentence shows a read in full if it has at most this many elements."""
+_TAIL_LENGTH: Final = 6
+"""Of a longer read, it shows this many elements at the end."""
+
 
 @dataclass(frozen=True)
 class AppendOnly:
-    """Lists: what was appended stays, once, in an order that agrees with real time and that all reads agree on."""
+    """Checks lists: each element stays, once, in an order that agrees with real time and with all reads."""
 
     info = CheckerInfo(
         name="append-only",
@@ -66,13 +74,12 @@ class AppendOnly:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge every list."""
-        return _check(self.info.name, "append", history, budget)
+        return _check_objects(self.info.name, history, budget, f="append", model="log")
 
 
 @dataclass(frozen=True)
 class SetFull:
-    """Sets: what was added stays, and every read shows all that was there."""
+    """Checks sets: each element stays, and every read shows all that was there."""
 
     info = CheckerInfo(
         name="set-full",
@@ -86,414 +93,487 @@ class SetFull:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge every set."""
-        return _check(self.info.name, "add", history, budget)
+        return _check_objects(self.info.name, history, budget, f="add", model="grow-set")
 
 
-def _check(name: str, f: str, history: History, budget: Budget) -> Verdict:
+def _check_objects(checker: str, history: History, budget: Budget, *, f: str, model: str) -> Verdict:
     counts = {"acknowledged_elements": 0, "lost": 0, "stale": 0, "never_read": 0, "duplicated": 0}
 
-    def rules(calls: Sequence[Call]) -> Ruling:
-        grown = GrowOnlyObject.of(calls, f, history.header.initial)
-        ruling = grown.ruling()
-        totals = grown.totals() | {"stale": sum(anomaly.name == "stale-read" for anomaly in ruling.anomalies)}
+    def apply_rules(calls: Sequence[Call]) -> Ruling:
+        target = GrowOnlyObject(calls, f, history.header.initial)
+        ruling = target.judge()
+        totals = target.count_elements()
+        totals["stale"] = sum(anomaly.name == "stale-read" for anomaly in ruling.anomalies)
         for label, number in totals.items():
             counts[label] += number
         unread = totals["never_read"]
+        if not unread:
+            return ruling
         elements = "an acknowledged element" if unread == 1 else f"{unread:,} acknowledged elements"
-        return ruling._replace(unknowable=f"{grown.name} was not read after {elements}" if unread else "")
+        return ruling._replace(unknowable=f"{target.name} was not read after {elements}")
 
-    objects = Objects.of(history, {f, "read"}, rules, "log" if f == "append" else "grow-set", budget)
-    total = f"{counts['acknowledged_elements']:,} acknowledged elements"
-    damage = [f"{counts['lost']:,} of {total} were lost"] if counts["lost"] else []
-    damage += [f"{counts['stale']:,} were missing from some reads"] if counts["stale"] else []
-    damage += [f"{counts['duplicated']:,} were duplicated"] if counts["duplicated"] else []
-    wrong = "; ".join(damage) or f"{len(objects.anomalies):,} contradictions between what was added and what was read"
-    return objects.verdict(name, history.header, counts, f"{wrong}.", f"All of {total} stayed, each once.")
+    objects = judge_objects(history, {f, "read"}, apply_rules, model, budget)
+
+    acknowledged = f"{counts['acknowledged_elements']:,} acknowledged elements"
+    damage = []
+    if counts["lost"]:
+        damage.append(f"{counts['lost']:,} of {acknowledged} were lost")
+    if counts["stale"]:
+        damage.append(f"{counts['stale']:,} were missing from some reads")
+    if counts["duplicated"]:
+        damage.append(f"{counts['duplicated']:,} were duplicated")
+    if not damage:
+        damage.append(f"{len(objects.anomalies):,} contradictions between what was added and what was read")
+    return objects.build_verdict(
+        checker,
+        history.header,
+        counts,
+        invalid_summary="; ".join(damage) + ".",
+        valid_summary=f"All of {acknowledged} stayed, each once.",
+    )
 
 
-@dataclass
 class _IndexedRead:
-    """A read, with the first position of each element's token."""
+    """A successful read. `positions` maps the token of each of its elements to its first position."""
 
-    call: Call
-    elements: list[Any]
-    positions: dict[Hashable, int]
-
-
-def _first_positions(elements: Sequence[Any]) -> dict[Hashable, int]:
-    positions: dict[Hashable, int] = {}
-    for position, element in enumerate(elements):
-        positions.setdefault(token_of(element), position)
-    return positions
+    def __init__(self, call: Call) -> None:
+        self.call = call
+        self.elements = list(call.result or ())
+        positions: dict[Hashable, int] = {}
+        for position, element in enumerate(self.elements):
+            positions.setdefault(token_of(element), position)
+        self.positions = positions
 
 
-@dataclass
 class GrowOnlyObject:
-    """One list or set.
+    """The calls on one list or set, and the rules for them.
+
+    Args:
+        calls: All calls on the object, in order of invocation.
+        f: The function that inserts elements: "append" for a list, "add" for a set.
+        initial: The elements before the first call. The rules apply only if there are none.
 
     Attributes:
-        ordered: True for a list, False for a set.
+        name: The object's name for a sentence, such as "list k3".
         reads: The successful reads, in order of invocation.
-        inserts: For each element, the first call that may have inserted it.
-        repeats: For each element, all other calls that may have.
-        failed: For each element, a call that failed to insert it.
-        acknowledged: For each element, the insert that was acknowledged first.
-        answers: For each element, the first add that reports whether it changed the set.
-        order, why_not: A legal order, or why the rules do not apply.
+        inserts: By token, as are the following: the first call that may have inserted the element.
+        repeats: All other calls that may have.
+        failed: A call that failed to insert it.
+        acknowledged: The insert that was acknowledged first.
+        reporting_adds: The first add that reports whether it changed the set.
+        inapplicable: Why the rules do not apply, or "".
     """
 
-    key: Any
-    ordered: bool
-    reads: list[_IndexedRead] = field(default_factory=list)
-    inserts: dict[Hashable, Call] = field(default_factory=dict)
-    failed: dict[Hashable, Call] = field(default_factory=dict)
-    acknowledged: dict[Hashable, Call] = field(default_factory=dict)
-    repeats: dict[Hashable, list[Call]] = field(default_factory=dict)
-    answers: dict[Hashable, Call] = field(default_factory=dict)
-    order: list[int] = field(default_factory=list)
-    why_not: str = ""
-
-    @classmethod
-    def of(cls, calls: Sequence[Call], f: str, initial: Any) -> GrowOnlyObject:
-        """Group the calls of one list or set into reads, inserts and failed inserts.
-
-        Args:
-            calls: All calls on the object, in order of invocation.
-            f: The function that puts elements in: "append" for a list, "add" for a set.
-            initial: The elements before the first call; the rules need an empty object.
-        """
-        grown = cls(calls[0].key, f == "append")
-        if initial:
-            grown.why_not = f"{grown.name} does not start empty"
+    def __init__(self, calls: Sequence[Call], f: str, initial: Any) -> None:
+        self.key = calls[0].key
+        self.is_list = f == "append"
+        noun = "list" if self.is_list else "set"
+        self.name = f"{noun}{format_name(self.key)}"
+        self.reads: list[_IndexedRead] = []
+        self.inserts: dict[Hashable, Call] = {}
+        self.repeats: dict[Hashable, list[Call]] = {}
+        self.failed: dict[Hashable, Call] = {}
+        self.acknowledged: dict[Hashable, Call] = {}
+        self.reporting_adds: dict[Hashable, Call] = {}
+        self.inapplicable = f"{self.name} does not start empty" if initial else ""
         for call in calls:
             checkpoint()
-            if call.f == "read" and call.ok:
-                grown._add_read(call)
-            elif call.f == f and (call.ok or call.indeterminate):
-                grown._add_insert(call)
-            elif call.f == f:
-                grown.failed[token_of(call.argument)] = call
-        return grown
+            if call.f == f:
+                self._record_insert(call)
+            elif call.f == "read" and call.ok:
+                self._record_read(call)
 
-    def _add_insert(self, call: Call) -> None:
+    def _record_insert(self, call: Call) -> None:
         token = token_of(call.argument)
-        if call.ok:
-            first = self.acknowledged.setdefault(token, call)
-            if call.response < first.response:
-                self.acknowledged[token] = call
-            if self._reports_change(call) is not None:
-                self.answers.setdefault(token, call)
-        if self.inserts.setdefault(token, call) is not call:
-            self.repeats.setdefault(token, []).append(call)
-
-    def _add_read(self, call: Call) -> None:
-        if type(call.result) not in (list, tuple, type(None)):
-            self.why_not = f"a read of {self.name} is not a list"
+        if call.status == FAIL:
+            self.failed[token] = call
             return
-        elements = list(call.result or ())
-        self.reads.append(_IndexedRead(call, elements, _first_positions(elements)))
+        if call.ok:
+            earliest = self.acknowledged.get(token)
+            if earliest is None or call.response < earliest.response:
+                self.acknowledged[token] = call
+            if self._get_reported_change(call) is not None:
+                self.reporting_adds.setdefault(token, call)
+        if token in self.inserts:
+            self.repeats.setdefault(token, []).append(call)
+        else:
+            self.inserts[token] = call
 
-    def ruling(self) -> Ruling:
-        """Judge it, unless the rules do not apply."""
-        anomalies = [] if self.why_not else self.judge()
-        return Ruling(anomalies, self.order, self.why_not)
+    def _record_read(self, call: Call) -> None:
+        if type(call.result) in (list, tuple, NoneType):
+            self.reads.append(_IndexedRead(call))
+        else:
+            self.inapplicable = f"a read of {self.name} is not a list"
 
-    def judge(self) -> list[Anomaly]:
-        """List the anomalies. If there are none, set `order` or `why_not`."""
+    def _get_reported_change(self, insert: Call) -> bool | None:
+        """Whether an add says that it changed the set; None if it says nothing."""
+        if self.is_list or not insert.ok:
+            return None
+        return changed(insert.argument, insert.result)
+
+    def judge(self) -> Ruling:
+        """Apply all rules."""
+        if self.inapplicable:
+            return Ruling(inapplicable=self.inapplicable)
         anomalies: list[Anomaly] = []
         rules = (self._find_wrong_answers, self._find_unexpected, self._find_missing, self._find_incomparable_reads)
         try:
             for rule in rules:
-                anomalies.extend(rule())  # keeps what came before a timeout
+                anomalies.extend(rule())  # keeps what the rule yielded before a timeout
         except TimeIsUp:
             if not anomalies:
                 raise
-        if not anomalies:
-            placed = self._rank_calls()
-            inverted = list(inversions(placed))
-            if self.ordered and self.repeats:
-                sure = [pair for pair in inverted if not any(self._is_ambiguous(entry.call) for entry in pair)]
-                if inverted and not sure:
-                    self.why_not = f"an element was appended to {self.name} more than once"
-                    return []
-                inverted = sure
-            anomalies = [self._describe_inversion(higher.call, lower.call) for higher, lower in inverted]
-            self.order = [] if anomalies else self._order_by_answers(placed) if self.answers else order(placed)
-        return anomalies
+        if anomalies:
+            return Ruling(anomalies=anomalies)
+        return self._judge_order()
 
-    def _order_by_answers(self, placed: Sequence[Placed]) -> list[int]:
-        """Like `order`, but the add that inserted an element precedes the adds that found it present."""
-
-        def sort_key(entry: Placed) -> tuple[int, int, bool, int]:
-            rank, call = entry
-            insert = call if call.f == "read" else self.inserts[token_of(call.argument)]
-            return rank, max(call.invoke, insert.invoke), call is not insert, call.invoke
-
-        return [entry.call.invoke for entry in sorted(placed, key=sort_key)]
-
-    def _reports_change(self, call: Call) -> bool | None:
-        """Whether an add says that it changed the set; None if it says nothing."""
-        return None if self.ordered or not call.ok else changed(call.argument, call.result)
-
-    def _is_ambiguous(self, call: Call) -> bool:
-        """Whether a call's rank depends on how equal elements are matched with their appends."""
-        return call.f == "read" or token_of(call.argument) in self.repeats
-
-    def totals(self) -> dict[str, int]:
+    def count_elements(self) -> dict[str, int]:
         """Count the acknowledged elements, and those that were lost, never read or duplicated."""
-        begun = self.reads[-1].call.invoke if self.reads else -1
-        last = self.reads[-1].positions if self.reads else {}
-        shown = {token for read in self.reads for token in read.positions}
-        due = {token for token, call in self.acknowledged.items() if call.response < begun}
+        due: set[Hashable] = set()  # the elements that the last read had to show
+        lost: set[Hashable] = set()
+        if self.reads:
+            last_read = self.reads[-1]
+            due = {token for token, call in self.acknowledged.items() if call.response < last_read.call.invoke}
+            lost = due - last_read.positions.keys()
+        seen = {token for read in self.reads for token in read.positions}
+        duplicated = {token for read in self.reads for token in self._find_duplicates(read)}
         return {
             "acknowledged_elements": len(self.acknowledged),
-            "lost": sum(token not in last for token in due),
-            "never_read": len(self.acknowledged.keys() - due - shown),
-            "duplicated": len({token for read in self.reads for token in self._repeated(read)}),
+            "lost": len(lost),
+            "never_read": len(self.acknowledged.keys() - due - seen),
+            "duplicated": len(duplicated),
         }
 
-    # ── element by element ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── rules for single elements ────────────────────────────────────────────────────────────────────────────────────
 
     def _find_wrong_answers(self) -> Iterator[Anomaly]:
         """Report elements whose adds gave impossible answers. For the others, record which add inserted them."""
-        known = self._first_witnesses() if self.answers else {}
-        for token in self.answers:
-            calls = [self.inserts[token], *self.repeats.get(token, ())]
-            new = [call for call in calls if self._reports_change(call)]
-            inserts = new or [call for call in calls if self._reports_change(call) is None]
-            if len(new) > 1 or not inserts or known[token].response < inserts[0].invoke:
-                yield self._describe_wrong_answer(known[token], new, self.answers[token])
+        if not self.reporting_adds:
+            return
+        first_proofs = self._find_first_proofs()
+        for token, reporting_add in self.reporting_adds.items():
+            adds = [self.inserts[token], *self.repeats.get(token, ())]
+            claiming = [add for add in adds if self._get_reported_change(add)]
+            silent = [add for add in adds if self._get_reported_change(add) is None]
+            candidates = claiming or silent
+            proof = first_proofs[token]
+            if len(claiming) > 1 or not candidates or proof.response < candidates[0].invoke:
+                yield self._describe_wrong_answer(proof, claiming, reporting_add)
             else:
-                self.inserts[token] = inserts[0]
-                self.repeats[token] = [call for call in calls if call is not inserts[0]]
+                self.inserts[token] = candidates[0]
+                self.repeats[token] = [add for add in adds if add is not candidates[0]]
 
     def _find_unexpected(self) -> Iterator[Anomaly]:
         """Find elements that a read should not show, or not yet, or not twice. Each is reported once."""
-        reported: set[Hashable] = set()
+        reported_unexpected: set[Hashable] = set()
+        reported_duplicates: set[Hashable] = set()
         for read in self.reads:
             checkpoint()
             for token, position in read.positions.items():
                 insert = self.inserts.get(token)
-                element = read.elements[position]
-                if token not in reported and (insert is None or insert.invoke > read.call.response):
-                    reported.add(token)
-                    yield self._describe_unexpected(read.call, element, insert, self.failed.get(token))
-            for token, times in self._repeated(read).items():
-                if (token, 2) not in reported:
-                    reported.add((token, 2))
+                is_unexpected = insert is None or insert.invoke > read.call.response
+                if is_unexpected and token not in reported_unexpected:
+                    reported_unexpected.add(token)
+                    yield self._describe_unexpected(read.call, read.elements[position])
+            for token, times in self._find_duplicates(read).items():
+                if token not in reported_duplicates:
+                    reported_duplicates.add(token)
                     yield self._describe_duplicate(read.call, read.elements[read.positions[token]], times)
 
-    def _repeated(self, read: _IndexedRead) -> dict[Hashable, int]:
-        """Elements that a read shows more often than they can be there, and how often."""
+    def _find_duplicates(self, read: _IndexedRead) -> dict[Hashable, int]:
+        """Find the elements that a read shows more often than they can be there, and how often it shows them."""
         if len(read.positions) == len(read.elements):
             return {}
-        counts = Counter(map(token_of, read.elements)).items()
-        return {token: n for token, n in counts if n > (max(1, self._times_put(token)) if self.ordered else 1)}
+        times_shown = Counter(map(token_of, read.elements))
+        return {token: times for token, times in times_shown.items() if times > 1 and times > self._count_copies(token)}
 
-    def _times_put(self, token: Hashable) -> int:
-        return (token in self.inserts) + len(self.repeats.get(token, ()))
+    def _count_copies(self, token: Hashable) -> int:
+        """Count how often the object can hold an element."""
+        if not self.is_list:
+            return 1
+        if token not in self.inserts:
+            return 0
+        return 1 + len(self.repeats.get(token, ()))
 
     def _find_missing(self) -> Iterator[Anomaly]:
         """Report each element that is missing from a read that had to show it, at the first such read."""
-        known = self._first_witnesses()
         reads = self.reads
-        begun = [read.call.invoke for read in reads]
-        for token, witness in known.items():
+        read_starts = [read.call.invoke for read in reads]
+        for token, proof in self._find_first_proofs().items():
             checkpoint()
-            for position in range(bisect_left(begun, witness.response), len(reads)):
-                if token not in reads[position].positions:
-                    yield self._describe_missing(
-                        token, witness, reads[position].call, lost=token not in reads[-1].positions
-                    )
+            first_later_read = bisect_left(read_starts, proof.response)
+            for index in range(first_later_read, len(reads)):
+                if token not in reads[index].positions:
+                    yield self._describe_missing(token, proof, reads[index].call)
                     break
 
-    def _first_witnesses(self) -> dict[Hashable, Call]:
-        """For each element, the first operation to complete that proves its presence."""
-        known = dict(self.acknowledged)
+    def _find_first_proofs(self) -> dict[Hashable, Call]:
+        """For each element, find the first call to end that proves it present: an acknowledged insert, or a read."""
+        proofs = dict(self.acknowledged)
         for read in self.reads:
             for token in read.positions:
-                if token not in known or read.call.response < known[token].response:
-                    known[token] = read.call
-        return known
+                if token not in proofs or read.call.response < proofs[token].response:
+                    proofs[token] = read.call
+        return proofs
 
-    # ── the order of all operations ───────────────────────────────────────────────────────────────────────────────────
+    # ── the order of all calls ───────────────────────────────────────────────────────────────────────────────────────
 
     def _find_incomparable_reads(self) -> Iterator[Anomaly]:
-        by_size = sorted(self.reads, key=lambda read: len(read.elements) if self.ordered else len(read.positions))
-        for small, large in pairwise(by_size):
+        """Check that each read is a part of the next larger one."""
+        for smaller, larger in pairwise(sorted(self.reads, key=self._measure_read)):
             checkpoint()
-            if not self._is_part(small, large):
+            if not self._is_part(smaller, larger):
                 sentence = (
-                    f"Two reads saw {self.name} in conflicting versions: p{small.call.process} read "
-                    f"{_format_tail(small.elements)}, "
-                    f"p{large.call.process} read {_format_tail(large.elements)}. One should be a part of the other."
+                    f"Two reads saw {self.name} in conflicting versions: p{smaller.call.process} read "
+                    f"{_format_tail(smaller.elements)}, p{larger.call.process} read {_format_tail(larger.elements)}. "
+                    "One should be a part of the other."
                 )
-                yield self._anomaly("incomparable-reads", "grown-reads", (small.call, large.call), sentence)
+                yield self._build_anomaly("incomparable-reads", "grown-reads", (smaller.call, larger.call), sentence)
 
-    def _is_part(self, small: _IndexedRead, large: _IndexedRead) -> bool:
-        if not self.ordered:
-            return small.positions.keys() <= large.positions.keys()
-        return all(token_of(a) == token_of(b) for a, b in zip(small.elements, large.elements, strict=False))
+    def _measure_read(self, read: _IndexedRead) -> int:
+        return len(read.elements) if self.is_list else len(read.positions)
 
-    def _rank_calls(self) -> list[Placed]:
-        """Rank all calls. A read of n elements has rank 2n, and inserts have the odd ranks between.
+    def _is_part(self, smaller: _IndexedRead, larger: _IndexedRead) -> bool:
+        if self.is_list:
+            return all(token_of(a) == token_of(b) for a, b in zip(smaller.elements, larger.elements, strict=False))
+        return smaller.positions.keys() <= larger.positions.keys()
 
-        In a list, the element at position i has rank 2i + 1. In a set, it ranks just below the smallest read with it.
+    def _judge_order(self) -> Ruling:
+        """Rank all calls, and check the ranks against real time. The other rules must have passed.
+
+        A read of n elements has rank 2n, and inserts have the odd ranks in between. For a list that is read as [a] and
+        as [a, b], the ranks are: append a 1, read [a] 2, append b 3, read [a, b] 4, and 5 for appends that no read saw.
         """
-        by_size = sorted(self.reads, key=lambda read: len(read.elements))
-        placed = [Placed(2 * len(read.elements), read.call) for read in self.reads]
-        last = 2 * (len(by_size[-1].elements) if by_size else 0) + 1
-        first: dict[Hashable, int] = {}
-        for read in by_size[-1:] if self.ordered else by_size:
-            for token, position in read.positions.items():
-                first.setdefault(token, 2 * position + 1 if self.ordered else 2 * len(read.elements) - 1)
-        for token, call in self.inserts.items():
-            if (call.ok or token in first or token in self.answers) and not (self.ordered and token in self.repeats):
-                placed.append(Placed(first.get(token, last), call))
-        if self.ordered:
-            return placed + self._rank_repeated_appends(placed, by_size[-1].elements if by_size else (), last)
-        return placed + self._rank_repeated_adds(placed, first, last)
+        ranked = [RankedCall(2 * len(read.elements), read.call) for read in self.reads]
+        if self.is_list:
+            ranked += self._rank_appends(ranked)
+        else:
+            ranked += self._rank_adds(ranked)
+        inversions = [(higher.call, lower.call) for higher, lower in find_inversions(ranked)]
 
-    def _rank_repeated_adds(self, placed: Sequence[Placed], first: dict[Hashable, int], last: int) -> list[Placed]:
-        """Rank each repeated add after the element's insert, and after all calls that ended before it began."""
-        calls = sorted((call for calls in self.repeats.values() for call in calls if call.ok), key=attrgetter("invoke"))
-        repeats = [Placed(first.get(token_of(call.argument), last), call) for call in calls]
-        by_end = sorted((entry.call.response, entry.rank) for entry in (*placed, *repeats)) if repeats else []
-        ends = [end for end, _ in by_end]
-        highest = list(accumulate((rank for _, rank in by_end), max))
+        if inversions and self.is_list and self.repeats:
+            # An inversion proves nothing if it may come from how equal elements were matched with their appends.
+            inversions = [pair for pair in inversions if not any(map(self._has_ambiguous_rank, pair))]
+            if not inversions:
+                return Ruling(inapplicable=f"an element was appended to {self.name} more than once")
+        if inversions:
+            return Ruling(anomalies=[self._describe_inversion(higher, lower) for higher, lower in inversions])
+        if self.reporting_adds:
+            return Ruling(order=self._order_inserting_adds_first(ranked))
+        return Ruling(order=order_by_rank(ranked))
+
+    def _has_ambiguous_rank(self, call: Call) -> bool:
+        return call.f == "read" or token_of(call.argument) in self.repeats
+
+    def _order_inserting_adds_first(self, ranked: Sequence[RankedCall]) -> list[int]:
+        """Like `order_by_rank`, but the add that inserted an element precedes the adds that found it present."""
+
+        def sort_key(entry: RankedCall) -> tuple[int, int, bool, int]:
+            rank, call = entry
+            insert = call if call.f == "read" else self.inserts[token_of(call.argument)]
+            earliest_effect = max(call.invoke, insert.invoke)
+            is_repeat = call is not insert
+            return rank, earliest_effect, is_repeat, call.invoke
+
+        return [entry.call.invoke for entry in sorted(ranked, key=sort_key)]
+
+    def _rank_adds(self, ranked_reads: Sequence[RankedCall]) -> list[RankedCall]:
+        """Rank the adds that happened. An element ranks just below the smallest read that shows it."""
+        rank_of: dict[Hashable, int] = {}
+        for read in sorted(self.reads, key=self._measure_read):
+            rank = 2 * len(read.elements) - 1
+            for token in read.positions:
+                rank_of.setdefault(token, rank)
+        unseen_rank = 2 * len(rank_of) + 1
+
         ranked = []
-        for rank, call in repeats:
-            before = bisect_left(ends, call.invoke)
-            ranked.append(Placed(max(rank, highest[before - 1]) if before else rank, call))
+        for token, add in self.inserts.items():
+            if add.ok or token in rank_of or token in self.reporting_adds:
+                ranked.append(RankedCall(rank_of.get(token, unseen_rank), add))
+
+        repeated_adds = [add for adds in self.repeats.values() for add in adds if add.ok]
+        if not repeated_adds:
+            return ranked
+        repeated_adds.sort(key=attrgetter("invoke"))
+        repeats = [RankedCall(rank_of.get(token_of(add.argument), unseen_rank), add) for add in repeated_adds]
+        return ranked + _postpone_repeated_adds(repeats, others=[*ranked_reads, *ranked])
+
+    def _rank_appends(self, ranked_reads: Sequence[RankedCall]) -> list[RankedCall]:
+        """Rank the appends that happened. The element at position i of the longest read has rank 2i + 1."""
+        longest = max((read.elements for read in self.reads), key=len, default=[])
+        ranks_of: dict[Hashable, list[int]] = {}
+        for position, element in enumerate(longest):
+            ranks_of.setdefault(token_of(element), []).append(2 * position + 1)
+        unseen_rank = 2 * len(longest) + 1
+
+        ranked = []
+        for token, append in self.inserts.items():
+            if token in self.repeats:
+                continue
+            if token in ranks_of:
+                ranked.append(RankedCall(ranks_of[token][0], append))
+            elif append.ok:
+                ranked.append(RankedCall(unseen_rank, append))
+        if self.repeats:
+            ranked += self._match_repeated_appends([*ranked_reads, *ranked], ranks_of, unseen_rank)
         return ranked
 
-    def _rank_repeated_appends(self, placed: Sequence[Placed], longest: Sequence[Any], last: int) -> list[Placed]:
+    def _match_repeated_appends(
+        self, others: Sequence[RankedCall], ranks_of: dict[Hashable, list[int]], unseen_rank: int
+    ) -> list[RankedCall]:
         """Give each of several equal elements of a list to one of the appends that can have put it there.
 
-        The appends with a known rank leave each element a time window, and both of its ends grow along the list. So
-        giving each element the fitting append with the earliest response finds a matching if one exists. Different
-        values are matched independently, so a failure proves nothing.
+        The other calls leave each element a time window, and both of its ends grow along the list. So giving each
+        element the fitting append with the earliest response finds a matching if one exists. Different values are
+        matched independently, so a failure proves nothing.
         """
-        if not self.repeats:
-            return []
-        by_rank = sorted(placed, key=itemgetter(0))
-        ranks = [rank for rank, _ in by_rank]
-        begun = list(accumulate((call.invoke for _, call in by_rank), max, initial=-1))
-        ended = list(accumulate((call.response for _, call in reversed(by_rank)), min, initial=NEVER))[::-1]
-        positions: dict[Hashable, list[int]] = {}
-        for position, element in enumerate(longest):
-            positions.setdefault(token_of(element), []).append(2 * position + 1)
+        by_rank = sorted(others, key=itemgetter(0))
+        ranks = [entry.rank for entry in by_rank]
+        # An append that ranks between by_rank[i - 1] and by_rank[i] takes effect from window_starts[i], the latest
+        # start below it, to window_ends[i], the earliest end above it.
+        window_starts = list(accumulate((entry.call.invoke for entry in by_rank), max, initial=-1))
+        window_ends = list(accumulate((entry.call.response for entry in reversed(by_rank)), min, initial=NEVER))
+        window_ends.reverse()
+
         ranked = []
-        for token, others in self.repeats.items():
-            appends = sorted([self.inserts[token], *others], key=attrgetter("response"))
-            for rank in positions.get(token, ()):
-                at = bisect_left(ranks, rank)
-                fits = (call for call in appends if call.invoke < ended[at] and call.response > begun[at])
-                call = next(fits, appends[0])
-                appends.remove(call)
-                ranked.append(Placed(rank, call))
-            ranked += [Placed(last, call) for call in appends if call.ok]
+        for token, repeats in self.repeats.items():
+            unmatched = sorted([self.inserts[token], *repeats], key=attrgetter("response"))
+            for rank in ranks_of.get(token, ()):
+                index = bisect_left(ranks, rank)
+                start = window_starts[index]
+                end = window_ends[index]
+                fitting = (append for append in unmatched if start < append.response and append.invoke < end)
+                chosen = next(fitting, unmatched[0])
+                unmatched.remove(chosen)
+                ranked.append(RankedCall(rank, chosen))
+            ranked += [RankedCall(unseen_rank, append) for append in unmatched if append.ok]
         return ranked
 
-    # ── in words ─────────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── anomalies ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    @property
-    def name(self) -> str:
-        """The object's name for a sentence, such as "list k3"."""
-        return f"{'list' if self.ordered else 'set'}{format_name(self.key)}"
+    def _build_anomaly(self, name: str, rule: str, calls: Sequence[Call], sentence: str, **values: Any) -> Anomaly:
+        """The culprit is the last read among the calls, or else the last insert. `values` go into the certificate."""
+        invocations = [call.invoke for call in calls]
+        culprit = max(calls, key=lambda call: (call.f == "read", call.invoke))
+        json_values = {field: thawed(value) for field, value in values.items()}
+        return Anomaly(
+            name=name,
+            guarantee=GUARANTEE,
+            sentence=sentence,
+            key=self.key,
+            ops=tuple(sorted(set(invocations))),
+            culprit=culprit.invoke,
+            rule=rule,
+            certificate={"ops": invocations, "ordered": self.is_list, **json_values},
+        )
 
-    def _anomaly(self, name: str, rule: str, ops: Sequence[Call], sentence: str, **more: Any) -> Anomaly:
-        elements = {label: thawed(element) for label, element in more.items()}
-        certificate = {"ops": [call.invoke for call in ops], "ordered": self.ordered, **elements}
-        indices = tuple(sorted({call.invoke for call in ops}))
-        culprit = max(ops, key=lambda call: (call.f == "read", call.invoke)).invoke
-        return Anomaly(name, GUARANTEE, sentence, self.key, indices, culprit, "", rule, certificate)
-
-    def _describe_unexpected(self, read: Call, element: Any, insert: Call | None, failed: Call | None) -> Anomaly:
-        subject = f"p{read.process} read {format_value(element)} in {self.name}"
+    def _describe_unexpected(self, read: Call, element: Any) -> Anomaly:
+        insert = self.inserts.get(token_of(element))
+        failed = self.failed.get(token_of(element))
+        opening = f"p{read.process} read {format_value(element)} in {self.name}"
         if insert is not None:
-            sentence = f"{subject} before p{insert.process} began to put it in."
-            return self._anomaly("read-from-the-future", "grown-early", (insert, read), sentence, element=element)
+            sentence = f"{opening} before p{insert.process} began to put it in."
+            return self._build_anomaly("read-from-the-future", "grown-early", (insert, read), sentence, element=element)
         if failed is not None:
-            sentence = f"{subject}, although p{failed.process} had failed to put it in."
-            return self._anomaly("aborted-read", "grown-garbage", (failed, read), sentence, element=element)
-        sentence = f"{subject}, a value that was never put in."
-        return self._anomaly("garbage-read", "grown-garbage", (read,), sentence, element=element)
+            sentence = f"{opening}, although p{failed.process} had failed to put it in."
+            return self._build_anomaly("aborted-read", "grown-garbage", (failed, read), sentence, element=element)
+        sentence = f"{opening}, a value that was never put in."
+        return self._build_anomaly("garbage-read", "grown-garbage", (read,), sentence, element=element)
 
-    def _describe_wrong_answer(self, witness: Call, new: Sequence[Call], answered: Call) -> Anomaly:
+    def _describe_wrong_answer(self, proof: Call, claiming: Sequence[Call], reporting_add: Call) -> Anomaly:
         """Describe adds whose answers cannot be right.
 
         Args:
-            witness: The operation that first showed the element.
-            new: The adds that changed the set, by their answers.
-            answered: If there are none, an add that did not change it, by its answer.
+            proof: The first call that proved the element present.
+            claiming: The adds that claim to have changed the set.
+            reporting_add: If there are none, an add that claims not to have changed it.
         """
-        element = answered.argument
-        if len(new) > 1:
-            ops = list(new[:2])
+        element = reporting_add.argument
+        if len(claiming) > 1:
+            calls = [claiming[0], claiming[1]]
             sentence = (
                 f"Two adds of {format_value(element)} both reported it as new in {self.name}, which never loses "
                 "elements."
             )
-        elif new:
-            ops = [new[0], witness]
+        elif claiming:
+            calls = [claiming[0], proof]
+            verb = "read" if proof.f == "read" else "added"
             sentence = (
-                f"p{new[0].process}'s add reported {format_value(element)} as new in {self.name}, but "
-                f"p{witness.process} had {'read' if witness.f == 'read' else 'added'} it before."
+                f"p{claiming[0].process}'s add reported {format_value(element)} as new in {self.name}, but "
+                f"p{proof.process} had {verb} it before."
             )
         else:
-            ops = [answered, witness]
+            calls = [reporting_add, proof]
             sentence = (
-                f"p{witness.process} found {format_value(element)} in {self.name}, but every earlier add reported that "
+                f"p{proof.process} found {format_value(element)} in {self.name}, but every earlier add reported that "
                 "it was already there."
             )
-        return self._anomaly("wrong-answer", "grown-told", ops, sentence, element=element)
+        return self._build_anomaly("wrong-answer", "grown-told", calls, sentence, element=element)
 
     def _describe_duplicate(self, read: Call, element: Any, times: int) -> Anomaly:
-        insert = self.inserts.get(token_of(element))
-        put = self._times_put(token_of(element)) if self.ordered else 1
-        shown = f"p{read.process} read {format_value(element)} {format_times(times)} in {self.name}"
-        sentence = f"{shown}, where it can be {format_times(put)} at most."
-        ops = (read,) if insert is None else (insert, read)
-        return maybe_retried(self._anomaly("duplicate-element", "grown-twice", ops, sentence, element=element))
-
-    def _describe_missing(self, token: Hashable, witness: Call, read: Call, lost: bool) -> Anomaly:
-        element = self._element(token, witness)
-        how = "read" if witness.f == "read" else "put"
-        end = "and the last read does not show it either" if lost else "though a later read shows it again"
+        token = token_of(element)
         sentence = (
-            f"p{witness.process} {how} {format_value(element)} {'from' if how == 'read' else 'into'} {self.name}, but "
-            f"p{read.process}'s later read did not find it, {end}."
+            f"p{read.process} read {format_value(element)} {format_times(times)} in {self.name}, where it can be "
+            f"{format_times(self._count_copies(token))} at most."
         )
-        name = "lost-element" if lost else "stale-read"
-        return self._anomaly(name, "grown-missing", (witness, read), sentence, element=element)
+        calls = [self.inserts[token], read] if token in self.inserts else [read]
+        return maybe_retried(self._build_anomaly("duplicate-element", "grown-twice", calls, sentence, element=element))
 
-    def _element(self, token: Hashable, witness: Call) -> Any:
-        if witness.f != "read":
-            return witness.argument
-        return next(element for element in witness.result if token_of(element) == token)
+    def _describe_missing(self, token: Hashable, proof: Call, read: Call) -> Anomaly:
+        if proof.f == "read":
+            element = next(element for element in proof.result if token_of(element) == token)
+            opening = f"p{proof.process} read {format_value(element)} from {self.name}"
+        else:
+            element = proof.argument
+            opening = f"p{proof.process} put {format_value(element)} into {self.name}"
+        if token in self.reads[-1].positions:
+            name = "stale-read"
+            ending = "though a later read shows it again"
+        else:
+            name = "lost-element"
+            ending = "and the last read does not show it either"
+        sentence = f"{opening}, but p{read.process}'s later read did not find it, {ending}."
+        return self._build_anomaly(name, "grown-missing", (proof, read), sentence, element=element)
 
-    def _describe_inversion(self, higher: Call, lower: Call) -> Anomaly:
-        """`higher` was over before `lower` began, yet some read shows `lower` without `higher` before it."""
-        first = token_of(higher.argument)
-        second = token_of(lower.argument)
-        showing = (read for read in self.reads if second in read.positions)
-        read = next(
-            read.call
-            for read in showing
-            if first not in read.positions or (self.ordered and read.positions[first] > read.positions[second])
-        )
+    def _describe_inversion(self, earlier: Call, later: Call) -> Anomaly:
+        """`earlier` ended before `later` began, yet some read shows the later element without the earlier one."""
+        first = token_of(earlier.argument)
+        second = token_of(later.argument)
+
+        def shows_inversion(read: _IndexedRead) -> bool:
+            if second not in read.positions:
+                return False
+            if first not in read.positions:
+                return True
+            return self.is_list and read.positions[first] > read.positions[second]
+
+        read = next(filter(shows_inversion, self.reads)).call
+        where = "before it" if self.is_list else "in it"
         sentence = (
-            f"p{higher.process} put {format_value(higher.argument)} into {self.name} before p{lower.process} began to "
-            f"put in {format_value(lower.argument)}, but p{read.process} read the second without the first "
-            f"{'before it' if self.ordered else 'in it'}."
+            f"p{earlier.process} put {format_value(earlier.argument)} into {self.name} before p{later.process} began "
+            f"to put in {format_value(later.argument)}, but p{read.process} read the second without the first {where}."
         )
-        return self._anomaly("reordered", "grown-order", (higher, lower, read), sentence)
+        return self._build_anomaly("reordered", "grown-order", (earlier, later, read), sentence)
+
+
+def _postpone_repeated_adds(repeats: Sequence[RankedCall], others: Sequence[RankedCall]) -> list[RankedCall]:
+    """Raise the rank of each repeated add to that of all calls that ended before it began.
+
+    A repeated add changes nothing, so it fits anywhere after the insert of its element.
+    """
+    by_end = sorted((entry.call.response, entry.rank) for entry in (*others, *repeats))
+    ends = [end for end, _ in by_end]
+    highest_ranks = list(accumulate((rank for _, rank in by_end), max, initial=0))  # among the first i calls to end
+    postponed = []
+    for rank, add in repeats:
+        ended_count = bisect_left(ends, add.invoke)
+        postponed.append(RankedCall(max(rank, highest_ranks[ended_count]), add))
+    return postponed
 
 
 def _format_tail(elements: Sequence[Any]) -> str:
     """Format a list for a sentence. The last elements of a long one matter most."""
-    if len(elements) <= 8:
+    if len(elements) <= _LISTED_MAX:
         return format_value(elements)
-    return f"[… {len(elements) - 6} more, {format_value(elements[-6:])[1:-1]}]"
+    tail = format_value(elements[-_TAIL_LENGTH:]).removeprefix("[")
+    return f"[… {len(elements) - _TAIL_LENGTH} more, {tail}"

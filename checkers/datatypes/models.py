@@ -1,7 +1,9 @@
-"""Finds models by name, including those of plug-ins.
+"""Finds models by name, and exports what the author of a model needs.
 
-[project.entry-points."splitbrain.models"]
-bounded-queue = "my_package.models:BOUNDED_QUEUE"
+A plug-in registers its model as an entry point:
+
+    [project.entry-points."splitbrain.models"]
+    bounded-queue = "my_package.models:BOUNDED_QUEUE"
 """
 
 from __future__ import annotations
@@ -33,25 +35,25 @@ __all__ = [
     "observation",
 ]
 
-_OURS: Final = ("splitbrain.checkers.datatypes.registers", "splitbrain.checkers.datatypes.collections")
-"""The modules with built-in models. Scanning entry points would take as long as judging a small history."""
+_BUILT_IN_MODULES: Final = ("splitbrain.checkers.datatypes.registers", "splitbrain.checkers.datatypes.collections")
+"""These are imported directly, because scanning entry points takes as long as judging a small history."""
 
 
 def model_names() -> list[str]:
     """The names of all models, sorted."""
-    return sorted(_entries())
+    return sorted(_find_entry_points())
 
 
 def is_model(name: str) -> bool:
     """Whether a model with this name exists."""
-    return name in _own_models() or name in _entries()
+    return name in _load_built_in_models() or name in _find_entry_points()
 
 
 def is_built_in(wanted: Model | str) -> bool:
     """Whether a model, or the model with this name, comes with splitbrain."""
     if isinstance(wanted, str):
-        return wanted in _own_models()
-    return _own_models().get(wanted.name) is wanted
+        return wanted in _load_built_in_models()
+    return _load_built_in_models().get(wanted.name) is wanted
 
 
 def model(name: str) -> Model:
@@ -60,17 +62,21 @@ def model(name: str) -> Model:
     Raises:
         PlanError: There is no such model (the message names the nearest one), or it cannot be loaded.
     """
-    return _own_models().get(name) or _registered(name)
+    return _load_built_in_models().get(name) or _load_plug_in(name)
 
 
 @cache
-def _own_models() -> dict[str, Model]:
-    members = [member for module in _OURS for member in vars(import_module(module)).values()]
-    return {member.name: member for member in members if isinstance(member, Model)}
+def _load_built_in_models() -> dict[str, Model]:
+    models = {}
+    for module in _BUILT_IN_MODULES:
+        for member in vars(import_module(module)).values():
+            if isinstance(member, Model):
+                models[member.name] = member
+    return models
 
 
-def _registered(name: str) -> Model:
-    entry = _entries().get(name)
+def _load_plug_in(name: str) -> Model:
+    entry = _find_entry_points().get(name)
     if entry is None:
         raise PlanError(f"There is no model {name!r}.{nearest(name, model_names())}")
     try:
@@ -83,7 +89,7 @@ def _registered(name: str) -> Model:
 
 
 @cache
-def _entries() -> dict[str, EntryPoint]:
+def _find_entry_points() -> dict[str, EntryPoint]:
     from importlib.metadata import entry_points
 
     return {entry.name: entry for entry in entry_points(group="splitbrain.models")}

@@ -1,18 +1,19 @@
-"""Mutexes, exactly: acquire, release, and acquires that found the lock held. Any client may release.
+"""Decides whether a mutex is linearizable: acquires, releases, and acquires that were refused because it was held.
 
-Acquires and releases take turns, and each kind is interchangeable. So an operation is placed only when it ends. If it
-is not its turn, one operation of the other kind is placed first: the open one that will end first. Waiting costs
-nothing, as everything that could be placed earlier can be placed now. Indeterminate operations end last and so are used
-last. Takes O(n log n).
+Acquires and releases must alternate, and any client may release, so calls of one kind are interchangeable. The
+algorithm is greedy. It places a call only when that call ends. If the lock is in the wrong state for it, it first
+places the open call of the other kind that will end first. Waiting loses nothing, because every call that could be
+placed earlier is still open. Indeterminate calls never end, so they are used last. This takes O(n log n).
 
-If that fails, an interval usually proves it: it contains at least two more operations of one kind than the other kind
-can match (or one more acquire, from the start). Otherwise, all operations up to that point are the witness.
+If a call cannot be placed, an interval usually proves it: at least two more calls of one kind lie within it than calls
+of the other kind overlap it. (One more is enough if the interval includes the start, where the state is known.)
+Otherwise, the witness is the whole history up to that call.
 
     p1: acquire → ok       p2: acquire → ok         and no release was open between the two
 
 An acquire that failed with "held" saw the lock held at some moment. Other failures reveal nothing.
 
-Limits: which client releases is ignored. See `fenced_lock` for locks that know their holder.
+Limits: it does not matter which client releases. See `fenced_lock` for locks that know their holder.
 """
 
 from __future__ import annotations
@@ -23,160 +24,173 @@ from operator import attrgetter
 from typing import Any, Final
 
 from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order, violation
+from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order, build_broken_rule
 from splitbrain.checkers.wording import format_times
 from splitbrain.harness.history.operations import FAIL, NEVER
 
+# The kinds of calls.
 ACQUIRE: Final = 0
 RELEASE: Final = 1
-TRY: Final = 2
+REFUSAL: Final = 2
 SHOWN_MAX: Final = 12
 """The maximum number of operations in a witness. The certificate still counts all of them."""
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one mutex; `initial` is true, or "held", when it is held before the first operation."""
-    kinds: list[int] = []
+    """Judge one mutex; `initial` is true, or "held", if it is held before the first operation."""
     relevant: list[Call] = []
+    kinds: list[int] = []
     for call in calls:
         if call.f not in ("acquire", "release"):
             return None
         if call.status != FAIL:
+            relevant.append(call)
             kinds.append(ACQUIRE if call.f == "acquire" else RELEASE)
-            relevant.append(call)
         elif call.f == "acquire" and call.error == "held":
-            kinds.append(TRY)
             relevant.append(call)
-    held = initial is True or initial == "held"
-    builder = _LazyOrder(relevant, kinds, held)
-    culprit = builder.run()
-    if culprit < 0:
+            kinds.append(REFUSAL)
+
+    starts_held = initial is True or initial == "held"
+    builder = _LazyOrder(relevant, kinds, starts_held)
+    culprit = builder.place_all()
+    if culprit is None:
         return builder.order
-    return _find_unbalanced_interval(relevant, kinds, held, culprit) or _describe_prefix(relevant, culprit)
+    return _find_unbalanced_interval(relevant, culprit, starts_held) or _describe_prefix(relevant, culprit)
 
 
 class _LazyOrder:
-    """Builds `order`, a list of invocations, by placing each operation as late as possible."""
+    """Builds `order`, a list of invocations, by placing each acquire and release as late as possible."""
 
     def __init__(self, calls: Sequence[Call], kinds: Sequence[int], held: bool) -> None:
+        self.order: Order = []
         self._calls = calls
         self._kinds = kinds
         self._held = held
+        self._is_placed = bytearray(len(calls))
+        # For ACQUIRE and for RELEASE, a heap of (response, index) of the calls that have begun.
         self._open: tuple[list[tuple[int, int]], list[tuple[int, int]]] = ([], [])
-        self._tries: list[int] = []
-        self._done = bytearray(len(calls))
-        self.order: Order = []
+        self._waiting_refusals: list[int] = []  # placed as soon as the lock is held
 
-    def run(self) -> int:
-        """Place all operations. Returns the index of the first that cannot be placed, or -1."""
+    def place_all(self) -> Call | None:
+        """Place the calls in the order of their ends. Returns the first that cannot be placed, if any."""
         calls = self._calls
         kinds = self._kinds
-        done = self._done
-        ending = sorted((call.response, index) for index, call in enumerate(calls) if call.response != NEVER)
+        call_count = len(calls)
+        ends = sorted((call.response, index) for index, call in enumerate(calls) if call.response != NEVER)
         begun = 0
-        count = len(calls)
-        for moment, index in ending:
-            while begun < count and calls[begun].invoke < moment:
-                if kinds[begun] != TRY:
+        # Invariant: every call that ended before `now` is placed, and `_held` is the state after `order`.
+        for now, ending in ends:
+            while begun < call_count and calls[begun].invoke < now:
+                if kinds[begun] != REFUSAL:
                     heappush(self._open[kinds[begun]], (calls[begun].response, begun))
                 elif self._held:
                     self._place(begun)
                 else:
-                    self._tries.append(begun)
+                    self._waiting_refusals.append(begun)
                 begun += 1
-            if not done[index] and not self._force(kinds[index]):
-                return index
-        return -1
+            if not self._is_placed[ending] and not self._place_ending_call(kinds[ending]):
+                return calls[ending]
+        return None
 
-    def _force(self, kind: int) -> bool:
-        """Place the operation that ends now, after one of the other kind if necessary."""
+    def _place_ending_call(self, kind: int) -> bool:
+        """Place the call that ends now, after one of the other kind if necessary. Returns whether that worked."""
+        if kind == REFUSAL:
+            return self._toggle()  # the lock is free, or the refusal would be placed already
         needs_held = kind == RELEASE
-        if kind == TRY:
-            return self._toggle()
-        return (self._held == needs_held or self._toggle()) and self._toggle()
+        if self._held != needs_held and not self._toggle():
+            return False
+        return self._toggle()  # picks the ending call, since no open call ends earlier
 
     def _toggle(self) -> bool:
-        """Place the open operation that can change the lock's state and ends first. Returns False if there is none."""
-        waiting = self._open[RELEASE if self._held else ACQUIRE]
-        while waiting:
-            _, index = heappop(waiting)
-            if not self._done[index]:
-                self._place(index)
-                self._held = not self._held
-                if self._held:
-                    for seen in self._tries:
-                        self._place(seen)
-                    self._tries.clear()
-                return True
-        return False
+        """Place the open call that can change the lock's state and ends first. Returns False if there is none."""
+        candidates = self._open[RELEASE if self._held else ACQUIRE]
+        if not candidates:
+            return False
+        _, index = heappop(candidates)
+        self._place(index)
+        self._held = not self._held
+        if self._held:
+            for refusal in self._waiting_refusals:
+                self._place(refusal)
+            self._waiting_refusals.clear()
+        return True
 
     def _place(self, index: int) -> None:
-        self._done[index] = 1
+        self._is_placed[index] = True
         self.order.append(self._calls[index].invoke)
 
 
-def _find_unbalanced_interval(
-    calls: Sequence[Call], kinds: Sequence[int], held: bool, culprit: int
-) -> BrokenRule | None:
-    """Find the shortest interval that ends with the culprit and has too many operations of its kind."""
-    until = calls[culprit].response
-    kind = kinds[culprit]
-    if kind == TRY:
+def _find_unbalanced_interval(calls: Sequence[Call], culprit: Call, starts_held: bool) -> BrokenRule | None:
+    """Find the shortest interval that ends with the culprit and has too many calls of its kind."""
+    if culprit.status == FAIL:
         return None
-    same_kind = [
-        call for call, its_kind in zip(calls, kinds, strict=True) if its_kind == kind and call.response <= until
-    ]
-    others = [call for call, its_kind in zip(calls, kinds, strict=True) if its_kind == 1 - kind and call.invoke < until]
-    others.sort(key=attrgetter("response"))
-    matched = 0
-    for within, call in enumerate(reversed(same_kind), 1):
-        while others and others[-1].response >= call.invoke:
-            others.pop()
-            matched += 1
-        if within >= matched + 2:
-            return _describe_imbalance(calls, kinds, kind, call.invoke, until, matched)
-    if len(same_kind) >= matched + len(others) + (1 if held == (kind == ACQUIRE) else 2):
-        return _describe_imbalance(calls, kinds, kind, -1, until, matched + len(others))
+    until = culprit.response
+    effective = [call for call in calls if call.status != FAIL]
+    same_kind = [call for call in effective if call.f == culprit.f and call.response <= until]
+    opposite = [call for call in effective if call.f != culprit.f and call.invoke < until]
+
+    # Move the start of the interval back, one call at a time. Invariant: `inside` calls of the culprit's kind lie
+    # within the interval, and `overlapping` calls of the opposite kind overlap it.
+    not_overlapping = sorted(opposite, key=attrgetter("response"))
+    overlapping = 0
+    for inside, first in enumerate(reversed(same_kind), 1):
+        while not_overlapping and not_overlapping[-1].response >= first.invoke:
+            not_overlapping.pop()
+            overlapping += 1
+        if inside >= overlapping + 2:
+            return _describe_imbalance(same_kind, opposite, since=first.invoke, until=until)
+
+    # From the start, the kind that has the first turn may be one call ahead.
+    first_turn = "release" if starts_held else "acquire"
+    allowed_lead = 1 if culprit.f == first_turn else 0
+    if len(same_kind) > len(opposite) + allowed_lead:
+        return _describe_imbalance(same_kind, opposite, since=-1, until=until)
     return None
 
 
-def _describe_prefix(calls: Sequence[Call], culprit: int) -> BrokenRule:
-    """Blame all operations up to the culprit's end, and show the last few."""
-    last = calls[culprit]
-    before = [call for call in calls if call.invoke < last.response and call is not last]
-    before.sort(key=lambda call: min(call.response, last.response))
-    if last.status == FAIL:
-        sentence = f"p{last.process} was refused the lock because it was held, but no client can have held it."
-        name = "refused-a-free-lock"
+def _describe_imbalance(same_kind: Sequence[Call], opposite: Sequence[Call], since: int, until: int) -> BrokenRule:
+    """Report the interval from `since` (-1 for the start) to `until`. The calls are already cut off at `until`."""
+    inside = [call for call in same_kind if call.invoke >= since]
+    overlapping = [call for call in opposite if call.response >= since]
+    culprit = max(inside, key=attrgetter("response"))
+    if culprit.f == "acquire":
+        name = "two-holders"
+        verb = "acquired"
+        opposite_verb = "released"
     else:
-        state = "was held" if last.f == "acquire" else "was free"
-        sentence = f"p{last.process} could {last.f} the lock although it {state}."
-        name = "two-holders" if last.f == "acquire" else "released-unheld"
-    return violation(name, "mutex-run", before[-SHOWN_MAX + 1 :], last, sentence, until=last.response)
+        name = "released-unheld"
+        verb = "released"
+        opposite_verb = "acquired"
 
-
-def _describe_imbalance(
-    calls: Sequence[Call], kinds: Sequence[int], kind: int, since: int, until: int, matched: int
-) -> BrokenRule:
-    pairs = list(zip(calls, kinds, strict=True))
-    same_kind = [
-        call for call, its_kind in pairs if its_kind == kind and call.invoke >= since and call.response <= until
-    ]
-    others = [
-        call for call, its_kind in pairs if its_kind == 1 - kind and call.invoke < until and call.response >= since
-    ]
-    last = max(same_kind, key=attrgetter("response"))
-    did, undid = ("acquired", "released") if kind == ACQUIRE else ("released", "acquired")
-    if len(same_kind) == 2 and not matched:
-        who = f"p{same_kind[0].process} and p{same_kind[1].process} both {did} the lock"
-        sentence = f"{who}, and it cannot have been {undid} in between."
+    if len(inside) == 2 and not overlapping:
+        sentence = (
+            f"p{inside[0].process} and p{inside[1].process} both {verb} the lock, and it cannot have been "
+            f"{opposite_verb} in between."
+        )
     else:
         when = "From the start" if since < 0 else f"Between events {since} and {until}"
         sentence = (
-            f"{when} the lock was {did} {format_times(len(same_kind))}, but can have been {undid} "
-            f"{format_times(matched)} at most."
+            f"{when} the lock was {verb} {format_times(len(inside))}, but can have been {opposite_verb} "
+            f"{format_times(len(overlapping))} at most."
         )
-    name = "two-holders" if kind == ACQUIRE else "released-unheld"
-    shown = [*same_kind, *others] if len(same_kind) + len(others) <= SHOWN_MAX else same_kind[-SHOWN_MAX:]
-    certificate = {"f": "acquire" if kind == ACQUIRE else "release", "since": since, "until": until}
-    return violation(name, "mutex-stretch", shown, last, sentence, **certificate)
+    shown = [*inside, *overlapping]
+    if len(shown) > SHOWN_MAX:
+        shown = inside[-SHOWN_MAX:]
+    return build_broken_rule(name, "mutex-stretch", shown, culprit, sentence, f=culprit.f, since=since, until=until)
+
+
+def _describe_prefix(calls: Sequence[Call], culprit: Call) -> BrokenRule:
+    """Blame all calls up to the culprit's end, and show the last few."""
+    if culprit.status == FAIL:
+        name = "refused-a-free-lock"
+        sentence = f"p{culprit.process} was refused the lock because it was held, but no client can have held it."
+    elif culprit.f == "acquire":
+        name = "two-holders"
+        sentence = f"p{culprit.process} could acquire the lock although it was held."
+    else:
+        name = "released-unheld"
+        sentence = f"p{culprit.process} could release the lock although it was free."
+    earlier = [call for call in calls if call.invoke < culprit.response and call is not culprit]
+    earlier.sort(key=lambda call: min(call.response, culprit.response))
+    shown = earlier[-(SHOWN_MAX - 1) :]
+    return build_broken_rule(name, "mutex-run", shown, culprit, sentence, until=culprit.response)

@@ -1,199 +1,234 @@
-"""FIFO queues, exactly, if every element is put in once; with dequeues that found nothing or are indeterminate.
+"""Decides whether a FIFO queue is linearizable, if every element is enqueued once.
 
-An element can leave next if its enqueue and its dequeue can both come first: no enqueue of a remaining element ended
-before its enqueue began, and no dequeue ended before its dequeue began. Two pointers move along the enqueues and the
-dequeues. If both are blocked, by different elements, there is no order, and these two show it:
+The algorithm removes the values one by one, in an order in which they can have left the queue. A value can leave next
+if both of its calls can come first among the remaining values:
+
+    its enqueue began before the first remaining enqueue ended, and
+    its dequeue began before the first remaining dequeue ended.
+
+Removing a value only moves these two limits later, so the choice never matters. If no value can leave, there is no
+legal order, and the two values that set the limits show it:
 
     enqueue 1 → ok, enqueue 2 → ok, dequeue → 2, dequeue → 1          2 overtook 1
 
-An indeterminate dequeue takes an element that no client got if that unblocks the pointer of enqueues, and if the
-dequeue began before the other pointer's limit.
+If the value in the way was never dequeued, an indeterminate dequeue may have taken it, provided that it began in time.
 
-Sorting takes O(n log n), all else O(n). After Lee and Mathur (OOPSLA 2025) and Abdulla et al. (PLDI 2025).
+Sorting takes O(n log n), everything else O(n). After Lee and Mathur (OOPSLA 2025) and Abdulla et al. (PLDI 2025).
 
-Limits: returns None if indeterminate dequeues, elements that no client got, and dequeues that found nothing come
-together, unless the others show a violation by themselves. See also `pool`.
+Limits: the rule may return None for a queue that has indeterminate dequeues, empty dequeues, and values that no client
+got, all at once. `puts_and_takes` explains these terms, and has further limits.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order
-from splitbrain.checkers.datatypes.pool import PutsAndTakes, empty_moments, pool_of
+from splitbrain.checkers.datatypes.puts_and_takes import (
+    EmptyMoment,
+    PutsAndTakes,
+    find_empty_moments,
+    match_puts_and_takes,
+)
 from splitbrain.checkers.wording import format_count, format_value
 from splitbrain.harness.history.operations import NEVER
 
+_BOTH_CALLS: Final = 2
+
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one queue."""
-    pool = None if initial else pool_of(calls, "queue", "enqueue", "dequeue")
-    if not isinstance(pool, PutsAndTakes):
-        return pool
-    moments = empty_moments(pool)
-    kept = pool.kept()
-    if pool.wildcards and pool.empties and kept:
-        return _decide_without_wildcards(pool, moments)
-    if not isinstance(moments, list):
-        return moments
-    exits = _ExitOrder(pool)
-    stuck = exits.build()
-    return stuck if isinstance(stuck, BrokenRule) else _build_order(pool, exits.order, exits.takers, moments)
+    """Judge one queue. The rule applies only if it starts empty."""
+    if initial:
+        return None
+    queue = match_puts_and_takes(calls, "queue", put="enqueue", take="dequeue")
+    if not isinstance(queue, PutsAndTakes):
+        return queue
+    empty_moments = find_empty_moments(queue)
+    if isinstance(empty_moments, BrokenRule):
+        return empty_moments
+    if queue.indeterminate_takes and queue.empty_takes and queue.find_untaken():
+        return _decide_without_indeterminate_takes(queue, empty_moments)
+    if empty_moments is None:
+        return None
+
+    exits = _ExitOrder(queue)
+    return exits.build() or _build_order(queue, exits, empty_moments)
 
 
-def _decide_without_wildcards(pool: PutsAndTakes, moments: Any) -> Decision:
-    """Decide a queue if its indeterminate dequeues are not needed, or do not help."""
-    if isinstance(moments, BrokenRule):
-        return moments
-    rest = pool.without(frozenset(pool.kept()))
-    stuck = _ExitOrder(rest).build()
-    if isinstance(stuck, BrokenRule):
-        return stuck
-    pool.wildcards = []
-    exits = _ExitOrder(pool)
-    if isinstance(moments, list) and exits.build() is None:
-        return _build_order(pool, exits.order, exits.takers, moments)
+def _decide_without_indeterminate_takes(queue: PutsAndTakes, empty_moments: list[EmptyMoment] | None) -> Decision:
+    """Decide a queue if its indeterminate dequeues cannot help, or are not needed. Otherwise return None."""
+    # They cannot help if the values that clients did dequeue have no legal order by themselves.
+    inversion = _ExitOrder(queue.without(queue.find_untaken())).build()
+    if inversion is not None:
+        return inversion
+
+    # They are not needed if there is a legal order in which none of them happened.
+    queue.indeterminate_takes = []
+    exits = _ExitOrder(queue)
+    if empty_moments is not None and exits.build() is None:
+        return _build_order(queue, exits, empty_moments)
     return None
 
 
 class _ExitOrder:
-    """The values in the order in which they leave.
+    """Finds the order in which the values leave the queue.
 
     Attributes:
-        order: The values; those that stay in the queue come last.
-        takers: Value → the indeterminate dequeue that took it.
+        values: The order, once `build` has succeeded. Values that stay in the queue come last.
+        assumed_takes: For some values that no client got, the indeterminate dequeue that is assumed to have taken it.
     """
 
-    def __init__(self, pool: PutsAndTakes) -> None:
-        self.pool = pool
-        self.order: list[int] = []
-        self.takers: dict[int, Call] = {}
-        self._gone = bytearray(len(pool))
-        self._overtaken: list[tuple[int, int]] = []
+    def __init__(self, queue: PutsAndTakes) -> None:
+        self.values: list[int] = []
+        self.assumed_takes: dict[int, Call] = {}
+        self._queue = queue
+        self._has_left = bytearray(len(queue))
+        self._excused_pairs: list[tuple[int, int]] = []  # (overtaken, overtaker) for each assumed take
 
     def build(self) -> BrokenRule | None:
         """Remove the values one by one. Returns a violation if none can leave next."""
-        pool = self.pool
-        gone = self._gone
-        order = self.order
-        taken = [value for value, take in enumerate(pool.takes) if take is not None]
-        by_put = sorted(range(len(pool)), key=pool.put_until.__getitem__)
-        by_take = sorted(taken, key=pool.take_until.__getitem__)
-        begun_take = sorted(taken, key=pool.take_from.__getitem__)
-        put_from = pool.put_from
-        put_until = pool.put_until
-        take_from = pool.take_from
-        take_until = pool.take_until
-        values = len(pool)
+        # The loop below is hot, so it uses only local names.
+        queue = self._queue
+        put_from = queue.put_from
+        put_until = queue.put_until
+        take_from = queue.take_from
+        take_until = queue.take_until
+        has_left = self._has_left
+        exits = self.values
+
+        taken = [value for value, take in enumerate(queue.takes) if take is not None]
+        value_count = len(queue)
         taken_count = len(taken)
-        at_put = at_take = open_puts = open_takes = removed = 0
-        seen = bytearray(values)  # 1: its enqueue may come first; 2: its dequeue may; 3: both
-        while removed < taken_count:
-            while gone[by_put[at_put]]:
-                at_put += 1
-            while gone[by_take[at_take]]:
-                at_take += 1
-            put_limit = put_until[by_put[at_put]]
-            take_limit = take_until[by_take[at_take]]
-            before = len(order)
-            while open_puts < values and put_from[open_puts] <= put_limit:
-                seen[open_puts] += 1
-                if seen[open_puts] == 3:
-                    order.append(open_puts)
-                    gone[open_puts] = 1
-                open_puts += 1
-            while open_takes < taken_count and take_from[begun_take[open_takes]] <= take_limit:
-                value = begun_take[open_takes]
-                seen[value] += 2
-                if seen[value] == 3:
-                    order.append(value)
-                    gone[value] = 1
-                open_takes += 1
-            removed += len(order) - before
-            if len(order) == before and not self._use_wildcard(by_put[at_put], by_take[at_take]):
-                return self._describe_inversion(by_put[at_put], by_take[at_take])
-        order += [value for value in range(values) if not gone[value]]
+
+        # Four cursors move forward through four orders. Values are already numbered by the start of their enqueue.
+        by_put_end = sorted(range(value_count), key=put_until.__getitem__)
+        by_take_end = sorted(taken, key=take_until.__getitem__)
+        by_take_start = sorted(taken, key=take_from.__getitem__)
+        next_put_end = next_take_end = next_put_start = next_take_start = 0
+
+        # Invariant: `ready_calls[value]` counts how many of its two calls began before their limit. The limits only
+        # grow, so a call that is ready stays ready, and a value leaves as soon as both of its calls are.
+        ready_calls = bytearray(value_count)
+        removed_count = 0
+        while removed_count < taken_count:
+            while has_left[by_put_end[next_put_end]]:
+                next_put_end += 1
+            while has_left[by_take_end[next_take_end]]:
+                next_take_end += 1
+            first_in = by_put_end[next_put_end]
+            first_out = by_take_end[next_take_end]
+            put_limit = put_until[first_in]
+            take_limit = take_until[first_out]
+
+            exits_before = len(exits)
+            while next_put_start < value_count and put_from[next_put_start] <= put_limit:
+                value = next_put_start
+                next_put_start += 1
+                ready_calls[value] += 1
+                if ready_calls[value] == _BOTH_CALLS:
+                    exits.append(value)
+                    has_left[value] = True
+            while next_take_start < taken_count and take_from[by_take_start[next_take_start]] <= take_limit:
+                value = by_take_start[next_take_start]
+                next_take_start += 1
+                ready_calls[value] += 1
+                if ready_calls[value] == _BOTH_CALLS:
+                    exits.append(value)
+                    has_left[value] = True
+
+            if len(exits) > exits_before:
+                removed_count += len(exits) - exits_before
+            elif not self._assume_take(first_in, first_out):
+                return self._describe_inversion(first_in, first_out)
+
+        exits += [value for value in range(value_count) if not has_left[value]]
         return None
 
-    def _use_wildcard(self, value: int, other: int) -> bool:
-        """Let an indeterminate dequeue take the value before the other one leaves, if possible."""
-        pool = self.pool
-        used = len(self.takers)
-        if pool.takes[value] is not None or used == len(pool.wildcards):
+    def _assume_take(self, overtaken: int, overtaker: int) -> bool:
+        """Let the next indeterminate dequeue take `overtaken` before `overtaker` leaves. Returns whether it can."""
+        queue = self._queue
+        used_count = len(self.assumed_takes)
+        if queue.takes[overtaken] is not None or used_count == len(queue.indeterminate_takes):
             return False
-        taker = pool.wildcards[used]
-        if taker.invoke > pool.take_until[other]:
+        take = queue.indeterminate_takes[used_count]
+        if take.invoke > queue.take_until[overtaker]:
             return False
-        self.takers[value] = taker
-        self._overtaken.append((value, other))
-        self._gone[value] = 1
-        self.order.append(value)
+        self.assumed_takes[overtaken] = take
+        self._excused_pairs.append((overtaken, overtaker))
+        self._has_left[overtaken] = True
+        self.values.append(overtaken)
         return True
 
-    def _describe_inversion(self, value: int, other: int) -> BrokenRule:
-        """Report that `other` overtook `value`, which blocks both pointers."""
-        pool = self.pool
-        put = pool.puts[value]
-        first = pool.puts[other]
-        take = pool.takes[other]
+    def _describe_inversion(self, overtaken: int, overtaker: int) -> BrokenRule:
+        queue = self._queue
+        put = queue.puts[overtaker]
+        take = queue.takes[overtaker]
         assert take is not None
-        overtaken = format_value(put.argument)
-        taken = format_value(first.argument)
-        start = (
-            f"{overtaken} was in the queue before p{first.process} began to put in {taken}, but p{take.process} took "
-            f"{taken}"
+        older = format_value(queue.puts[overtaken].argument)
+        newer = format_value(put.argument)
+        sentence = (
+            f"{older} was in the queue before p{put.process} began to put in {newer}, but p{take.process} took {newer}"
         )
-        if pool.takes[value] is not None:
-            sentence = f"{start} before any client began to take {overtaken}."
-            return pool.broken("fifo-inversion", [value, other], take, sentence)
-        takers = [call for call in pool.wildcards if call.invoke < take.response]
-        sentence = f"{start}, and {overtaken} never came out."
-        if not takers:
-            return pool.broken("fifo-inversion", [value, other], take, sentence)
-        several = format_count(len(takers), "indeterminate dequeue")
-        sentence += f" Too many elements were overtaken for {several} to have taken them."
-        pairs = [*self._overtaken, (value, other)]
+        if queue.takes[overtaken] is not None:
+            sentence += f" before any client began to take {older}."
+            return queue.blame_values("fifo-inversion", [overtaken, overtaker], take, sentence)
+
+        sentence += f", and {older} never came out."
+        indeterminate = [call for call in queue.indeterminate_takes if call.invoke < take.response]
+        if not indeterminate:
+            return queue.blame_values("fifo-inversion", [overtaken, overtaker], take, sentence)
+
+        # Earlier inversions have used up the indeterminate dequeues, so the witness needs those inversions too.
+        dequeues = format_count(len(indeterminate), "indeterminate dequeue")
+        sentence += f" Too many elements were overtaken for {dequeues} to have taken them."
+        pairs = [*self._excused_pairs, (overtaken, overtaker)]
         values = list(dict.fromkeys(value for pair in pairs for value in pair))
-        return pool.broken("fifo-inversion", values, take, sentence, *takers)
+        return queue.blame_values("fifo-inversion", values, take, sentence, *indeterminate)
 
 
-def _build_order(
-    pool: PutsAndTakes, exits: Sequence[int], takers: dict[int, Call], moments: Sequence[tuple[int, Call]]
-) -> Order:
-    """Build an order of the operations in which the values leave in the given order.
+def _build_order(queue: PutsAndTakes, exit_order: _ExitOrder, empty_moments: Sequence[EmptyMoment]) -> Order:
+    """Interleave enqueues, dequeues and empty dequeues, so that the values leave in the given order.
 
-    The moments at which the queue is empty cut time into pieces. Each value goes into the first piece that its dequeue
-    allows, and within a piece everything happens as early as possible.
+    The moments at which the queue is empty cut time into periods. Each value goes into the first period that its
+    dequeue allows, and within a period everything happens as early as possible.
     """
-    cuts = [moment for moment, _ in moments]
-    piece = [0] * len(pool)
+    cuts = [moment for moment, _ in empty_moments]
+    period_starts = [-1, *cuts]
+    period_of = [0] * len(queue)
+    exits = exit_order.values
     if cuts:
-        piece = [bisect_left(cuts, moment) for moment in pool.take_from]
-        exits = sorted(exits, key=piece.__getitem__)
-    entered = []
-    when = -1
+        period_of = [bisect_left(cuts, moment) for moment in queue.take_from]
+        exits = sorted(exits, key=period_of.__getitem__)
+
+    # Values enter in the order in which they leave. entry_times[i] is the earliest time for exits[i].
+    entry_times = []
+    now = -1
     for value in exits:
-        when = max(when, pool.put_from[value], cuts[piece[value] - 1] if piece[value] else -1)
-        entered.append(when)
+        now = max(now, queue.put_from[value], period_starts[period_of[value]])
+        entry_times.append(now)
+
+    # Invariant: `order` has the dequeues of exits[:position], the enqueues of exits[:next_entry], and the empty
+    # dequeues before `current_period`. All of them took effect by `now`.
     order: Order = []
-    at = 0
-    at_piece = 0
-    when = -1
+    next_entry = 0
+    current_period = 0
+    now = -1
     for position, value in enumerate(exits):
-        its_piece = piece[value]
-        if its_piece > at_piece:
-            order += [call.invoke for _, call in moments[at_piece:its_piece]]
-            when = max(when, cuts[its_piece - 1])
-            at_piece = its_piece
-        taker = pool.takes[value] or takers.get(value)
-        begun = NEVER if taker is None else taker.invoke
-        when = max(when, begun, entered[position])
-        while at < len(exits) and entered[at] <= when and piece[exits[at]] == its_piece:
-            order.append(pool.puts[exits[at]].invoke)
-            at += 1
-        if taker is not None:
-            order.append(taker.invoke)
-    return order + [call.invoke for _, call in moments[at_piece:]]
+        period = period_of[value]
+        if period > current_period:
+            order += [take.invoke for _, take in empty_moments[current_period:period]]
+            now = max(now, period_starts[period])
+            current_period = period
+        take = queue.takes[value] or exit_order.assumed_takes.get(value)
+        take_start = NEVER if take is None else take.invoke
+        now = max(now, take_start, entry_times[position])
+        while next_entry < len(exits) and entry_times[next_entry] <= now and period_of[exits[next_entry]] == period:
+            order.append(queue.puts[exits[next_entry]].invoke)
+            next_entry += 1
+        if take is not None:
+            order.append(take.invoke)
+    order += [take.invoke for _, take in empty_moments[current_period:]]
+    return order

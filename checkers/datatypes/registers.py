@@ -1,7 +1,7 @@
-"""Models of registers, strings by key, and locks.
+"""Models of registers, key-value strings, and locks.
 
-The linearizability checker decides `register`, `cas-register` and `mutex` by faster rules of its own. These models say
-the same, and tests compare the two.
+The linearizability checker decides `register`, `cas-register` and `mutex` by faster rules of its own. These models
+define the same behaviour, and tests compare the two.
 """
 
 from __future__ import annotations
@@ -29,21 +29,27 @@ def _step_register(state: Any, call: Call) -> Any:
         return state if call.result == state else IMPOSSIBLE
     if call.f == "write":
         return call.argument
-    old, new = call.argument[:2]
-    if call.status == FAIL:
-        refused = old != state and (len(call.result) < 3 or call.result[2] == state)
-        return state if refused else IMPOSSIBLE
-    return new if old == state else IMPOSSIBLE
+    expected, new = call.argument[:2]
+    if call.status != FAIL:
+        return new if expected == state else IMPOSSIBLE
+
+    # A refused compare-and-set saw another value than it expected. Its result is () or (expected, new, value seen).
+    if expected == state:
+        return IMPOSSIBLE
+    if len(call.result) >= 3 and call.result[2] != state:
+        return IMPOSSIBLE
+    return state
 
 
 def _interpret_failure(call: Call, header: Header) -> Call | None:
-    """Interpret a failed compare-and-set as the header says."""
+    """Drop failed calls, except for a compare-and-set whose error, according to the header, means a mismatch."""
     if call.status != FAIL:
         return call
     if call.f != "cas" or not header.is_mismatch(call.error):
         return None
-    has_value = isinstance(call.result, tuple) and len(call.result) == 3 and header.fail_cas == "returned"
-    return msgspec.structs.replace(call, result=call.result if has_value else ())
+    reports_value_seen = header.fail_cas == "returned" and isinstance(call.result, tuple) and len(call.result) == 3
+    result = call.result if reports_value_seen else ()
+    return msgspec.structs.replace(call, result=result)
 
 
 def _is_read_only(call: Call) -> bool:
@@ -55,14 +61,14 @@ def _describe_register_call(call: Call) -> str:
         return f"read {format_value(call.result)}"
     if call.f == "write":
         return f"wrote {format_value(call.argument)}"
-    refused = "was refused a change from" if call.status == FAIL else "changed"
-    return f"{refused} {format_value(call.argument[0])} into {format_value(call.argument[1])}"
+    verb = "was refused a change from" if call.status == FAIL else "changed"
+    return f"{verb} {format_value(call.argument[0])} into {format_value(call.argument[1])}"
 
 
 REGISTER: Final = Model(
-    "register",
-    ("read", "write", "cas"),
-    _step_register,
+    name="register",
+    fs=("read", "write", "cas"),
+    step=_step_register,
     initial=lambda value: value,
     is_read_only=_is_read_only,
     interpret=_interpret_failure,
@@ -83,15 +89,20 @@ CAS_REGISTER: Final = replace(
 # ── several registers at a time ──────────────────────────────────────────────────────────────────────────────────────
 
 
+def _list_steps(call: Call) -> Any:
+    """Return the steps (f, name, value) of a transaction; with the values that it read, if it has a result."""
+    return call.argument if call.result is UNKNOWN else call.result
+
+
 def _step_transaction(state: Any, call: Call) -> Any:
-    """State: ((name, value), ...) by name; a name that is not there has never been written, and reads as null."""
-    held = dict(state)
-    for f, name, value in call.argument if call.result is UNKNOWN else call.result:
+    """The state is ((name, value), ...), sorted by name. A register that was never written reads as null."""
+    registers = dict(state)
+    for f, name, value in _list_steps(call):
         if f not in _READS:
-            held[name] = value
-        elif call.result is not UNKNOWN and held.get(name) != value:
+            registers[name] = value
+        elif call.result is not UNKNOWN and registers.get(name) != value:
             return IMPOSSIBLE
-    return tuple(sorted(held.items(), key=lambda item: str(item[0])))
+    return tuple(sorted(registers.items(), key=lambda item: str(item[0])))
 
 
 _UNSEEN: Final = Sentinel("a value that no read has seen")
@@ -99,29 +110,34 @@ _UNSEEN: Final = Sentinel("a value that no read has seen")
 
 def _canonicalize_registers(calls: Sequence[Call]) -> Callable[[Any], Any]:
     """Merge all values of a register that no read returned."""
-    parts = [part for call in calls if call.result is not UNKNOWN for part in call.result]
-    seen = {(name, value) for f, name, value in parts if f in _READS}
-    return lambda state: tuple((name, value if (name, value) in seen else _UNSEEN) for name, value in state)
+    steps = [step for call in calls if call.result is not UNKNOWN for step in call.result]
+    seen = {(name, value) for f, name, value in steps if f in _READS}
+
+    def canonicalize(state: Any) -> Any:
+        return tuple((name, value if (name, value) in seen else _UNSEEN) for name, value in state)
+
+    return canonicalize
 
 
-def _only_reads(call: Call) -> bool:
+def _has_only_reads(call: Call) -> bool:
     return all(f in _READS for f, _, _ in call.argument)
 
 
 def _describe_transaction(call: Call) -> str:
-    parts = call.argument if call.result is UNKNOWN else call.result
-    return " and ".join(
-        f"{'read' if f in _READS else 'wrote'} {name} = {format_value(value)}" for f, name, value in parts
-    )
+    phrases = []
+    for f, name, value in _list_steps(call):
+        verb = "read" if f in _READS else "wrote"
+        phrases.append(f"{verb} {name} = {format_value(value)}")
+    return " and ".join(phrases)
 
 
 MULTI_REGISTER: Final = Model(
-    "multi-register",
-    ("txn",),
-    _step_transaction,
+    name="multi-register",
+    fs=("txn",),
+    step=_step_transaction,
     initial=lambda value: tuple(value or ()),
     key=lambda _: None,
-    is_read_only=_only_reads,
+    is_read_only=_has_only_reads,
     canonicalize=_canonicalize_registers,
     describe_call=_describe_transaction,
     describe_state=lambda state: ", ".join(f"{name} = {format_value(value)}" for name, value in state),
@@ -136,12 +152,14 @@ MULTI_REGISTER: Final = Model(
 
 def _step_kv(state: Any, call: Call) -> Any:
     if call.f == "get":
-        return state if _string(call.result) == state else IMPOSSIBLE
+        return state if _null_to_empty(call.result) == state else IMPOSSIBLE
     if call.f == "delete":
         return ""
     if call.f == "put":
-        return _string(call.argument)
-    return state + call.argument if isinstance(state, str) else IMPOSSIBLE  # nothing can be added to a number
+        return _null_to_empty(call.argument)
+    if not isinstance(state, str):
+        return IMPOSSIBLE  # only a string can be appended to
+    return state + call.argument
 
 
 def _interpret_kv(call: Call, _: Header) -> Call | None:
@@ -150,29 +168,32 @@ def _interpret_kv(call: Call, _: Header) -> Call | None:
     return None if call.status == FAIL else call
 
 
-def _string(value: Any) -> Any:
-    """Treat null as the empty string."""
+def _null_to_empty(value: Any) -> Any:
     return "" if value is None else value
 
 
 def _canonicalize_strings(calls: Sequence[Call]) -> Callable[[Any], Any]:
     """Merge all strings that are not a prefix of any answer, since no get can match them after any append."""
-    answers = {_string(call.result) for call in calls if call.f == "get"}
+    answers = {_null_to_empty(call.result) for call in calls if call.f == "get"}
     strings = (answer for answer in answers if isinstance(answer, str))
     longest = keep_maximal(strings, lambda answer, other: other.startswith(answer))
     if len(longest) > ANSWERS_MAX:
         return lambda state: state
-    unseen = "?" * (1 + max(map(len, longest), default=0))
-    return lambda state: (
-        state if not isinstance(state, str) or any(other.startswith(state) for other in longest) else unseen
-    )
+    unseen = "?" * (1 + max(map(len, longest), default=0))  # longer than every answer, so a prefix of none
+
+    def canonicalize(state: Any) -> Any:
+        if not isinstance(state, str) or any(answer.startswith(state) for answer in longest):
+            return state
+        return unseen
+
+    return canonicalize
 
 
 KV: Final = Model(
-    "kv",
-    ("put", "append", "delete", "get"),
-    _step_kv,
-    initial=_string,
+    name="kv",
+    fs=("put", "append", "delete", "get"),
+    step=_step_kv,
+    initial=_null_to_empty,
     interpret=_interpret_kv,
     is_read_only=lambda call: call.f == "get",
     canonicalize=_canonicalize_strings,
@@ -185,16 +206,16 @@ KV: Final = Model(
 # ── locks ────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _step_mutex(state: Any, call: Call) -> Any:
+def _step_mutex(held: bool, call: Call) -> Any:
     if call.f == "acquire":
-        return IMPOSSIBLE if state else True
-    return False if state else IMPOSSIBLE
+        return IMPOSSIBLE if held else True
+    return False if held else IMPOSSIBLE
 
 
 MUTEX: Final = Model(
-    "mutex",
-    ("acquire", "release"),
-    _step_mutex,
+    name="mutex",
+    fs=("acquire", "release"),
+    step=_step_mutex,
     initial=False,
     describe_state=lambda state: "held" if state else "free",
     summary="a lock: acquire, release",
@@ -203,40 +224,55 @@ MUTEX: Final = Model(
 )
 
 
-_UNKNOWN: Final = "a token that no client received"
+_UNKNOWN_HOLDER: Final = "a token that no client received"
 _REFUSALS: Final = (("acquire", "held"), ("release", "not-holder"))
 """Failures that reveal the state of a lock."""
 
 
 def _step_fenced_lock(state: Any, call: Call) -> Any:
-    """State: (token of the holder or None, greatest token so far); an unknown token cannot be released."""
-    held, greatest = state
+    """The state is (the holder's token or None, the greatest token so far)."""
+    token, greatest = state
+    is_held = token is not None
     if call.status == FAIL:
-        fits = held is not None if call.f == "acquire" else held != call.argument
-        return state if fits else IMPOSSIBLE
+        if call.f == "acquire":
+            return state if is_held else IMPOSSIBLE
+        return state if token != call.argument else IMPOSSIBLE  # the holder's own release is never refused
     if call.f == "release":
-        return (None, greatest) if held == call.argument and held is not None else IMPOSSIBLE
-    if held is not None:
+        if is_held and token == call.argument:
+            return (None, greatest)
+        return IMPOSSIBLE
+
+    if is_held:
         return IMPOSSIBLE
     if call.result is UNKNOWN:
-        return (_UNKNOWN, greatest)
-    return (call.result, call.result) if call.result > greatest else IMPOSSIBLE
+        return (_UNKNOWN_HOLDER, greatest)  # no client knows this token, so the lock is never released
+    if call.result > greatest:
+        return (call.result, call.result)
+    return IMPOSSIBLE
+
+
+def _interpret_lock_failure(call: Call, _: Header) -> Call | None:
+    if call.status == FAIL and (call.f, call.error) not in _REFUSALS:
+        return None
+    return call
 
 
 def _describe_lock(state: Any) -> str:
-    held, _ = state
-    if held is None:
+    token, _ = state
+    if token is None:
         return "free"
-    return "held with an unknown token" if held == _UNKNOWN else f"held with token {format_value(held)}"
+    if token == _UNKNOWN_HOLDER:
+        return "held with an unknown token"
+    return f"held with token {format_value(token)}"
 
 
 FENCED_LOCK: Final = Model(
-    "fenced-lock",
-    ("acquire", "release"),
-    _step_fenced_lock,
+    name="fenced-lock",
+    fs=("acquire", "release"),
+    step=_step_fenced_lock,
     initial=(None, -inf),
     is_read_only=lambda call: call.status == FAIL,
-    interpret=lambda call, _: call if call.status != FAIL or (call.f, call.error) in _REFUSALS else None,
+    interpret=_interpret_lock_failure,
     describe_state=_describe_lock,
     summary="a lock whose acquire returns a growing token, which its release gives back",
     cost="search; O(n log n) with the checker fenced-lock",

@@ -1,17 +1,19 @@
-"""Sets by element, exactly, if every element is added and removed at most once: add, remove, contains.
+"""Decides whether a set with add, remove and contains is linearizable, if each element is added and removed once.
 
-    add x, remove x       true or false says whether the set changed; any other answer reveals nothing
+    add x, remove x       true or false says whether the set changed; any other result reveals nothing
     contains x            true or false
 
-Elements are independent, so each is judged by itself (Horn and Kroening, FORTE 2015). Every operation that shows an
-element inside ends after it was added, and begins before it was removed. Let `seen` be the first such end, and `last`
-the last such beginning. Then a `false` entirely between the two is wrong, and there are few other ways to go wrong:
+Elements are independent, so each is judged by itself (Horn and Kroening, FORTE 2015). An element is present during one
+interval, from its add to its remove. Every call that found it present must touch that interval. So the interval starts
+no later than the first end of such a call, and lasts at least until the last start of one. A call that found the
+element absent is wrong if it lies entirely between these two moments:
 
     add 1 → ok, contains 1 → false                              1 is lost
     contains 1 → true, contains 1 → false, contains 1 → true    1 cannot come back
 
-An indeterminate add happened if its element was seen. An indeterminate remove happened if that explains the answers.
-Takes O(n).
+The other violations are calls that found the element before its add, after its remove, or without any add.
+An indeterminate add happened if its element was seen. An indeterminate remove happened if that explains the results.
+Deciding takes O(n), and sorting the legal order O(n log n).
 
 Limits: elements that are added or removed twice, and removes that may have had nothing to remove, need the search
 unless another element shows a violation.
@@ -22,163 +24,211 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import Any
+from typing import Any, Final
 
 from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, violation
+from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, build_broken_rule
 from splitbrain.checkers.json_values import Truth, changed, denies, token_of
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
 
-_begin = attrgetter("invoke")
-_end = attrgetter("response")
-Moment = tuple[int, int, int]
-"""The sort key of an operation: (event at which it takes effect, tie-breaker within its element, invocation)."""
+_FS: Final = frozenset({"add", "remove", "contains"})
+_START: Final = attrgetter("invoke")
+_END: Final = attrgetter("response")
+
+# The phases of an element's life. They order its calls that take effect at the same event.
+_BEFORE_ADD, _ADD, _PRESENT, _REMOVE, _AFTER_REMOVE = range(5)
+
+Placement = tuple[int, int, int]
+"""The sort key of a call in the legal order: (the event at which it takes effect, phase, invocation)."""
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one set; `initial` is empty or a list of elements that are in it."""
+    """Judge one set. The rule applies only if it starts empty."""
     if initial:
         return None
-    elements: dict[Hashable, _Element] = {}
-    simple = True
+    elements: dict[Hashable, _ElementCalls] = {}
     for call in calls:
-        f = call.f
-        status = call.status
-        if f not in _FS:
+        if call.f not in _FS:
             return None
-        if status == FAIL or (f == "contains" and status == INFO):
+        if call.status == FAIL or (call.status == INFO and call.f == "contains"):
             continue
-        value = token_of(call.argument)
-        element = elements.get(value)
+        token = token_of(call.argument)
+        element = elements.get(token)
         if element is None:
-            element = elements[value] = _Element()
-        if not element.record(call):
-            element.simple = simple = False
-    moments: list[Moment] = []
+            element = elements[token] = _ElementCalls()
+        element.record(call)
+
+    placements: list[Placement] = []
+    needs_search = False
     for element in elements.values():
-        if element.simple:
-            result = element.judge()
-            if isinstance(result, BrokenRule):
-                return result
-            simple = simple and result is not None
-            if result is not None:
-                moments += result
-    moments.sort()
-    return [index for _, _, index in moments] if simple else None
-
-
-_FS = frozenset({"add", "remove", "contains"})
+        outcome = element.judge()
+        if isinstance(outcome, BrokenRule):
+            return outcome
+        if outcome is None:
+            needs_search = True
+        else:
+            placements += outcome
+    if needs_search:
+        return None
+    placements.sort()
+    return [invoke for _, _, invoke in placements]
 
 
 @dataclass(slots=True)
-class _Element:
-    """The operations on one element. `inside` and `outside` observed it without changing it."""
+class _ElementCalls:
+    """The calls on one element.
+
+    Attributes:
+        add, remove: The calls that changed the set, or may have.
+        found_present, found_absent: The calls that observed the element without changing anything.
+        needs_search: Whether the rule does not apply, as after a second add.
+    """
 
     add: Call | None = None
     remove: Call | None = None
-    inside: list[Call] = field(default_factory=list)
-    outside: list[Call] = field(default_factory=list)
-    simple: bool = True
+    found_present: list[Call] = field(default_factory=list)
+    found_absent: list[Call] = field(default_factory=list)
+    needs_search: bool = False
 
-    def record(self, call: Call) -> bool:
-        """Record a call. Returns False if the rules no longer apply, as after a second add."""
-        f = call.f
-        unchanged = call.ok and changed(call.argument, call.result) is False
-        if f == "contains" or unchanged:
+    def record(self, call: Call) -> None:
+        """Classify a call that did not fail."""
+        if call.f == "contains":
             if type(call.result) not in (bool, Truth):
-                return False
-            (self.inside if (f == "add") != call.result else self.outside).append(call)
-            return True
-        if f == "add":
-            first = self.add is None
-            self.add = call
-        else:
-            first = self.remove is None
+                self.needs_search = True
+            elif call.result:
+                self.found_present.append(call)
+            else:
+                self.found_absent.append(call)
+            return
+
+        changed_nothing = call.ok and changed(call.argument, call.result) is False
+        if call.f == "add":
+            if changed_nothing:
+                self.found_present.append(call)
+            elif self.add is None:
+                self.add = call
+            else:
+                self.needs_search = True
+        elif changed_nothing:
+            self.found_absent.append(call)
+        elif self.remove is None:
             self.remove = call
-        return first
+        else:
+            self.needs_search = True
 
-    def judge(self) -> list[Moment] | BrokenRule | None:
-        """Return a moment for each operation, or a violation; None if a remove may have had nothing to remove."""
+    def judge(self) -> list[Placement] | BrokenRule | None:
+        """Return a placement for each call, a violation, or None if the element needs the search."""
+        if self.needs_search:
+            return None
+        add = self.add
         remove = self.remove
-        added = NEVER if self.add is None else self.add.response
-        blind = remove is not None and remove.ok and changed(remove.argument, remove.result) is None
-        blind = blind and remove is not None and remove.invoke < added
-        witnesses = [*self.inside, remove] if remove is not None and remove.ok and not blind else self.inside
-        if self.add is None and witnesses:
-            culprit = min(witnesses, key=_end)
-            return _violation([], culprit, f"{_describe_sighting(culprit)} in the set, although it was never added.")
-        if not witnesses and (self.add is None or self.add.status == INFO):
-            idle = [remove] if blind and remove is not None else []
-            return [(call.invoke, 0, call.invoke) for call in (*self.outside, *idle)]
-        assert self.add is not None
-        result = self._judge_added(self.add, remove)
-        return None if blind and isinstance(result, BrokenRule) else result
 
-    def _judge_added(self, add: Call, remove: Call | None) -> list[Moment] | BrokenRule:
-        """Judge an element that was added, assuming that its remove found it."""
-        witnesses = [*self.inside, remove] if remove is not None and remove.ok else self.inside
-        seen = min([*witnesses, add], key=_end)
-        if seen.response < add.invoke:
-            return _violation([add], seen, f"{_describe_sighting(seen)} in the set before any client began to add it.")
-        last = max([*witnesses, add], key=_begin)
-        absence = self._find_absence(seen, None)
+        # An acknowledged remove proves that the element was there, unless it is *blind*: it does not say whether it
+        # changed the set, and it may have come before the add.
+        sightings = self.found_present
+        blind_removes = []
+        if remove is not None and remove.ok:
+            may_precede_add = add is None or remove.invoke < add.response
+            if may_precede_add and changed(remove.argument, remove.result) is None:
+                blind_removes = [remove]
+            else:
+                sightings = [*sightings, remove]
+
+        if add is None and sightings:
+            culprit = min(sightings, key=_END)
+            return _describe_phantom([], culprit, ", although it was never added")
+        if add is None or (add.status == INFO and not sightings):
+            # The element was never there, so each call can take effect as soon as it begins.
+            return [(call.invoke, _BEFORE_ADD, call.invoke) for call in self.found_absent + blind_removes]
+
+        outcome = self._judge_added(add, remove)
+        if blind_removes and isinstance(outcome, BrokenRule):
+            return None
+        return outcome
+
+    def _judge_added(self, add: Call, remove: Call | None) -> list[Placement] | BrokenRule:
+        """Judge an element that was added, assuming that an acknowledged remove found it."""
+        # Each of these calls shows that the element was present at some moment while the call was open.
+        if remove is not None and remove.ok:
+            proofs = [*self.found_present, remove, add]
+        else:
+            proofs = [*self.found_present, add]
+        first = min(proofs, key=_END)
+        last = max(proofs, key=_START)
+        if first.response < add.invoke:
+            return _describe_phantom([add], first, " before any client began to add it")
+
+        absence = self._find_absence(after=first.response, before=NEVER)
+        if remove is None and absence is not None:
+            return _describe_loss(add, first, absence)
         if remove is None or (remove.status == INFO and absence is None):
-            return self._moments(add, None, seen, last) if absence is None else _describe_loss(add, seen, absence)
+            return self._place_calls(add, None, first, last)
+
+        # The remove happened.
         if remove.response < last.invoke:
-            return _violation([add, remove], last, f"{_describe_sighting(last)} in the set after it had been removed.")
-        last = max(last, remove, key=_begin)
-        between = self._find_absence(seen, last)
-        if between is not None:
-            return _describe_gap(add, remove, seen, last, between)
-        return self._moments(add, remove, seen, last)
+            return _describe_phantom([add, remove], last, " after it had been removed")
+        last = max(last, remove, key=_START)
+        absence = self._find_absence(after=first.response, before=last.invoke)
+        if absence is not None:
+            return _describe_gap(add, remove, first, last, absence)
+        return self._place_calls(add, remove, first, last)
 
-    def _find_absence(self, seen: Call, last: Call | None) -> Call | None:
-        """Find an operation that missed the element between `seen` and `last`, when it must have been present."""
-        limit = NEVER if last is None else last.invoke
-        return next((call for call in self.outside if seen.response < call.invoke and call.response < limit), None)
+    def _find_absence(self, after: int, before: int) -> Call | None:
+        """Find a call that lies entirely between two events and did not find the element."""
+        for call in self.found_absent:
+            if after < call.invoke and call.response < before:
+                return call
+        return None
 
-    def _moments(self, add: Call, remove: Call | None, seen: Call, last: Call) -> list[Moment]:
-        """Place the add as late and the remove as early as possible, and the observers around them."""
-        added = seen.response
-        removed = NEVER if remove is None else max(last.invoke, add.invoke)
-        added = min(added, max(removed, add.invoke))
-        moments = [(added, 1, add.invoke)]
+    def _place_calls(self, add: Call, remove: Call | None, first: Call, last: Call) -> list[Placement]:
+        """Place the add as late and the remove as early as possible, and the other calls around them."""
+        removed_at = NEVER if remove is None else max(last.invoke, add.invoke)
+        added_at = min(first.response, removed_at)
+        placements = [(added_at, _ADD, add.invoke)]
         if remove is not None:
-            removed = max(removed, added)
-            moments.append((removed, 3, remove.invoke))
-        moments += [(max(added, call.invoke), 2, call.invoke) for call in self.inside]
-        for call in self.outside:
-            early = call.invoke <= added
-            moments.append((call.invoke if early else max(removed, call.invoke), 0 if early else 4, call.invoke))
-        return moments
+            placements.append((removed_at, _REMOVE, remove.invoke))
+        placements += [(max(added_at, call.invoke), _PRESENT, call.invoke) for call in self.found_present]
+        for call in self.found_absent:
+            if call.invoke <= added_at:
+                placements.append((call.invoke, _BEFORE_ADD, call.invoke))
+            else:
+                placements.append((max(removed_at, call.invoke), _AFTER_REMOVE, call.invoke))
+        return placements
 
 
-# ── in words ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── violations ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _describe_sighting(call: Call) -> str:
-    did = {"contains": "found", "remove": "removed", "add": "found"}[call.f]
-    return f"p{call.process} {did} {format_value(call.argument)}" + (", which was" if did == "removed" else "")
-
-
-def _violation(ops: Sequence[Call], culprit: Call, sentence: str, name: str = "phantom-element") -> BrokenRule:
+def _blame_element(name: str, ops: Sequence[Call], culprit: Call, sentence: str) -> BrokenRule:
     observers = [call.invoke for call in (*ops, culprit) if call.f == "contains" or denies(call.result)]
-    certificate = {"values": [culprit.argument], "observers": observers}
-    return violation(name, "set-values", ops, culprit, sentence, **certificate)
+    return build_broken_rule(name, "set-values", ops, culprit, sentence, values=[culprit.argument], observers=observers)
 
 
-def _describe_loss(add: Call, seen: Call, outside: Call) -> BrokenRule:
-    since = "its add was acknowledged" if seen is add else f"p{seen.process} had seen it"
-    subject = f"p{outside.process} did not find {format_value(outside.argument)} in the set after {since}"
-    sentence = f"{subject}, although it was never removed."
-    return _violation([add, seen], outside, sentence, "lost-element")
+def _describe_phantom(ops: Sequence[Call], sighting: Call, ending: str) -> BrokenRule:
+    """Report a call that found the element when it cannot have been there. `ending` completes the sentence."""
+    element = format_value(sighting.argument)
+    if sighting.f == "remove":
+        sentence = f"p{sighting.process} removed {element}, which was in the set{ending}."
+    else:
+        sentence = f"p{sighting.process} found {element} in the set{ending}."
+    return _blame_element("phantom-element", ops, sighting, sentence)
 
 
-def _describe_gap(add: Call, remove: Call, seen: Call, last: Call, outside: Call) -> BrokenRule:
+def _describe_loss(add: Call, first: Call, absence: Call) -> BrokenRule:
+    since = "its add was acknowledged" if first is add else f"p{first.process} had seen it"
     sentence = (
-        f"p{outside.process} did not find {format_value(outside.argument)} in the set, but it was there from when "
-        f"p{seen.process} had {'added' if seen is add else 'seen'} it until p{last.process} began to "
-        f"{'remove' if last is remove else 'see'} it."
+        f"p{absence.process} did not find {format_value(absence.argument)} in the set after {since}, although it was "
+        "never removed."
     )
-    return _violation([add, remove, seen, last], outside, sentence, "lost-element")
+    return _blame_element("lost-element", [add, first], absence, sentence)
+
+
+def _describe_gap(add: Call, remove: Call, first: Call, last: Call, absence: Call) -> BrokenRule:
+    first_verb = "added" if first is add else "seen"
+    last_verb = "remove" if last is remove else "see"
+    sentence = (
+        f"p{absence.process} did not find {format_value(absence.argument)} in the set, but it was there from when "
+        f"p{first.process} had {first_verb} it until p{last.process} began to {last_verb} it."
+    )
+    return _blame_element("lost-element", [add, remove, first, last], absence, sentence)

@@ -1,255 +1,321 @@
-"""Stacks, exactly, if every element is pushed once: push, pop, and pops that found nothing.
+"""Decides whether a stack is linearizable, if every element is pushed once.
 
-An element can be the outermost of those that are left if its push and its pop can both happen at moments at which no
-element is certainly inside. Removing it frees more such moments. If all elements can be removed, they have an order,
-built from the outside in (`stack_nesting`). Otherwise the remaining ones have none, and usually two or three show it:
+The algorithm peels the values off from the outside in. A value can be the outermost one, at the bottom of the stack, if
+its push and its pop can both happen at *free* moments, at which no remaining value is certainly inside. Removing the
+value frees more moments. If all values can be removed, `stack_nesting` builds a legal order from these moments.
+Otherwise the remaining values have no legal order, and usually two or three of them show it:
 
     push 1 → ok, push 2 → ok, pop → 1, pop → 2          1 was taken from under 2
 
-Leaving out elements never makes a valid history invalid, so these few are found by bisection. Takes O(n sqrt n), see
-`stack_layers`. After Abdulla et al. (PLDI 2025) and Lee and Mathur (OOPSLA 2025).
+Leaving out values never makes a valid history invalid, so bisection finds these few.
 
-Limits: indeterminate pops need the search, unless they are not needed, or the popped elements show a violation by
-themselves. See also `pool`.
+Peeling takes O(n √n), for tracking the free moments in `stack_spans`. After Abdulla et al. (PLDI 2025) and Lee and
+Mathur (OOPSLA 2025).
+
+Limits: the rule returns None if the verdict may depend on what indeterminate pops took. `puts_and_takes` explains spans
+and empty takes, and has further limits.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import Any, Final
 
 import numpy as np
-from numpy.typing import NDArray
+from numpy.typing import ArrayLike
 
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order
-from splitbrain.checkers.datatypes.pool import PutsAndTakes, empty_moments, pool_of
-from splitbrain.checkers.datatypes.stack_layers import Layers
-from splitbrain.checkers.datatypes.stack_nesting import Nesting
+from splitbrain.checkers.datatypes.puts_and_takes import (
+    EmptyMoment,
+    PutsAndTakes,
+    find_empty_moments,
+    match_puts_and_takes,
+)
+from splitbrain.checkers.datatypes.stack_nesting import POP, PUSH, Nesting
+from splitbrain.checkers.datatypes.stack_spans import SpanCover
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
 
 SHOWN_MAX: Final = 40
 """Minimizing a witness stops after this many values; all remaining candidates are then included."""
+NAMED_MAX: Final = 6
+"""A sentence names at most this many values."""
+
+Peeled = tuple[int, int, int]
+"""(value, a free position for its push, a free position for its pop)."""
+TimedCall = tuple[int, int]
+"""(the event at which a call takes effect, its invocation)."""
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one stack."""
-    pool = None if initial else pool_of(calls, "stack", "push", "pop")
-    if not isinstance(pool, PutsAndTakes):
-        return pool
-    moments = empty_moments(pool)
-    if isinstance(moments, BrokenRule):
-        return moments
-    values = range(len(pool))
-    # A value whose push and pop overlap can come and go at one moment, and constrains nothing.
-    brief = [value for value in values if pool.take_from[value] <= pool.put_until[value]]
-    inside = pool.without(frozenset(brief)) if brief else pool
-    if moments is not None:
-        line = _Positions.of(inside)
-        removed = _peel(line)
-        if len(removed) == len(inside):
-            return _merge_brief_values(pool, brief, _nest(inside, line, removed, moments))
-    kept = frozenset(inside.kept()) if pool.wildcards else frozenset()
-    stuck = inside.without(kept)
-    removed = _peel(_Positions.of(stuck))
-    if len(removed) == len(stuck):
+    """Judge one stack. The rule applies only if it starts empty."""
+    if initial:
         return None
-    return _violation(stuck.without(frozenset(value for value, _, _ in removed)))
+    stack = match_puts_and_takes(calls, "stack", put="push", take="pop")
+    if not isinstance(stack, PutsAndTakes):
+        return stack
+    empty_moments = find_empty_moments(stack)
+    if isinstance(empty_moments, BrokenRule):
+        return empty_moments
+
+    # A value whose push and pop overlap can come and go at one moment, so it constrains nothing.
+    brief_values = [value for value in range(len(stack)) if stack.take_from[value] <= stack.put_until[value]]
+    lasting = stack.without(frozenset(brief_values)) if brief_values else stack
+
+    # Look for a legal order in which no indeterminate pop happened.
+    if empty_moments is not None:
+        timeline = _CompressedTimes(lasting)
+        peeled = _peel(timeline)
+        if len(peeled) == len(lasting):
+            nested = _nest(lasting, timeline, peeled, empty_moments)
+            return _merge_brief_values(stack, brief_values, nested)
+
+    # Look for a violation. Values that an indeterminate pop may have taken cannot be part of it.
+    maybe_gone = lasting.find_untaken() if stack.indeterminate_takes else frozenset()
+    suspects = lasting.without(maybe_gone)
+    peeled = _peel(_CompressedTimes(suspects))
+    if len(peeled) == len(suspects):
+        return None
+    stuck = suspects.without(frozenset(value for value, _, _ in peeled))
+    return _report_stuck_values(stuck)
 
 
-@dataclass(frozen=True)
-class _Positions:
-    """A pool with its event indices compressed to 0 … `length`. Values that stay are popped at `length`.
+class _CompressedTimes:
+    """The times of a stack's calls as *positions*, which number the distinct events from 0.
+
+    NEVER becomes the position `end`, so values that stay in the stack are popped there.
 
     Attributes:
-        events: of the pool, ascending.
-        put_from, put_until, take_from, take_until: as in the pool, as positions.
+        events: int64, shape (end,), ascending: the event at each position. With [4, 7, 9], event 7 has position 1.
+        put_from, put_until, take_from, take_until: As in `PutsAndTakes`, but as positions.
     """
 
-    events: NDArray[np.int64]
-    put_from: list[int]
-    put_until: list[int]
-    take_from: list[int]
-    take_until: list[int]
+    def __init__(self, stack: PutsAndTakes) -> None:
+        # Shape (4, values). Column v holds the four times of value v, such as [4, 7, 9, 12].
+        times = np.array([stack.put_from, stack.put_until, stack.take_from, stack.take_until], dtype=np.int64)
+        empty_take_starts = np.array([take.invoke for take in stack.empty_takes], dtype=np.int64)
+        events = np.sort(np.concatenate([*times, empty_take_starts]))
+        is_distinct = np.diff(events, prepend=-1) > 0
+        self.events = events[is_distinct & (events < NEVER)]
+        self.end = len(self.events)
+        self.put_from: list[int] = self.to_positions(times[0])
+        self.put_until: list[int] = self.to_positions(times[1])
+        self.take_from: list[int] = self.to_positions(times[2])
+        self.take_until: list[int] = self.to_positions(times[3])
 
-    @classmethod
-    def of(cls, pool: PutsAndTakes) -> _Positions:
-        """Number the events."""
-        columns = np.array([pool.put_from, pool.put_until, pool.take_from, pool.take_until], dtype=np.int64)
-        events = np.sort(np.concatenate([*columns, np.array([call.invoke for call in pool.empties], np.int64)]))
-        events = events[(np.diff(events, prepend=-1) > 0) & (events < NEVER)]
-        return cls(events, *(np.searchsorted(events, column).tolist() for column in columns))
-
-    @property
-    def length(self) -> int:
-        """The number of distinct events."""
-        return len(self.events)
-
-    def positions(self, moments: Sequence[int]) -> list[int]:
-        """Moments of the history as positions."""
-        positions: list[int] = np.searchsorted(self.events, np.array(moments, dtype=np.int64)).tolist()
+    def to_positions(self, events: ArrayLike) -> list[int]:
+        """Convert event indices to positions."""
+        positions: list[int] = np.searchsorted(self.events, np.asarray(events, dtype=np.int64)).tolist()
         return positions
 
 
-def _peel(line: _Positions) -> list[tuple[int, int, int]]:
-    """Remove values from the outside in. Returns (value, push position, pop position) for those that are not stuck."""
-    spans = [
-        (until + 1, begun) for until, begun in zip(line.put_until, line.take_from, strict=True) if until + 1 < begun
-    ]
-    layers = Layers(line.length + 1, spans)
-    intervals = _IntervalIndex(line)
-    removed: list[tuple[int, int, int]] = []
-    first: dict[int, int] = {}
-    free = bytearray(line.length + 2)
-    todo = layers.free().tolist()[::-1]
-    for position in todo:
-        free[position] = 1
-    while todo:
+def _peel(timeline: _CompressedTimes) -> list[Peeled]:
+    """Remove values from the outside in, for as long as possible. Returns them in the order of their removal."""
+    # A value covers the positions strictly between the end of its push and the start of its pop.
+    spans = []
+    for put_until, take_from in zip(timeline.put_until, timeline.take_from, strict=True):
+        if put_until + 1 < take_from:
+            spans.append((put_until + 1, take_from))
+    cover = SpanCover(timeline.end + 1, spans)
+    calls = _IntervalIndex(timeline)
+
+    to_visit = cover.list_free()[::-1]  # reversed, so that pop() visits neighbouring positions from left to right
+    is_free = bytearray(timeline.end + 2)  # one spare entry, so that is_free[-1] is false
+    for position in to_visit:
+        is_free[position] = True
+
+    # Invariant: every free position is visited or in `to_visit`. `half_placed` has the remaining values for which one
+    # of the two calls has found a free position, with that position.
+    peeled: list[Peeled] = []
+    half_placed: dict[int, int] = {}
+    while to_visit:
         checkpoint()
-        position = todo.pop()
-        for end in intervals.at(position, not free[position - 1]):
-            value = end >> 1
-            if value not in first:
-                first[value] = position
+        position = to_visit.pop()
+        for call_id in calls.take_containing(position, follows_free=is_free[position - 1]):
+            value = call_id // 2
+            if value not in half_placed:
+                half_placed[value] = position
                 continue
-            other = first.pop(value)
-            removed.append((value, other, position) if end & 1 else (value, position, other))
-            after = line.put_until[value] + 1
-            before = line.take_from[value]
-            if after < before:
-                freed = layers.lift(after, before)
-                for newly in freed:
-                    free[newly] = 1
-                todo += freed[::-1]
-    return removed
+            other_position = half_placed.pop(value)
+            if call_id % 2 == POP:
+                peeled.append((value, other_position, position))
+            else:
+                peeled.append((value, position, other_position))
+
+            span_start = timeline.put_until[value] + 1
+            span_end = timeline.take_from[value]
+            if span_start < span_end:
+                freed = cover.remove(span_start, span_end)
+                for freed_position in freed:
+                    is_free[freed_position] = True
+                to_visit += freed[::-1]
+    return peeled
 
 
 class _IntervalIndex:
-    """Finds the pushes (2 v) and pops (2 v + 1) whose time contains a position; each is returned once.
+    """Finds the calls whose interval contains a position, and returns each call only once.
 
-    Intervals are indexed by their start, and in grids with cells of 2^level positions. An interval goes into the finest
-    grid whose cells are wider than it, so it touches at most two cells.
+    A call's id is 2 * value + PUSH or 2 * value + POP. Calls are indexed by their start, and in grids whose cells are
+    2^level positions wide. An interval goes into the finest grid whose cells are wider than it, so it touches at most
+    two cells. For example, 6–9 has level 2 and is listed in the cells 4–7 and 8–11.
     """
 
-    def __init__(self, line: _Positions) -> None:
-        self._begins: dict[int, list[int]] = {}
-        self._levels: dict[int, dict[int, list[int]]] = {}
-        self._reported = bytearray(2 * len(line.put_from))
-        self._intervals = (line.put_from, line.put_until), (line.take_from, line.take_until)
-        for odd, (begins, ends) in enumerate(self._intervals):
-            for value, (begin, end) in enumerate(zip(begins, ends, strict=True)):
-                name = 2 * value + odd
-                self._begins.setdefault(begin, []).append(name)
-                level = (end - begin).bit_length()
-                cells = self._levels.setdefault(level, {})
-                cells.setdefault(begin >> level, []).append(name)
-                if end >> level != begin >> level:
-                    cells.setdefault(end >> level, []).append(name)
+    def __init__(self, timeline: _CompressedTimes) -> None:
+        self._by_start: dict[int, list[int]] = {}
+        self._grids: dict[int, dict[int, list[int]]] = {}  # level → cell → call ids
+        self._is_taken = bytearray(2 * len(timeline.put_from))
+        self._intervals = {
+            PUSH: (timeline.put_from, timeline.put_until),
+            POP: (timeline.take_from, timeline.take_until),
+        }
+        for kind, (starts, ends) in self._intervals.items():
+            for value, (start, end) in enumerate(zip(starts, ends, strict=True)):
+                call_id = 2 * value + kind
+                self._by_start.setdefault(start, []).append(call_id)
+                level = (end - start).bit_length()
+                cells = self._grids.setdefault(level, {})
+                first_cell = start >> level
+                last_cell = end >> level
+                cells.setdefault(first_cell, []).append(call_id)
+                if last_cell != first_cell:
+                    cells.setdefault(last_cell, []).append(call_id)
 
-    def at(self, position: int, starts_run: bool) -> list[int]:
-        """List new intervals that contain a position. Within a run of positions, only those that start here are new."""
-        reported = self._reported
-        hits = [name for name in self._begins.get(position, ()) if not reported[name]]
-        for name in hits:
-            reported[name] = 1
-        if starts_run:
-            for level, cells in self._levels.items():
-                names = cells.get(position >> level)
-                if names:
-                    hits += self._in_cell(names, position)
-        return hits
+    def take_containing(self, position: int, follows_free: int) -> list[int]:
+        """Remove and return the calls that contain a position.
 
-    def _in_cell(self, names: list[int], position: int) -> list[int]:
-        hits = []
+        Args:
+            follows_free: Whether the position before is free. Then a visit of that one finds all calls that start
+                earlier, and the grids can be skipped.
+        """
+        is_taken = self._is_taken
+        call_ids = [call_id for call_id in self._by_start.get(position, ()) if not is_taken[call_id]]
+        for call_id in call_ids:
+            is_taken[call_id] = True
+        if not follows_free:
+            for level, cells in self._grids.items():
+                cell = cells.get(position >> level)
+                if cell:
+                    call_ids += self._take_from_cell(cell, position)
+        return call_ids
+
+    def _take_from_cell(self, cell: list[int], position: int) -> list[int]:
+        containing = []
         remaining = []
-        for name in names:
-            begins, ends = self._intervals[name & 1]
-            if self._reported[name]:
+        for call_id in cell:
+            if self._is_taken[call_id]:
                 continue
-            if begins[name >> 1] <= position <= ends[name >> 1]:
-                self._reported[name] = 1
-                hits.append(name)
+            value = call_id // 2
+            starts, ends = self._intervals[call_id % 2]
+            if starts[value] <= position <= ends[value]:
+                self._is_taken[call_id] = True
+                containing.append(call_id)
             else:
-                remaining.append(name)
-        names[:] = remaining
-        return hits
+                remaining.append(call_id)
+        cell[:] = remaining
+        return containing
 
 
-def _merge_brief_values(pool: PutsAndTakes, brief: Sequence[int], nested: list[tuple[int, int]]) -> Order:
-    """Add the values that are pushed and popped at one moment, and return the order of all invocations."""
-    extra = [
-        (pool.take_from[value], call.invoke)
-        for value in brief
-        for call in (pool.puts[value], pool.takes[value])
-        if call
-    ]
-    return [invoke for _, invoke in sorted(nested + extra, key=itemgetter(0))]
+# ── a legal order ────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _nest(
-    pool: PutsAndTakes, line: _Positions, removed: Sequence[tuple[int, int, int]], moments: Sequence[tuple[int, Call]]
-) -> list[tuple[int, int]]:
-    """List (moment, invocation) in a properly nested order in which the stack is empty at the given moments."""
-    nesting = Nesting(line.length + 1, line.positions([moment for moment, _ in moments]))
-    for value, push, pop in removed:
-        nesting.put(value, push, pop, line.take_from[value])
-    entries = []
-    events = [*line.events.tolist(), NEVER]
-    for name, position in nesting.sequence():
-        call = moments[-1 - name][1] if name < 0 else (pool.takes if name & 1 else pool.puts)[name >> 1]
+    stack: PutsAndTakes, timeline: _CompressedTimes, peeled: Sequence[Peeled], empty_moments: Sequence[EmptyMoment]
+) -> list[TimedCall]:
+    """List the calls in a properly nested order in which the stack is empty at the given moments."""
+    empty_positions = timeline.to_positions([moment for moment, _ in empty_moments])
+    nesting = Nesting(timeline.end + 1, empty_positions)
+    for value, push, pop in peeled:
+        nesting.add(value, push, pop, timeline.take_from[value])
+
+    event_at = [*timeline.events.tolist(), NEVER]
+    timed_calls = []
+    for entry, position in nesting.list_entries():
+        call: Call | None
+        if entry < 0:
+            _, call = empty_moments[-1 - entry]
+        elif entry % 2 == POP:
+            call = stack.takes[entry // 2]  # None for a value that stays in the stack
+        else:
+            call = stack.puts[entry // 2]
         if call is not None:
-            entries.append((events[position], call.invoke))
-    return entries
+            timed_calls.append((event_at[position], call.invoke))
+    return timed_calls
+
+
+def _merge_brief_values(stack: PutsAndTakes, brief_values: Sequence[int], nested: list[TimedCall]) -> Order:
+    """Add the values that are pushed and popped at one moment, and return the order of all invocations."""
+    timed_calls = list(nested)
+    for value in brief_values:
+        for call in (stack.puts[value], stack.takes[value]):
+            if call is not None:
+                timed_calls.append((stack.take_from[value], call.invoke))
+    timed_calls.sort(key=itemgetter(0))  # stable, so calls at the same moment keep their order
+    return [invoke for _, invoke in timed_calls]
 
 
 # ── a violation ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _violation(stuck: PutsAndTakes) -> BrokenRule:
+def _report_stuck_values(stuck: PutsAndTakes) -> BrokenRule:
     """Reduce values that have no legal order to a few that still have none, and report these."""
 
     def is_invalid(values: Sequence[int]) -> bool:
-        return len(_peel(_Positions.of(stuck.only(values)))) < len(values)
+        peeled = _peel(_CompressedTimes(stuck.only(values)))
+        return len(peeled) < len(values)
 
     values = sorted(_minimize(range(len(stuck)), is_invalid))
-    takes = [take for value in values if (take := stuck.takes[value]) is not None]
-    culprit = max(takes, key=lambda call: call.response)
-    return stuck.broken("lifo-violation", values, culprit, _describe(stuck, values))
+    takes = [stuck.takes[value] for value in values]
+    culprit = max((take for take in takes if take is not None), key=attrgetter("response"))
+    return stuck.blame_values("lifo-violation", values, culprit, _describe_violation(stuck, values))
 
 
 def _minimize(values: Sequence[int], is_invalid: Callable[[Sequence[int]], bool]) -> list[int]:
-    """Find a minimal invalid subset by galloping search. Every superset of an invalid set must be invalid."""
+    """Find a minimal invalid subset. Every superset of an invalid set must be invalid."""
     needed: list[int] = []
     candidates = list(values)
-    while not (needed and is_invalid(needed)):
+    # Invariant: `needed` and `candidates` together are invalid. Each round finds the shortest prefix of the candidates
+    # that keeps this true. The last value of that prefix is needed, and the values after it are not.
+    while not needed or not is_invalid(needed):
         checkpoint()
         if len(needed) == SHOWN_MAX:
             return needed + candidates
+
+        # Double the prefix until it is invalid, then bisect.
         size = 1
-        while size < len(candidates) and not is_invalid([*needed, *candidates[:size]]):
+        while size < len(candidates) and not is_invalid(needed + candidates[:size]):
             size *= 2
-        low, high = size // 2, min(size, len(candidates))  # a prefix of `low` is valid, one of `high` is not
-        while high - low > 1:
-            middle = (low + high) // 2
-            low, high = (low, middle) if is_invalid([*needed, *candidates[:middle]]) else (middle, high)
-        needed.append(candidates[high - 1])
-        candidates = candidates[: high - 1][::-1]
+        valid_size = size // 2
+        invalid_size = min(size, len(candidates))
+        while invalid_size - valid_size > 1:
+            middle = (valid_size + invalid_size) // 2
+            if is_invalid(needed + candidates[:middle]):
+                invalid_size = middle
+            else:
+                valid_size = middle
+
+        *candidates, last = candidates[:invalid_size]
+        needed.append(last)
+        candidates.reverse()  # the other needed values are probably close to this one
     return needed
 
 
-def _describe(pool: PutsAndTakes, values: Sequence[int]) -> str:
-    names = [format_value(pool.puts[value].argument) for value in values]
+def _describe_violation(stack: PutsAndTakes, values: Sequence[int]) -> str:
+    names = {value: format_value(stack.puts[value].argument) for value in values}
     if len(values) == 2:
-        for low, high in (values, values[::-1]):
-            take = pool.takes[low]
-            is_above = pool.put_until[low] < pool.put_from[high]
-            if take and is_above and pool.put_until[high] < take.invoke < take.response < pool.take_from[high]:
-                lower = names[values.index(low)]
-                higher = names[values.index(high)]
-                return f"p{take.process} took {lower} out of the stack while {higher} lay on it."
-    listed = ", ".join(names[:-1][:5]) + (f", {len(names) - 6} more" if len(names) > 6 else "")
-    return f"No order of what was done with {listed} and {names[-1]} is last in, first out."
+        for lower, upper in (values, values[::-1]):
+            take = stack.takes[lower]
+            if take is None:
+                continue
+            lies_on_top = stack.put_until[lower] < stack.put_from[upper]
+            is_inside_during_take = stack.put_until[upper] < take.invoke and take.response < stack.take_from[upper]
+            if lies_on_top and is_inside_during_take:
+                return f"p{take.process} took {names[lower]} out of the stack while {names[upper]} lay on it."
+
+    *others, last = names.values()
+    listed = ", ".join(others[: NAMED_MAX - 1])
+    if len(names) > NAMED_MAX:
+        listed += f", {len(names) - NAMED_MAX} more"
+    return f"No order of what was done with {listed} and {last} is last in, first out."

@@ -1,13 +1,16 @@
-"""Builds an order of pushes and pops from the outside in, for `stack`.
+"""Builds a properly nested order of pushes and pops from the outside in, for `stack`.
 
-Each element gets a moment for its push and one for its pop. An element that is added later lies between two neighboring
-moments, or between two entries at the same moment, and never across one, so everything stays properly nested. The
-preceding moment is found in a two-level bit set.
+The order is a linked list of entries, each with a moment. A new value's push and pop are inserted side by side, between
+two neighbouring entries. They never enclose an older entry, so the order stays properly nested:
 
-    >>> order = Nesting(10, [])
-    >>> order.put(0, 1, 9, 9); order.put(1, 3, 5, 4)
-    >>> order.sequence()
+    >>> nesting = Nesting(10, [])
+    >>> nesting.add(0, push=1, pop=9, pop_from=9)
+    >>> nesting.add(1, push=3, pop=5, pop_from=4)
+    >>> nesting.list_entries()      # push 0 at 1, push 1 at 3, pop 1 at 5, pop 0 at 9
     [(0, 1), (2, 3), (3, 5), (1, 9)]
+
+To insert a value, one must find the latest moment in use before its pop begins. A two-level bit set does that with a
+few operations on integers.
 """
 
 from __future__ import annotations
@@ -15,87 +18,90 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-_BITS: Final = 10
-_WORD: Final = 1 << _BITS
+PUSH: Final = 0
+POP: Final = 1
+
+_WORD_BITS: Final = 1024
+_HEAD: Final = 0
+"""The node before the first entry."""
+_NONE: Final = -1
 
 
 class Nesting:
-    """A linked list of pushes and pops at moments from 0 to `length`. The stack is empty at the sorted moments `fixed`.
+    """Pushes and pops at moments from 0 to `length`. The stack is empty at the ascending `empty_moments`.
 
-    An entry is 2v for the push of value v, 2v + 1 for its pop, and -1 - i for the ith fixed moment.
+    An entry is 2 * value + PUSH, 2 * value + POP, or -1 - i for the ith empty moment.
     """
 
-    def __init__(self, length: int, fixed: Sequence[int]) -> None:
-        self._words = [0] * ((length >> _BITS) + 1)
-        self._summary = 0
-        self._last: dict[int, int] = {}
-        self._names = [0]
-        self._moments = [-1]
-        self._next = [-1]
-        self._end = length
-        after = 0
-        for number, moment in enumerate(fixed):
-            after = self._insert(after, -1 - number, moment)
-            self._mark_last(moment, after)
+    def __init__(self, length: int, empty_moments: Sequence[int]) -> None:
+        self._length = length
+        # The linked list, as parallel lists that are indexed by node.
+        self._entries = [0]
+        self._moments = [_NONE]
+        self._next = [_NONE]
+        self._last_node_at: dict[int, int] = {}  # by moment
+        # The moments in use: one bit for each in `_words`, and one bit in `_used_words` for each word that is not 0.
+        self._words = [0] * (length // _WORD_BITS + 1)
+        self._used_words = 0
 
-    def put(self, value: int, push: int, pop: int, pop_from: int) -> None:
-        """Insert a value.
+        node = _HEAD
+        for index, moment in enumerate(empty_moments):
+            node = self._insert_after(node, -1 - index, moment)
+            self._set_last_node(moment, node)
 
-        Args:
-            value: Its number.
-            push: A moment at which it can be pushed.
-            pop: A moment at which it can be popped.
-            pop_from: When its pop begins.
+    def add(self, value: int, push: int, pop: int, pop_from: int) -> None:
+        """Insert a value after all entries whose moment is before `pop_from`, the start of its pop.
+
+        `push` and `pop` are moments at which its calls can happen. They are moved into the gap between the neighbours.
         """
-        before = self._before(pop_from)
-        node = self._last[before] if before >= 0 else 0
-        following = self._next[node]
-        limit = self._moments[following] if following >= 0 else self._end
-        pop = min(max(pop, before), limit)
-        push = min(max(push, before), limit, pop)
-        node = self._insert(node, 2 * value, push)
-        if push == before or push not in self._last:
-            self._mark_last(push, node)
-        inside = node
-        node = self._insert(node, 2 * value + 1, pop)
-        if pop == before or self._last.get(pop, inside) == inside:
-            self._mark_last(pop, node)
+        gap_start = self._find_moment_before(pop_from)
+        previous = _HEAD if gap_start == _NONE else self._last_node_at[gap_start]
+        following = self._next[previous]
+        gap_end = self._length if following == _NONE else self._moments[following]
+        pop = min(max(pop, gap_start), gap_end)
+        push = min(max(push, gap_start), pop)
 
-    def sequence(self) -> list[tuple[int, int]]:
+        # A new node is the last one at its moment, unless that moment is the end of the gap and has older entries.
+        push_node = self._insert_after(previous, 2 * value + PUSH, push)
+        if push == gap_start or push not in self._last_node_at:
+            self._set_last_node(push, push_node)
+        pop_node = self._insert_after(push_node, 2 * value + POP, pop)
+        if pop == gap_start or self._last_node_at.get(pop, push_node) == push_node:
+            self._set_last_node(pop, pop_node)
+
+    def list_entries(self) -> list[tuple[int, int]]:
         """List (entry, moment) in order."""
         entries = []
-        node = self._next[0]
-        while node >= 0:
-            entries.append((self._names[node], self._moments[node]))
+        node = self._next[_HEAD]
+        while node != _NONE:
+            entries.append((self._entries[node], self._moments[node]))
             node = self._next[node]
         return entries
 
-    def _insert(self, after: int, name: int, moment: int) -> int:
-        node = len(self._names)
-        self._names.append(name)
+    def _insert_after(self, previous: int, entry: int, moment: int) -> int:
+        node = len(self._entries)
+        self._entries.append(entry)
         self._moments.append(moment)
-        self._next.append(self._next[after])
-        self._next[after] = node
+        self._next.append(self._next[previous])
+        self._next[previous] = node
         return node
 
-    def _mark_last(self, moment: int, node: int) -> None:
-        """Record the last node of a moment, after which later entries at that moment are inserted."""
-        self._last[moment] = node
-        word = moment >> _BITS
-        self._words[word] |= 1 << (moment & (_WORD - 1))
-        self._summary |= 1 << word
+    def _set_last_node(self, moment: int, node: int) -> None:
+        self._last_node_at[moment] = node
+        word = moment // _WORD_BITS
+        self._words[word] |= 1 << (moment % _WORD_BITS)
+        self._used_words |= 1 << word
 
-    def _before(self, moment: int) -> int:
-        """The greatest moment in use below this one, or -1."""
+    def _find_moment_before(self, moment: int) -> int:
+        """Find the latest moment in use before this one, or _NONE."""
         if moment <= 0:
-            return -1
-        moment -= 1
-        word = moment >> _BITS
-        low = self._words[word] & ((2 << (moment & (_WORD - 1))) - 1)
-        if not low:
-            lower = self._summary & ((1 << word) - 1)
-            if not lower:
-                return -1
-            word = lower.bit_length() - 1
-            low = self._words[word]
-        return (word << _BITS) + low.bit_length() - 1
+            return _NONE
+        word, bit = divmod(moment - 1, _WORD_BITS)
+        earlier_bits = self._words[word] & ((2 << bit) - 1)  # bits 0 … bit
+        if not earlier_bits:
+            earlier_words = self._used_words & ((1 << word) - 1)
+            if not earlier_words:
+                return _NONE
+            word = earlier_words.bit_length() - 1
+            earlier_bits = self._words[word]
+        return word * _WORD_BITS + earlier_bits.bit_length() - 1

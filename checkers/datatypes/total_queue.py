@@ -1,20 +1,25 @@
-"""Total queue: every acknowledged element comes out once, and nothing else does. The order does not matter.
+"""Checks that every acknowledged element comes out of a queue once, and nothing else does. The order does not matter.
+
+This is the total-queue test of Jepsen, with real time taken into account. It has three rules:
 
     queue-invented   an element came out that no client can have put in before
     queue-twice      an element came out more often than it can have been put in
     queue-lost       an element was acknowledged, a later dequeue found the queue empty, and no client got it
 
-An indeterminate dequeue may have removed one element. So elements are certainly lost only if more are missing than such
-dequeues had begun by then. Only an empty queue shows a loss, so a run ends with dequeues until every queue is empty. If
-elements are missing and the queue was not seen empty afterwards, the answer is "unknown". A dequeue found it empty if
-it returned null or failed with "empty". An element that came out although its enqueue was indeterminate is "recovered".
+Only an empty queue shows a loss, so a run ends with dequeues until every queue is empty. If elements are missing and
+the queue was not seen empty afterwards, the answer is "unknown".
+
+An indeterminate dequeue may have removed one element. So each missing element has a *deadline*, the end of the next
+dequeue that found the queue empty, and needs an indeterminate dequeue of its own that began before then. Matching them
+by earliest deadline first is optimal, and takes O(n log n).
 
     enqueue 5 → ok; dequeue → empty                            5 is lost
     enqueue 5 → ok; dequeue → timeout; dequeue → empty         the indeterminate dequeue may have got 5
 
-Exact for elements that are put in once. Others are decided in favor of the queue.
+An element that came out although its enqueue was indeterminate counts as "recovered".
 
-Limits: an "empty" while an element was inside that came out later is not reported here, but by linearizability.
+Limits: the rules are exact for elements that are put in once; others are decided in favor of the queue. If the queue
+was found empty while it held an element that came out later, only the linearizability checker reports that.
 """
 
 from __future__ import annotations
@@ -22,10 +27,11 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.total_queue import verify_total_queue
-from splitbrain.checkers.datatypes.calls import Call, by_key, first_anomalies, first_to_end
+from splitbrain.checkers.datatypes.calls import Call, by_key, find_earliest_ends, first_anomalies
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_count, format_name, format_times, format_value, maybe_retried
@@ -40,7 +46,7 @@ GUARANTEE: Final = "total-queue"
 
 @dataclass(frozen=True)
 class TotalQueue:
-    """Nothing lost, nothing twice, nothing invented."""
+    """Checks that queues lose nothing, deliver nothing twice, and invent nothing."""
 
     info = CheckerInfo(
         name="total-queue",
@@ -52,179 +58,237 @@ class TotalQueue:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge every queue."""
+        name = self.info.name
         if DRAIN in history.operations.fs:
-            reason = "the history has drains; harness.history.drains makes dequeues of them."
-            return Verdict(self.info.name, "unknown", "Drains must be expanded into dequeues first.", reason=reason)
+            return Verdict(
+                checker=name,
+                answer="unknown",
+                summary="Drains must be expanded into dequeues first.",
+                reason="the history has drains; harness.history.drains makes dequeues of them.",
+            )
+
         keys = by_key(history, frozenset({"enqueue", "dequeue"}))
         anomalies: list[Anomaly] = []
         undecided = "" if keys else "no operation is an enqueue or a dequeue."
         totals = {"lost": 0, "duplicates": 0, "invented": 0, "recovered": 0}
-        certificate = []
+        matchings = []
         for calls in keys.values():
             if budget.spent():
                 undecided = "the time ran out"
                 break
-            queue = _Queue(calls)
-            anomalies += queue.anomalies(totals)
-            undecided = undecided or queue.undrained()
-            certificate.append({"key": queue.key, "doubtful": queue.match_indeterminate()})
+            queue = _QueueCalls(calls)
+            anomalies += queue.find_anomalies(totals)
+            undecided = undecided or queue.explain_undrained()
+            matchings.append({"key": queue.key, "doubtful": queue.match_indeterminate()})
+
         acknowledged = sum(call.ok and call.f == "enqueue" for calls in keys.values() for call in calls)
         counts = {"anomalies": len(anomalies), "keys": len(keys), "acknowledged_elements": acknowledged, **totals}
         if anomalies:
-            damage = {
-                "lost": f"{totals['lost']:,} of {acknowledged:,} acknowledged elements were lost",
-                "duplicates": f"{totals['duplicates']:,} came out again",
-                "invented": f"{totals['invented']:,} were never put in",
-            }
-            summary = f"{'; '.join(text for kind, text in damage.items() if totals[kind])}."
-            return Verdict(self.info.name, "invalid", summary, first_anomalies(anomalies), counts)
+            return Verdict(
+                checker=name,
+                answer="invalid",
+                summary=_summarize_damage(totals, acknowledged),
+                anomalies=first_anomalies(anomalies),
+                counts=counts,
+            )
         if undecided:
             summary = "Not every queue was seen empty at the end."
-            return Verdict(self.info.name, "unknown", summary, counts=counts, reason=undecided)
+            return Verdict(checker=name, answer="unknown", summary=summary, counts=counts, reason=undecided)
         summary = f"All of {acknowledged:,} acknowledged elements came out, or may have, and none twice."
-        return Verdict(self.info.name, "valid", summary, counts=counts, certificate={"keys": certificate})
+        return Verdict(checker=name, answer="valid", summary=summary, counts=counts, certificate={"keys": matchings})
 
 
-def found_empty(call: Call) -> bool:
-    """Whether a dequeue found nothing: it failed with "empty", or returned null."""
-    return call.result is None if call.status == OK else call.refused("empty")
+def _summarize_damage(totals: dict[str, int], acknowledged: int) -> str:
+    damage = []
+    if totals["lost"]:
+        damage.append(f"{totals['lost']:,} of {acknowledged:,} acknowledged elements were lost")
+    if totals["duplicates"]:
+        damage.append(f"{totals['duplicates']:,} came out again")
+    if totals["invented"]:
+        damage.append(f"{totals['invented']:,} were never put in")
+    return "; ".join(damage) + "."
+
+
+def _found_empty(dequeue: Call) -> bool:
+    """Whether a dequeue returned null, or failed with "empty"."""
+    if dequeue.status == OK:
+        return dequeue.result is None
+    return dequeue.refused("empty")
 
 
 @dataclass(frozen=True)
-class _Missing:
-    """An acknowledged element that no client got, and a later dequeue that found nothing, if there is one."""
+class _MissingElement:
+    """An acknowledged element that no client got, and the first later dequeue that found the queue empty."""
 
     enqueue: Call
-    empty: Call | None
+    empty_dequeue: Call
 
     @property
     def deadline(self) -> int:
         """The event by which a client must have begun to take it."""
-        return self.empty.response if self.empty is not None else NEVER
+        return self.empty_dequeue.response
 
 
-class _Queue:
-    """One queue.
+class _QueueCalls:
+    """The calls on one queue, and the rules for them.
 
     Attributes:
         enqueues_of: For each element, the enqueues that may have happened.
         dequeues_of: For each element, the dequeues that returned it.
-        missing: The elements that no client received, by deadline.
-        indeterminate: The indeterminate dequeues, in order of invocation.
+        indeterminate_starts: The invocations of the indeterminate dequeues, ascending.
+        missing: The elements that no client got although the queue was seen empty afterwards, by deadline.
+        undrained_count: The number of elements that no client got, and that may still be in the queue.
     """
 
     def __init__(self, calls: Sequence[Call]) -> None:
         self.key = calls[0].key
         self.enqueues_of: dict[Hashable, list[Call]] = {}
         self.dequeues_of: dict[Hashable, list[Call]] = {}
-        self.indeterminate = [call for call in calls if call.f == "dequeue" and call.indeterminate]
-        empties: list[Call] = []
+        self.indeterminate_starts: list[int] = []
+        empty_dequeues: list[Call] = []
         for call in calls:
             if call.f == "enqueue":
                 if call.status != FAIL:
                     self.enqueues_of.setdefault(token_of(call.argument), []).append(call)
-            elif found_empty(call):
-                empties.append(call)
+            elif _found_empty(call):
+                empty_dequeues.append(call)
             elif call.status == OK:
                 self.dequeues_of.setdefault(token_of(call.result), []).append(call)
-        begun = [call.invoke for call in empties]
-        next_empty = [*first_to_end(empties), None]
-        self.missing: list[_Missing] = []
-        for element, enqueues in self.enqueues_of.items():
-            if len(enqueues) > (taken := len(self.dequeues_of.get(element, ()))):
-                # Of equal elements, assume that those with the earliest deadlines came out.
-                copies = [_Missing(call, next_empty[bisect_left(begun, call.response)]) for call in enqueues if call.ok]
-                copies.sort(key=lambda item: item.deadline, reverse=True)
-                self.missing += copies[: max(0, len(copies) - taken)]
-        self.missing.sort(key=lambda item: item.deadline)
+            elif call.indeterminate:
+                self.indeterminate_starts.append(call.invoke)
 
-    def anomalies(self, totals: dict[str, int]) -> list[Anomaly]:
+        self.missing: list[_MissingElement] = []
+        self.undrained_count = 0
+        self._collect_missing(empty_dequeues)
+
+    def _collect_missing(self, empty_dequeues: Sequence[Call]) -> None:
+        empty_starts = [call.invoke for call in empty_dequeues]
+        first_empty_from = find_earliest_ends(empty_dequeues)
+        for element, enqueues in self.enqueues_of.items():
+            taken_count = len(self.dequeues_of.get(element, ()))
+            if taken_count >= len(enqueues):
+                continue
+            acknowledged = [call for call in enqueues if call.ok]
+            missing_count = max(0, len(acknowledged) - taken_count)
+            with_deadline = []
+            for enqueue in acknowledged:
+                next_empty = bisect_left(empty_starts, enqueue.response)
+                if next_empty < len(empty_dequeues):
+                    with_deadline.append(_MissingElement(enqueue=enqueue, empty_dequeue=first_empty_from[next_empty]))
+
+            # Of equal elements, assume that those with the earliest deadlines came out. So the missing ones are first
+            # those without a deadline, and then those with the latest.
+            undrained_count = min(missing_count, len(acknowledged) - len(with_deadline))
+            self.undrained_count += undrained_count
+            with_deadline.sort(key=attrgetter("deadline"), reverse=True)
+            self.missing += with_deadline[: missing_count - undrained_count]
+        self.missing.sort(key=attrgetter("deadline"))
+
+    def find_anomalies(self, totals: dict[str, int]) -> list[Anomaly]:
         """List the anomalies, and add their numbers to `totals`."""
         anomalies = []
         for element, dequeues in self.dequeues_of.items():
             enqueues = self.enqueues_of.get(element, [])
-            begun = min((call.invoke for call in enqueues), default=NEVER)
-            early = [call for call in dequeues if call.response < begun]
-            anomalies += [self._describe_invented(call, enqueues) for call in early]
-            totals["invented"] += len(early)
-            acknowledged = sum(call.ok for call in enqueues)
-            totals["recovered"] += min(len(dequeues), len(enqueues)) - min(len(dequeues), acknowledged)
+            first_start = enqueues[0].invoke if enqueues else NEVER
+            for dequeue in dequeues:
+                if dequeue.response < first_start:
+                    totals["invented"] += 1
+                    anomalies.append(self._describe_invented(dequeue, enqueues))
+
+            explained_count = min(len(dequeues), len(enqueues))
+            acknowledged_count = sum(call.ok for call in enqueues)
+            totals["recovered"] += max(0, explained_count - acknowledged_count)
             if enqueues and len(dequeues) > len(enqueues):
                 totals["duplicates"] += len(dequeues) - len(enqueues)
                 anomalies.append(self._describe_duplicate(enqueues, dequeues))
-        lost = self._count_lost()
-        totals["lost"] += lost
-        if lost:
-            anomalies += self._report_losses(lost)
-        return anomalies
+
+        totals["lost"] += self._count_lost()
+        return anomalies + self._find_losses()
+
+    def _count_takers(self, element: _MissingElement) -> int:
+        """Count the indeterminate dequeues that began early enough to take an element."""
+        return bisect_left(self.indeterminate_starts, element.deadline)
 
     def _count_lost(self) -> int:
-        """Count the elements that are certainly lost: more than indeterminate dequeues had begun by some deadline."""
-        begun = [call.invoke for call in self.indeterminate]
-        deadlines = [item.deadline for item in self.missing if item.empty is not None]
-        return max([0, *(n - bisect_left(begun, deadline) for n, deadline in enumerate(deadlines, 1))])
+        """Count the elements that are certainly lost: the largest shortage of takers at any deadline."""
+        lost = 0
+        for due_count, element in enumerate(self.missing, 1):
+            lost = max(lost, due_count - self._count_takers(element))
+        return lost
 
-    def _report_losses(self, lost: int) -> list[Anomaly]:
-        """Build an anomaly for each element that no dequeue can have taken, else one for several elements."""
-        begun = [call.invoke for call in self.indeterminate]
-        known = [item for item in self.missing if item.empty is not None]
-        certain = [item for item in known if not bisect_left(begun, item.deadline)]
-        if certain:
-            return [self._describe_loss([item], 0) for item in certain]
-        for number, item in enumerate(known, 1):
-            takers = bisect_left(begun, item.deadline)
-            if number > takers:
-                return [self._describe_loss(known[number - takers - 1 : number], takers)]
-        raise AssertionError(f"{lost} elements are lost, but none is found")
+    def _find_losses(self) -> list[Anomaly]:
+        """Report each element that no dequeue can have taken, or else the first group with too few takers."""
+        without_takers = [element for element in self.missing if self._count_takers(element) == 0]
+        if without_takers:
+            return [self._describe_loss([element], taker_count=0) for element in without_takers]
+        for due_count, element in enumerate(self.missing, 1):
+            taker_count = self._count_takers(element)
+            if due_count > taker_count:
+                group = self.missing[due_count - taker_count - 1 : due_count]
+                return [self._describe_loss(group, taker_count)]
+        return []
 
     def match_indeterminate(self) -> list[list[int]]:
-        """List pairs [enqueue, indeterminate dequeue] that explain the missing elements."""
-        known = [item for item in self.missing if item.empty is not None]
-        return [[item.enqueue.invoke, call.invoke] for item, call in zip(known, self.indeterminate, strict=False)]
+        """List the pairs [enqueue, indeterminate dequeue] that explain the missing elements, as invocations."""
+        pairs = zip(self.missing, self.indeterminate_starts, strict=False)
+        return [[element.enqueue.invoke, dequeue] for element, dequeue in pairs]
 
-    def undrained(self) -> str:
+    def explain_undrained(self) -> str:
         """Say why it is unknown whether an element is lost, or return ""."""
-        unknown = sum(item.empty is None for item in self.missing)
-        if not unknown:
+        if not self.undrained_count:
             return ""
-        elements = "element" if unknown == 1 else "elements"
-        return f"{unknown:,} {elements} never left queue{format_name(self.key)}, which was not seen empty afterwards."
+        elements = format_count(self.undrained_count, "element")
+        return f"{elements} never left queue{format_name(self.key)}, which was not seen empty afterwards."
 
-    # ── in words ─────────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── anomalies ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _anomaly(self, name: str, rule: str, ops: Sequence[Call], sentence: str, **more: Any) -> Anomaly:
-        indices = tuple(sorted({call.invoke for call in ops}))
-        return Anomaly(name, GUARANTEE, sentence, self.key, indices, ops[-1].invoke, "", rule, more)
+    def _build_anomaly(self, name: str, rule: str, calls: Sequence[Call], sentence: str, **certificate: Any) -> Anomaly:
+        """The last of the calls is the culprit."""
+        return Anomaly(
+            name=name,
+            guarantee=GUARANTEE,
+            sentence=sentence,
+            key=self.key,
+            ops=tuple(sorted({call.invoke for call in calls})),
+            culprit=calls[-1].invoke,
+            rule=rule,
+            certificate=certificate,
+        )
 
     def _describe_invented(self, dequeue: Call, enqueues: Sequence[Call]) -> Anomaly:
         why = "before any client began to put it in" if enqueues else "but it was never put in"
         sentence = f"p{dequeue.process} got {format_value(dequeue.result)} out of queue{format_name(self.key)}, {why}."
-        return self._anomaly("invented-element", "queue-invented", (dequeue,), sentence, dequeue=dequeue.invoke)
+        return self._build_anomaly("invented-element", "queue-invented", [dequeue], sentence, dequeue=dequeue.invoke)
 
     def _describe_duplicate(self, enqueues: Sequence[Call], dequeues: Sequence[Call]) -> Anomaly:
-        shown = dequeues[: len(enqueues) + 1]
-        who = " and ".join(str(call.process) for call in shown[-2:])
+        shown = dequeues[: len(enqueues) + 1]  # one too many is enough
+        first, second = shown[-2:]
         sentence = (
-            f"Processes {who} both got {format_value(shown[-1].result)} out of queue{format_name(self.key)}, "
-            f"into which it was put {format_times(len(enqueues))} at most."
+            f"Processes {first.process} and {second.process} both got {format_value(second.result)} out of "
+            f"queue{format_name(self.key)}, into which it was put {format_times(len(enqueues))} at most."
         )
-        indices = [call.invoke for call in shown]
-        return maybe_retried(
-            self._anomaly("duplicate-element", "queue-twice", (*enqueues, *shown), sentence, dequeues=indices)
-        )
+        invocations = [call.invoke for call in shown]
+        calls = [*enqueues, *shown]
+        anomaly = self._build_anomaly("duplicate-element", "queue-twice", calls, sentence, dequeues=invocations)
+        return maybe_retried(anomaly)
 
-    def _describe_loss(self, items: Sequence[_Missing], takers: int) -> Anomaly:
-        last = items[-1]
-        assert last.empty is not None
-        several = len(items) > 1
-        kind = f"{len(items)} elements" if several else f"element {format_value(last.enqueue.argument)}"
-        them = "some of them" if takers else "them" if several else "it"
-        enough = f", and {format_count(takers, 'indeterminate dequeue')} cannot have got all of them" if takers else ""
-        sentence = (
-            f"Queue{format_name(self.key)} acknowledged {kind} and lost {them}: p{last.empty.process} found the queue "
-            f"empty, and no client ever received {'them' if several else 'it'}{enough}."
-        )
-        ops = (*(item.enqueue for item in items), *(item.empty for item in items if item.empty), last.empty)
-        pairs = [[item.enqueue.invoke, item.empty.invoke] for item in items if item.empty]
-        return self._anomaly("lost-element", "queue-lost", ops, sentence, pairs=pairs)
+    def _describe_loss(self, elements: Sequence[_MissingElement], taker_count: int) -> Anomaly:
+        """Report that these elements, one more than there are takers, cannot all have been taken."""
+        last = elements[-1]
+        queue = f"Queue{format_name(self.key)}"
+        found_empty = f"p{last.empty_dequeue.process} found the queue empty"
+        if taker_count == 0:
+            sentence = (
+                f"{queue} acknowledged element {format_value(last.enqueue.argument)} and lost it: {found_empty}, and "
+                "no client ever received it."
+            )
+        else:
+            takers = format_count(taker_count, "indeterminate dequeue")
+            sentence = (
+                f"{queue} acknowledged {len(elements)} elements and lost some of them: {found_empty}, and "
+                f"no client ever received them, and {takers} cannot have got all of them."
+            )
+        enqueues = [element.enqueue for element in elements]
+        empty_dequeues = [element.empty_dequeue for element in elements]
+        pairs = [[element.enqueue.invoke, element.empty_dequeue.invoke] for element in elements]
+        return self._build_anomaly("lost-element", "queue-lost", enqueues + empty_dequeues, sentence, pairs=pairs)

@@ -1,8 +1,8 @@
-"""Unique IDs: no ID is issued twice.
+"""Checks that no ID is issued twice, like the unique ids test of Jepsen.
 
     generate → 7, generate → 7          7 was issued twice
 
-IDs are compared as JSON, across all keys. Only acknowledged operations count. Takes O(n).
+IDs are compared as JSON, across all keys, in one pass over the history. Only acknowledged operations count.
 """
 
 from __future__ import annotations
@@ -34,13 +34,16 @@ KINDS: Final = (
     ),
 )
 
+REPEATS_SHOWN: Final = 3
+"""An anomaly shows the first call that got an ID, and at most this many that got it again."""
+
 
 @dataclass(frozen=True)
 class UniqueIds:
-    """No id is given out twice.
+    """Checks that no ID is issued twice.
 
     Attributes:
-        f: the function that gives out ids.
+        f: The function that issues IDs.
     """
 
     info = CheckerInfo(
@@ -56,34 +59,41 @@ class UniqueIds:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge all ids."""
-        first: dict[Hashable, Call] = {}
-        repeats: dict[Hashable, list[Call]] = {}
-        requests = issued = 0
+        first_call_of: dict[Hashable, Call] = {}
+        repeats_of: dict[Hashable, list[Call]] = {}
+        requested = 0
+        issued = 0
         for call in calls_of(history):
-            requests += call.f == self.f
-            if call.f == self.f and call.ok:
-                issued += 1
-                token = token_of(call.result)
-                if first.setdefault(token, call) is not call:
-                    repeats.setdefault(token, []).append(call)
+            if call.f != self.f:
+                continue
+            requested += 1
+            if not call.ok:
+                continue
+            issued += 1
+            token = token_of(call.result)
+            if token in first_call_of:
+                repeats_of.setdefault(token, []).append(call)
+            else:
+                first_call_of[token] = call
+
         anomalies = []
-        for token, others in repeats.items():
+        for token, repeats in repeats_of.items():
             checkpoint()
-            owner = first[token]
-            times = format_times(len(others) + 1)
-            sentence = f"ID {format_value(owner.result)} was issued {times}: {_name_receivers(owner, others[0])}."
-            ops = [owner, *others[:3]]
-            anomalies.append(finding("duplicate-id", "unique-ids", ops, others[0], sentence, f=self.f))
-        counts = {"asked": requests, "acknowledged": issued, "duplicated_ids": len(repeats)}
+            first = first_call_of[token]
+            second = repeats[0]
+            times = format_times(1 + len(repeats))
+            sentence = f"ID {format_value(first.result)} was issued {times}: {_name_receivers(first, second)}."
+            calls = [first, *repeats[:REPEATS_SHOWN]]
+            anomalies.append(finding("duplicate-id", "unique-ids", calls, second, sentence, f=self.f))
+
+        counts = {"asked": requested, "acknowledged": issued, "duplicated_ids": len(repeats_of)}
+        summary = f"All of {issued:,} IDs are different."
         undecided = "" if issued else f"no operation {self.f} was acknowledged"
-        return verdict_of(
-            self.info.name, anomalies, counts, f"All of {issued:,} IDs are different.", undecided, f=self.f
-        )
+        return verdict_of(self.info.name, anomalies, counts, summary, undecided, f=self.f)
 
 
 def _name_receivers(first: Call, second: Call) -> str:
-    """Keys that differ say what the ids were for, such as two Nodes of Kubernetes."""
+    """If the keys differ, name them too: they say what the ID was for, such as two Kubernetes nodes."""
     if first.key == second.key:
         return f"to p{first.process}, then to p{second.process}"
     return (

@@ -1,0 +1,307 @@
+"""What the rules for queues and stacks share: matching each take with the put of its element.
+
+This works if every element is put in once. Elements that are put in twice, and null as an element, need the search.
+Three kinds of calls have no partner:
+
+    an indeterminate put whose element was never taken     need not have happened, and is dropped
+    an indeterminate take                                  may have got any element that no client got
+    an *empty take*                                        found nothing: it returned null, or failed with "empty"
+
+An element is certainly inside from the end of its put to the start of its take. That interval is its *span*:
+
+    put  |-----|
+    take                  |-----|
+    span       |==========|
+
+An empty take needs one moment outside all spans, and has no other effect. If each has such a moment, the object is
+linearizable exactly if it is so without the empty takes (Abdulla et al., PLDI 2025; Lee and Mathur, OOPSLA 2025).
+Matching takes O(n), and finding these moments O(n log n).
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass, field
+from operator import itemgetter
+from typing import Final
+
+from splitbrain.checkers.datatypes.calls import Call
+from splitbrain.checkers.datatypes.decision import BrokenRule, build_broken_rule
+from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.wording import format_value
+from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
+
+SHOWN_MAX: Final = 20
+"""The witness of a false empty take shows at most this many values. The certificate has all of them."""
+NAMED_MAX: Final = 4
+"""Its sentence names at most this many."""
+
+Span = tuple[int, int, int]
+"""(start, end, value): the value is certainly inside between these two events."""
+EmptyMoment = tuple[int, Call]
+"""(event, take): the empty take can have taken effect at this event."""
+
+
+@dataclass
+class PutsAndTakes:
+    """The values of a queue or stack, as parallel lists. A *value* is an index into them, in order of the puts.
+
+    For "put a" at events 0–1, "put b" at 2–5, and "take → a" at 3–4:
+
+        value   put_from   put_until   take_from   take_until
+        0 (a)   0          1           3           4
+        1 (b)   2          5           NEVER       NEVER
+
+    Attributes:
+        noun: "queue" or "stack".
+        puts, takes: The calls that put each value in and took it out; None if no client is known to have taken it.
+        put_from, put_until, take_from, take_until: The events between which each call can have taken effect. These are
+            narrower than the calls if the two overlap, since the put must come first.
+        empty_takes, indeterminate_takes: In order of invocation.
+    """
+
+    noun: str
+    puts: list[Call] = field(default_factory=list)
+    takes: list[Call | None] = field(default_factory=list)
+    put_from: list[int] = field(default_factory=list)
+    put_until: list[int] = field(default_factory=list)
+    take_from: list[int] = field(default_factory=list)
+    take_until: list[int] = field(default_factory=list)
+    empty_takes: list[Call] = field(default_factory=list)
+    indeterminate_takes: list[Call] = field(default_factory=list)
+
+    def __len__(self) -> int:
+        return len(self.puts)
+
+    def list_spans(self, without: frozenset[int] = frozenset()) -> list[Span]:
+        """List the spans that are not empty, sorted by start."""
+        spans = zip(self.put_until, self.take_from, range(len(self)), strict=True)
+        return sorted((start, end, value) for start, end, value in spans if start < end and value not in without)
+
+    def find_untaken(self) -> frozenset[int]:
+        """Find the values that no client is known to have taken."""
+        return frozenset(value for value, take in enumerate(self.takes) if take is None)
+
+    def only(self, values: Sequence[int]) -> PutsAndTakes:
+        """Keep only these values, renumbered from 0, and drop the indeterminate takes."""
+        return PutsAndTakes(
+            noun=self.noun,
+            puts=[self.puts[value] for value in values],
+            takes=[self.takes[value] for value in values],
+            put_from=[self.put_from[value] for value in values],
+            put_until=[self.put_until[value] for value in values],
+            take_from=[self.take_from[value] for value in values],
+            take_until=[self.take_until[value] for value in values],
+            empty_takes=self.empty_takes,
+        )
+
+    def without(self, values: frozenset[int]) -> PutsAndTakes:
+        """Like `only`, but keep all other values."""
+        return self.only([value for value in range(len(self)) if value not in values])
+
+    def list_calls(self, values: Sequence[int]) -> list[Call | None]:
+        """List the puts and takes of these values."""
+        puts = [self.puts[value] for value in values]
+        takes = [self.takes[value] for value in values]
+        return [*puts, *takes]
+
+    def blame_values(self, name: str, values: Sequence[int], culprit: Call, sentence: str, *others: Call) -> BrokenRule:
+        """Report that the calls on these values have no legal order. The witness also shows the calls `others`."""
+        elements = [self.puts[value].argument for value in values]
+        calls = [*self.list_calls(values), *others]
+        return build_broken_rule(name, f"{self.noun}-values", calls, culprit, sentence, values=elements, observers=[])
+
+
+def match_puts_and_takes(calls: Sequence[Call], noun: str, put: str, take: str) -> PutsAndTakes | BrokenRule | None:
+    """Collect the calls on a queue or stack by value.
+
+    Args:
+        calls: All calls on the object, in order of invocation.
+        noun: "queue" or "stack", for sentences and rules.
+        put, take: The names of the two functions.
+
+    Returns:
+        The values; a violation if one was taken twice, too early, or without being put in; or None if the rules do not
+        apply.
+    """
+    puts: list[Call] = []
+    put_index_of: dict[Hashable, int] = {}
+    takes: list[Call] = []
+    empty_takes: list[Call] = []
+    indeterminate_takes: list[Call] = []
+    for call in calls:
+        status = call.status
+        if call.f == put:
+            if status == FAIL:
+                continue
+            token = token_of(call.argument)
+            if token is None or token in put_index_of:
+                return None
+            put_index_of[token] = len(puts)
+            puts.append(call)
+        elif call.f != take:
+            return None
+        elif status == OK and call.result is not None:
+            takes.append(call)
+        elif status == INFO:
+            indeterminate_takes.append(call)
+        elif status == OK or call.error == "empty":
+            empty_takes.append(call)
+
+    take_of_put: list[Call | None] = [None] * len(puts)
+    for call in takes:
+        index = put_index_of.get(token_of(call.result))
+        if index is None:
+            failed_puts = [other for other in calls if other.f == put and other.status == FAIL]
+            return _describe_invented(noun, call, failed_puts)
+        earlier_take = take_of_put[index]
+        if earlier_take is not None:
+            return _describe_duplicate(noun, puts[index], earlier_take, call)
+        if call.response < puts[index].invoke:
+            return _describe_early_take(noun, puts[index], call)
+        take_of_put[index] = call
+
+    matched = PutsAndTakes(noun=noun, empty_takes=empty_takes, indeterminate_takes=indeterminate_takes)
+    _add_values(matched, puts, take_of_put)
+    return matched
+
+
+def _add_values(matched: PutsAndTakes, puts: Sequence[Call], takes: Sequence[Call | None]) -> None:
+    """Add a value for each put, except for indeterminate puts whose element was never taken."""
+    for put, take in zip(puts, takes, strict=True):
+        if take is None and put.status == INFO:
+            continue
+        put_until = put.response
+        take_from = NEVER
+        take_until = NEVER
+        if take is not None:
+            take_from = take.invoke
+            take_until = take.response
+            # The put takes effect before the take. In this hot loop, `if` is faster than min() and max().
+            if put_until > take_until:
+                put_until = take_until
+            if take_from < put.invoke:
+                take_from = put.invoke
+        matched.puts.append(put)
+        matched.takes.append(take)
+        matched.put_from.append(put.invoke)
+        matched.put_until.append(put_until)
+        matched.take_from.append(take_from)
+        matched.take_until.append(take_until)
+
+
+def find_empty_moments(matched: PutsAndTakes) -> list[EmptyMoment] | BrokenRule | None:
+    """Find a moment outside all spans for every empty take.
+
+    Returns:
+        The moments in ascending order; a violation if a take has no such moment; or None if the only values in the way
+        may have gone to an indeterminate take.
+    """
+    if not matched.empty_takes:
+        return []
+    outcome = _place_outside_spans(matched.empty_takes, matched.list_spans())
+    if not isinstance(outcome, Call):
+        return sorted(outcome, key=itemgetter(0))
+
+    # A take is blocked. If an indeterminate take had begun by its end, the untaken values may be gone: ignore them.
+    maybe_gone: frozenset[int] = frozenset()
+    if any(take.invoke < outcome.response for take in matched.indeterminate_takes):
+        maybe_gone = matched.find_untaken()
+    spans = matched.list_spans(without=maybe_gone)
+    outcome = _place_outside_spans(matched.empty_takes, spans)
+    if not isinstance(outcome, Call):
+        return None
+    return _describe_false_empty(matched, outcome, _find_cover(outcome, spans))
+
+
+def _place_outside_spans(empty_takes: Sequence[Call], spans: Sequence[Span]) -> list[EmptyMoment] | Call:
+    """Return the earliest moment outside all spans for each take, or the first take that has none."""
+    # Merge overlapping spans into disjoint intervals, during which the object is certainly not empty.
+    starts: list[int] = []
+    ends: list[int] = []
+    for start, end, _ in spans:
+        if ends and start < ends[-1]:
+            ends[-1] = max(ends[-1], end)
+        else:
+            starts.append(start)
+            ends.append(end)
+
+    moments = []
+    for take in empty_takes:
+        moment = take.invoke
+        previous = bisect_left(starts, take.invoke) - 1  # the last interval that starts before the take
+        if previous >= 0:
+            moment = max(moment, ends[previous])
+        if moment > take.response:
+            return take
+        moments.append((moment, take))
+    return moments
+
+
+def _find_cover(call: Call, spans: Sequence[Span]) -> list[int]:
+    """Find the fewest values whose spans together cover a call. Such values must exist."""
+    cover: list[int] = []
+    covered_until = call.invoke
+    next_span = 0
+    furthest = (-1, -1)  # (end, value)
+    # Greedy: of all spans that start within the covered part, take the one that reaches furthest.
+    while covered_until <= call.response:
+        while next_span < len(spans):
+            start, end, value = spans[next_span]
+            if start >= covered_until:
+                break
+            furthest = max(furthest, (end, value))
+            next_span += 1
+        covered_until, value = furthest
+        cover.append(value)
+    return cover
+
+
+# ── violations ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _describe_false_empty(matched: PutsAndTakes, take: Call, cover: Sequence[int]) -> BrokenRule:
+    elements = [matched.puts[value].argument for value in cover]
+    contents = ", then ".join(map(format_value, elements[:NAMED_MAX]))
+    if len(cover) > NAMED_MAX:
+        contents += f" and {len(cover) - NAMED_MAX} more in turn"
+    sentence = f"p{take.process} found the {matched.noun} empty, although it held {contents} all the time."
+    if len(cover) > SHOWN_MAX:
+        cover = [*cover[: SHOWN_MAX - 1], cover[-1]]
+    rule = f"{matched.noun}-covered"
+    calls = matched.list_calls(cover)
+    return build_broken_rule("false-empty", rule, calls, take, sentence, values=elements, observer=take.invoke)
+
+
+def _describe_invented(noun: str, take: Call, failed_puts: Sequence[Call]) -> BrokenRule:
+    token = token_of(take.result)
+    failed_put = next((put for put in failed_puts if token_of(put.argument) == token), None)
+    if failed_put is None:
+        name = "invented-element"
+        why = "a value that was never put in"
+    else:
+        name = "aborted-element"
+        why = f"although p{failed_put.process} had failed to put it in"
+    sentence = f"p{take.process} took {format_value(take.result)} out of the {noun}, {why}."
+    return build_broken_rule(name, f"{noun}-values", [failed_put], take, sentence, values=[take.result], observers=[])
+
+
+def _describe_duplicate(noun: str, put: Call, first: Call, second: Call) -> BrokenRule:
+    sentence = (
+        f"p{first.process} and p{second.process} both took {format_value(put.argument)} out of the {noun}, into "
+        "which it was put once."
+    )
+    duplicate = build_broken_rule(
+        "duplicate-element", f"{noun}-values", [put, first], second, sentence, values=[put.argument], observers=[]
+    )
+    return duplicate.maybe_retried()
+
+
+def _describe_early_take(noun: str, put: Call, take: Call) -> BrokenRule:
+    sentence = (
+        f"p{take.process} took {format_value(put.argument)} out of the {noun} before p{put.process} began to put it in."
+    )
+    return build_broken_rule(
+        "element-from-the-future", f"{noun}-values", [put], take, sentence, values=[put.argument], observers=[]
+    )
