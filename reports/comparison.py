@@ -1,29 +1,32 @@
 """Compares two runs: what broke, how well each served its clients, and which settings and versions differ.
 
     comparison = compare(Side(result, story, versions), Side(...))
-    comparison.headline     "B loses what A kept: Acknowledged writes were lost"
+    comparison.headline     # "New in B: acknowledged writes were lost"
 
 The terminal and the page render the same comparison.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Verdict
 from splitbrain.reports.story import Story
 from splitbrain.reports.summary import ANSWER_GLYPHS
-from splitbrain.reports.text import format_count, format_value, sanitize
+from splitbrain.reports.text import format_count, format_name, format_others, lower_first, sanitize
 
 Change = Literal["new", "resolved", "open", "untested"]
-LOAD: Final = frozenset({"seed", "check_budget_s"})
+HARMLESS_SETTINGS: Final = frozenset({"seed", "check_budget_s"})
 """Settings whose difference does not explain another result by itself."""
-
-
 SAME: Final = "about the same"
+NOISE: Final = 0.1
+"""Two figures are about the same if they differ by less than this share of the larger one."""
+LIST_MAX: Final = 8
+"""A setting with more elements is shown as JSON, and truncated."""
+_CHANGES_BY_URGENCY: Final = ("new", "open", "untested", "resolved")
 
 
 @dataclass(frozen=True)
@@ -31,9 +34,9 @@ class Side:
     """One of the two runs.
 
     Attributes:
-        result, story: What it came to.
-        versions: Of what was tested, and with what.
-        page: The address of its page, "" without one; name: its directory.
+        versions: The versions of the system under test and of the tools, by name.
+        page: The address of its page; "" without one.
+        name: Its directory.
     """
 
     result: Result
@@ -45,7 +48,7 @@ class Side:
 
 @dataclass(frozen=True)
 class ComparedFinding:
-    """A kind of anomaly: what each run shows of it, "" for nothing. `change` is seen from A to B."""
+    """A kind of anomaly. `a` and `b` say what each run shows of it, "" for nothing. `change` is from A to B."""
 
     headline: str
     a: str
@@ -53,54 +56,76 @@ class ComparedFinding:
     change: Change
 
 
+class CheckerAnswer(NamedTuple):
+    """What a checker says of one run."""
+
+    sign: str
+    summary: str
+
+
 @dataclass(frozen=True)
 class ComparedVerdict:
-    """What a checker says of each run: a sign and a sentence."""
+    """What one checker says of both runs."""
 
     name: str
-    a: tuple[str, str]
-    b: tuple[str, str]
+    a: CheckerAnswer
+    b: CheckerAnswer
+
+
+class Difference(NamedTuple):
+    """A setting or a version that differs, with both values formatted."""
+
+    name: str
+    a: str
+    b: str
 
 
 @dataclass(frozen=True)
 class Figure:
-    """A measure of both runs, in the unit that `text` formats. Less is better, unless `more_is_better`."""
+    """A measure of both runs. It is a duration, of which less is better, or else a share between 0 and 1."""
 
     name: str
     a: float
     b: float
-    text: Callable[[float], str]
+    format: Callable[[float], str]
     more_is_better: bool = False
 
     @property
     def change(self) -> str:
-        """ "half as much in B"; "about the same" below a tenth."""
+        """How B differs from A, such as "30 % less in B"."""
         if self.more_is_better:
             points = round(100 * (self.b - self.a))
+            if points == 0:
+                return SAME
             direction = "more" if points > 0 else "less"
-            return f"{format_count(abs(points), 'point')} {direction} in B" if points else SAME
-        if max(self.a, self.b) <= 0 or abs(self.b - self.a) < 0.1 * max(self.a, self.b):
+            return f"{format_count(abs(points), 'point')} {direction} in B"
+        larger = max(self.a, self.b)
+        if larger <= 0 or abs(self.b - self.a) < NOISE * larger:
             return SAME
         if self.a <= 0:
             return "only in B"
         ratio = self.b / self.a
         if ratio >= 2:
             return f"{ratio:.1f} times as long in B"
-        return f"{100 * abs(ratio - 1):.0f} % {'more' if ratio > 1 else 'less'} in B"
+        direction = "more" if ratio > 1 else "less"
+        return f"{100 * abs(ratio - 1):.0f} % {direction} in B"
 
     @property
     def is_better(self) -> bool | None:
         """Whether B is better; None if they are about the same."""
-        return None if self.change == SAME else (self.b > self.a) == self.more_is_better
+        if self.change == SAME:
+            return None
+        return self.b > self.a if self.more_is_better else self.b < self.a
 
 
 @dataclass(frozen=True)
 class Comparison:
-    """Everything that differs, and what is the same.
+    """Everything that differs between two runs.
 
     Attributes:
-        headline, lead: What a reader wants to know first.
-        settings, versions: What differs, as (name, A, B); same: how many settings are equal.
+        headline: The most important difference in findings.
+        lead: How far the two runs can be compared.
+        same: How many settings are equal.
     """
 
     a: Side
@@ -110,124 +135,162 @@ class Comparison:
     findings: tuple[ComparedFinding, ...]
     promises: tuple[ComparedVerdict, ...]
     figures: tuple[Figure, ...]
-    settings: tuple[tuple[str, str, str], ...]
-    versions: tuple[tuple[str, str, str], ...]
+    settings: tuple[Difference, ...]
+    versions: tuple[Difference, ...]
     same: int
 
 
 def compare(a: Side, b: Side) -> Comparison:
     """Compare an older or reference run A with a run B."""
-    findings = tuple(_findings(a.story, b.story, _conclusive_checkers(a.result, b.result)))
-    settings, same = _differences(_flat(a.result.plan), _flat(b.result.plan))
-    versions, _ = _differences(dict(a.versions), dict(b.versions))
+    findings = _compare_findings(a.story, b.story, _find_conclusive_checkers(a.result, b.result))
+    settings_a = _flatten_plan(a.result.plan)
+    settings_b = _flatten_plan(b.result.plan)
+    settings = _find_differences(settings_a, settings_b)
+    versions = _find_differences(a.versions, b.versions)
     return Comparison(
-        a,
-        b,
-        _headline(findings, a, b),
-        _lead(settings, versions),
-        findings,
-        tuple(_promises(a.result, b.result)),
-        tuple(_figures(a.result, b.result)),
-        settings,
-        versions,
-        same,
+        a=a,
+        b=b,
+        headline=_make_headline(findings, a, b),
+        lead=_make_lead(settings, versions),
+        findings=findings,
+        promises=tuple(_compare_verdicts(a.result, b.result)),
+        figures=tuple(_compare_measures(a.result, b.result)),
+        settings=settings,
+        versions=versions,
+        same=len(settings_a | settings_b) - len(settings),
     )
 
 
-def _headline(findings: tuple[ComparedFinding, ...], a: Side, b: Side) -> str:
-    for change, words in (("new", "New in B"), ("resolved", "No longer in B"), ("open", "In both runs")):
-        named = [finding.headline for finding in findings if finding.change == change]
-        if named:
-            more = f", and {format_count(len(named) - 1, 'more finding')}" if len(named) > 1 else ""
-            return f"{words}: {named[0][:1].lower()}{named[0][1:]}{more}"
+def _make_headline(findings: Sequence[ComparedFinding], a: Side, b: Side) -> str:
+    for change, opening in (("new", "New in B"), ("resolved", "No longer in B"), ("open", "In both runs")):
+        headlines = [finding.headline for finding in findings if finding.change == change]
+        if headlines:
+            return f"{opening}: {lower_first(headlines[0])}{format_others(len(headlines), 'finding')}"
     if a.result.outcome == b.result.outcome == "valid":
         return "Nothing found in either run"
     return f"A: {a.story.headline}. B: {b.story.headline}."
 
 
-def _lead(settings: tuple[tuple[str, str, str], ...], versions: tuple[tuple[str, str, str], ...]) -> str:
-    """How far the two runs can be compared."""
-    names = [name for name, _, _ in settings if name not in LOAD]
-    seeds = "different seeds" if any(name == "seed" for name, _, _ in settings) else "the same seed"
-    if len(names) > 1:
-        differ = f"{len(names)} settings differ."
+def _make_lead(settings: Sequence[Difference], versions: Sequence[Difference]) -> str:
+    has_other_seed = any(setting.name == "seed" for setting in settings)
+    lead = "Two runs with different seeds." if has_other_seed else "Two runs with the same seed."
+    names = [setting.name for setting in settings if setting.name not in HARMLESS_SETTINGS]
+    if not names:
+        lead += " No setting differs."
+    elif len(names) == 1:
+        lead += f" One setting differs: {names[0]}."
     else:
-        differ = f"One setting differs: {names[0]}." if names else "No setting differs."
-    changed = f" {format_count(len(versions), 'version')} changed." if versions else ""
-    return f"Two runs with {seeds}. {differ}{changed}"
+        lead += f" {len(names)} settings differ."
+    if versions:
+        lead += f" {format_count(len(versions), 'version')} changed."
+    return lead
 
 
-def _conclusive_checkers(a: Result, b: Result) -> set[str]:
-    """The checkers that would have found A's anomalies in B. Only they can show that a finding is resolved.
+def _find_conclusive_checkers(a: Result, b: Result) -> set[str]:
+    """Return the checkers that would have found A's anomalies in B. Only they can show that a finding is resolved.
 
     There are none if B lacks a kind of fault that took effect in A, since that fault may be the cause.
     """
-    faults_a, faults_b = ({fault.kind for fault in result.faults if fault.proven} for result in (a, b))
+    faults_a = {fault.kind for fault in a.faults if fault.proven}
+    faults_b = {fault.kind for fault in b.faults if fault.proven}
     if b.outcome not in ("valid", "violation") or faults_a - faults_b:
         return set()
     return {verdict.checker for verdict in b.verdicts if verdict.answer != "unknown"}
 
 
-def _findings(a: Story, b: Story, conclusive_in_b: set[str]) -> Iterator[ComparedFinding]:
-    """What is new in B first, then what both have, then what A alone has."""
-    before, after = ({group.name: group for group in story.groups} for story in (a, b))
-    found = []
-    for name in dict.fromkeys([*after, *before]):
-        group = after.get(name) or before[name]
-        absent: Change = "resolved" if group.checker in conclusive_in_b else "untested"
-        change: Change = "new" if name not in before else absent if name not in after else "open"
-        a_text, b_text = (groups[name].text if name in groups else "" for groups in (before, after))
-        found.append(ComparedFinding(group.headline, a_text, b_text, change))
-    return iter(sorted(found, key=lambda finding: ("new", "open", "untested", "resolved").index(finding.change)))
+def _compare_findings(a: Story, b: Story, conclusive_in_b: set[str]) -> tuple[ComparedFinding, ...]:
+    """Return what is new in B first, then what both have, then what only A has."""
+    groups_a = {group.name: group for group in a.groups}
+    groups_b = {group.name: group for group in b.groups}
+    findings = []
+    for name, group in groups_b.items():
+        if name in groups_a:
+            findings.append(ComparedFinding(group.headline, a=groups_a[name].text, b=group.text, change="open"))
+        else:
+            findings.append(ComparedFinding(group.headline, a="", b=group.text, change="new"))
+    for name, group in groups_a.items():
+        if name not in groups_b:
+            change: Change = "resolved" if group.checker in conclusive_in_b else "untested"
+            findings.append(ComparedFinding(group.headline, a=group.text, b="", change=change))
+    return tuple(sorted(findings, key=lambda finding: _CHANGES_BY_URGENCY.index(finding.change)))
 
 
-def _promises(a: Result, b: Result) -> Iterator[ComparedVerdict]:
-    verdicts = [{verdict.checker: verdict for verdict in result.verdicts} for result in (a, b)]
-    for name in dict.fromkeys([*verdicts[0], *verdicts[1]]):
-        if any(side[name].role != "measure" for side in verdicts if name in side):  # measures are the figures
-            yield ComparedVerdict(
-                sanitize(name, 60).replace("-", " ").capitalize(), *(_answer(side.get(name)) for side in verdicts)
+def _compare_verdicts(a: Result, b: Result) -> Iterator[ComparedVerdict]:
+    verdicts_a = {verdict.checker: verdict for verdict in a.verdicts}
+    verdicts_b = {verdict.checker: verdict for verdict in b.verdicts}
+    for checker in verdicts_a | verdicts_b:
+        verdict_a = verdicts_a.get(checker)
+        verdict_b = verdicts_b.get(checker)
+        if all(verdict is None or verdict.role == "measure" for verdict in (verdict_a, verdict_b)):
+            continue  # the figures show these
+        name = sanitize(checker, 60).replace("-", " ").capitalize()
+        yield ComparedVerdict(name=name, a=_summarize_answer(verdict_a), b=_summarize_answer(verdict_b))
+
+
+def _summarize_answer(verdict: Verdict | None) -> CheckerAnswer:
+    if verdict is None:
+        return CheckerAnswer(sign="–", summary="not judged")
+    return CheckerAnswer(sign=ANSWER_GLYPHS[verdict.answer].unicode, summary=sanitize(verdict.summary, 200))
+
+
+def _compare_measures(a: Result, b: Result) -> Iterator[Figure]:
+    """Yield the measures of latency and availability that both runs have."""
+    measures_a = _collect_measures(a)
+    measures_b = _collect_measures(b)
+    for name, title, format_measure in (
+        ("latency_ms_p50", "Half of all operations within", _format_milliseconds),
+        ("latency_ms_p99", "99 % within", _format_milliseconds),
+        ("unavailable_s_max", "Longest time without service", _format_seconds),
+        ("ok_share", "Operations that succeeded", _format_share),
+    ):
+        if name in measures_a and name in measures_b:
+            yield Figure(
+                name=title,
+                a=measures_a[name],
+                b=measures_b[name],
+                format=format_measure,
+                more_is_better=name == "ok_share",
             )
 
 
-def _answer(verdict: Verdict | None) -> tuple[str, str]:
-    return (ANSWER_GLYPHS[verdict.answer][0], sanitize(verdict.summary, 200)) if verdict else ("–", "not judged")
+def _collect_measures(result: Result) -> dict[str, float]:
+    return {name: value for verdict in result.verdicts for name, value in verdict.measures.items()}
 
 
-def _figures(a: Result, b: Result) -> Iterator[Figure]:
-    """Measures that both runs have."""
-    measures = [
-        {name: value for verdict in result.verdicts for name, value in verdict.measures.items()} for result in (a, b)
-    ]
-    rows: tuple[tuple[str, str, Callable[[float], str], bool], ...] = (
-        ("latency_ms_p50", "Half of all operations within", lambda value: f"{value:.3g} ms", False),
-        ("latency_ms_p99", "99 % within", lambda value: f"{value:.3g} ms", False),
-        ("unavailable_s_max", "Longest time without service", lambda value: f"{value:.2f} s", False),
-        ("ok_share", "Operations that succeeded", lambda value: f"{value:.1%}".replace("%", " %"), True),
-    )
-    for name, title, text, more_is_better in rows:
-        if name in measures[0] and name in measures[1]:
-            yield Figure(title, measures[0][name], measures[1][name], text, more_is_better)
+def _format_milliseconds(value: float) -> str:
+    return f"{value:.3g} ms"
 
 
-def _flat(plan: Mapping[str, Any]) -> dict[str, Any]:
-    """Every setting of a plan by its name; those of options, thresholds and the world stand beside the others."""
-    flat: dict[str, Any] = {}
+def _format_seconds(value: float) -> str:
+    return f"{value:.2f} s"
+
+
+def _format_share(value: float) -> str:
+    return f"{100 * value:.1f} %"
+
+
+def _flatten_plan(plan: Mapping[str, Any]) -> dict[str, Any]:
+    """Return every setting of a plan by its name. Nested ones, such as the options, stand beside the others."""
+    settings: dict[str, Any] = {}
     for name, value in plan.items():
-        flat.update(value if isinstance(value, Mapping) else {name: value})
-    return flat
+        if isinstance(value, Mapping):
+            settings.update(value)
+        else:
+            settings[name] = value
+    return settings
 
 
-def _differences(a: Mapping[str, Any], b: Mapping[str, Any]) -> tuple[tuple[tuple[str, str, str], ...], int]:
-    names = sorted({*a, *b})
-    different = [name for name in names if a.get(name) != b.get(name)]
-    rows = tuple((sanitize(name, 60), _text(a.get(name)), _text(b.get(name))) for name in different)
-    return rows, len(names) - len(different)
+def _find_differences(a: Mapping[str, Any], b: Mapping[str, Any]) -> tuple[Difference, ...]:
+    return tuple(
+        Difference(name=sanitize(name, 60), a=_format_setting(a.get(name)), b=_format_setting(b.get(name)))
+        for name in sorted({*a, *b})
+        if a.get(name) != b.get(name)
+    )
 
 
-def _text(value: Any) -> str:
+def _format_setting(value: Any) -> str:
     if value in (None, "", []):
         return "–"
-    if isinstance(value, list) and len(value) < 9:
-        return ", ".join(map(_text, value))
-    return sanitize(value, 80) if isinstance(value, str) else format_value(value, 80)
+    if isinstance(value, list) and len(value) <= LIST_MAX:
+        return ", ".join(map(_format_setting, value))
+    return format_name(value, 80)

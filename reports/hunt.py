@@ -1,4 +1,4 @@
-"""What a hunt found and tried, as data: the content of `hunt.json`, from which its summary and its page are made."""
+"""Defines what a hunt found and tried: the content of `hunt.json`, from which its summary and its page are made."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HuntCell(msgspec.Struct, kw_only=True):
-    """The decided rounds in which a row's faults took effect under a column's value, and those with a finding."""
+    """Counts the decided rounds in which a row's faults took effect under a column's value, and those with findings."""
 
     rounds: int = 0
     findings: int = 0
@@ -65,7 +65,7 @@ class Column(msgspec.Struct, frozen=True, kw_only=True):
     value: str
 
     def describe(self) -> str:
-        """Such as "snapshot-every 20", or "20 from {choose:20,5000}" for a choice without a name."""
+        """Return "snapshot-every 20", or "20 from {choose:20,5000}" for a choice without a name."""
         if self.name.startswith("{"):
             return f"{self.value} from {self.name}"
         return f"{self.name} {self.value}"
@@ -93,7 +93,12 @@ class HuntRow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HuntProblem(msgspec.Struct, frozen=True, kw_only=True):
-    """The first of some `rounds` that proved nothing for the same reason. `run` is "" if it was not kept."""
+    """A number of `rounds` that proved nothing for the same reason.
+
+    Attributes:
+        round: The number of the first of them.
+        run: Its directory; "" if it was not kept.
+    """
 
     round: int
     outcome: str
@@ -194,7 +199,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         return f"That is weak evidence. To try most of the others, give it about --time-limit {minutes}m."
 
     def group_findings(self) -> list[list[Finding]]:
-        """The findings by their round. Those of one round are usually one bug."""
+        """Group the findings by their round. Those of one round are usually one bug."""
         return [list(findings) for _, findings in groupby(self.findings, key=lambda finding: finding.round)]
 
     def describe_effort(self) -> str:
@@ -203,9 +208,8 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         rounds = f"{format_count(self.rounds, 'round')} in {self.seconds:,.0f} s"
         if not self.rounds:
             return rounds
-        return (
-            f"{rounds} ({outcomes}): {format_count(self.operations, 'operation')}, {format_count(self.faults, 'fault')}"
-        )
+        work = f"{format_count(self.operations, 'operation')}, {format_count(self.faults, 'fault')}"
+        return f"{rounds} ({outcomes}): {work}"
 
     def describe_gaps(self) -> list[str]:
         """Say what no decided round tested, and what no round could have shown."""
@@ -235,7 +239,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def name_anomalies(findings: list[Finding]) -> str:
-    """Such as "lost-write (in 3 rounds), stale-read"."""
+    """List the kinds of anomalies: "lost-write (in 3 rounds), stale-read"."""
     names = []
     for finding in findings:
         often = f" (in {format_count(finding.rounds, 'round')})" if finding.rounds > 1 else ""

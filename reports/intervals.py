@@ -2,7 +2,7 @@
 
 >>> median_interval([1, 1, 2, 3, 9])
 Median(middle=2, low=1, high=9)
->>> share_below(0.00014977)
+>>> format_upper_bound(0.00014977)
 '0.015%'
 
 The interval lies between two order statistics, and holds for any distribution (Conover, Practical Nonparametric
@@ -17,12 +17,14 @@ from math import ceil, comb, floor, log10
 from typing import NamedTuple
 
 
-def share_below(bound: float) -> str:
+def format_upper_bound(bound: float) -> str:
     """Format an upper bound as a percentage with two significant digits, rounded up so that it still holds."""
     if bound <= 0:
         return "0%"
-    places = max(0, 1 - floor(log10(bound * 100)))
-    return f"{ceil(round(bound * 100 * 10**places, 9)) / 10**places:.{places}f}%"
+    percent = bound * 100
+    places = max(0, 1 - floor(log10(percent)))
+    digits = ceil(round(percent * 10**places, 9))  # without `round`, an error in the last bit would be rounded up too
+    return f"{digits / 10**places:.{places}f}%"
 
 
 class Median(NamedTuple):
@@ -38,11 +40,15 @@ def median_interval(sample: Sequence[float], confidence: float = 0.95) -> Median
     ordered = sorted(sample)
     count = len(ordered)
     assert count, "the median of nothing"
-    # The number of values below the true median is binomial(count, 1/2). Move inwards while its tail is small enough.
-    rank = 0
-    below = 0.0
-    while rank < (count - 1) // 2 and below + comb(count, rank) / 2**count <= (1 - confidence) / 2:
-        below += comb(count, rank) / 2**count
-        rank += 1
-    first = max(rank - 1, 0)
-    return Median(ordered[(count - 1) // 2], ordered[first], ordered[count - 1 - first])
+    middle = (count - 1) // 2
+    # The number of values below the true median is binomial(count, 1/2). The interval that leaves out `rank` values at
+    # each end lies above the median if at most `rank` values are below it. Take the last rank where that is rare.
+    allowed_tail = (1 - confidence) / 2
+    tail = 0.0
+    omitted = 0
+    for rank in range(middle):
+        tail += comb(count, rank) / 2**count
+        if tail > allowed_tail:
+            break
+        omitted = rank
+    return Median(middle=ordered[middle], low=ordered[omitted], high=ordered[count - 1 - omitted])

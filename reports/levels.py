@@ -1,10 +1,11 @@
-"""Which levels of consistency a run kept, which it broke, and which were not judged.
+"""Works out which levels of consistency a run kept, which it broke, and which were not judged.
 
-Keeping a level implies keeping the weaker ones, and breaking a level breaks the stronger ones. So a few verdicts decide
-many levels, and `undecided` names those that are still worth judging.
+The levels form two lattices, one for single objects and one for transactions. Keeping a level implies keeping the
+weaker ones, and breaking a level breaks the stronger ones. So a few verdicts decide many levels, and `find_undecided`
+names those that are still worth judging.
 
-    states = states_of(result.verdicts)
-    states["causal-convergent"]      Kept("broken", "broken below")
+    states = find_level_states(result.verdicts)
+    states["causal-convergent"]      # LevelState("broken", "broken below")
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ IMPLIED: Final = "broken below"
 
 
 class LatticeLevel(NamedTuple):
-    """One level.
+    """A level of consistency, and its place in the picture of its lattice.
 
     Attributes:
         name: the guarantee, as verdicts and anomalies name it.
@@ -39,7 +40,7 @@ class LatticeLevel(NamedTuple):
     implies: tuple[str, ...] = ()
 
 
-class Kept(NamedTuple):
+class LevelState(NamedTuple):
     """Whether a level held, with a note on how that is known."""
 
     state: State
@@ -47,188 +48,243 @@ class Kept(NamedTuple):
 
 
 OBJECTS: Final = (
-    LatticeLevel("durability", "Durable", "what was acknowledged stays", 0, 0),
-    LatticeLevel("linearizability", "Linearizable", "as if there were only one copy", 2, 0, ("sequential",)),
-    LatticeLevel("sequential", "Sequential", "one order that all clients agree on", 2, 1, ("causal-convergent",)),
+    LatticeLevel("durability", "Durable", "what was acknowledged stays", column=0, row=0),
     LatticeLevel(
-        "causal-convergent", "Causal", "no effect is seen before its cause", 2, 2, ("pram", "writes-follow-reads")
+        "linearizability", "Linearizable", "as if there were only one copy", column=2, row=0, implies=("sequential",)
+    ),
+    LatticeLevel(
+        "sequential",
+        "Sequential",
+        "one order that all clients agree on",
+        column=2,
+        row=1,
+        implies=("causal-convergent",),
+    ),
+    LatticeLevel(
+        "causal-convergent",
+        "Causal",
+        "no effect is seen before its cause",
+        column=2,
+        row=2,
+        implies=("pram", "writes-follow-reads"),
     ),
     LatticeLevel(
         "pram",
         "PRAM",
         "each client’s work is seen in its order",
-        1,
-        3,
-        ("read-your-writes", "monotonic-reads", "monotonic-writes"),
+        column=1,
+        row=3,
+        implies=("read-your-writes", "monotonic-reads", "monotonic-writes"),
     ),
-    LatticeLevel("read-your-writes", "Read your writes", "a client sees what it wrote", 0, 4),
-    LatticeLevel("monotonic-reads", "Monotonic reads", "a client never goes back in time", 1, 4),
-    LatticeLevel("monotonic-writes", "Monotonic writes", "a client’s writes keep their order", 2, 4),
-    LatticeLevel("writes-follow-reads", "Writes follow reads", "an answer comes after its question", 3, 4),
+    LatticeLevel("read-your-writes", "Read your writes", "a client sees what it wrote", column=0, row=4),
+    LatticeLevel("monotonic-reads", "Monotonic reads", "a client never goes back in time", column=1, row=4),
+    LatticeLevel("monotonic-writes", "Monotonic writes", "a client’s writes keep their order", column=2, row=4),
+    LatticeLevel("writes-follow-reads", "Writes follow reads", "an answer comes after its question", column=3, row=4),
 )
 ISOLATION: Final = (
     LatticeLevel(
         "strict-serializable",
         "Strict serializable",
         "one after another, in real time",
-        2,
-        0,
-        ("strong-session-serializable", "strong-snapshot-isolation"),
+        column=2,
+        row=0,
+        implies=("strong-session-serializable", "strong-snapshot-isolation"),
     ),
     LatticeLevel(
         "strong-session-serializable",
         "Session serializable",
         "one after another, as each client did them",
-        1,
-        0,
-        ("serializable", "strong-session-snapshot-isolation"),
+        column=1,
+        row=0,
+        implies=("serializable", "strong-session-snapshot-isolation"),
     ),
-    LatticeLevel("serializable", "Serializable", "as if one after another", 0, 0, ("snapshot-isolation",)),
+    LatticeLevel(
+        "serializable", "Serializable", "as if one after another", column=0, row=0, implies=("snapshot-isolation",)
+    ),
     LatticeLevel(
         "strong-snapshot-isolation",
         "Strong snapshot",
         "snapshots in real time",
-        2,
-        1,
-        ("strong-session-snapshot-isolation", "strong-read-committed"),
+        column=2,
+        row=1,
+        implies=("strong-session-snapshot-isolation", "strong-read-committed"),
     ),
     LatticeLevel(
         "strong-session-snapshot-isolation",
         "Session snapshot",
         "snapshots that see the client’s own work",
-        1,
-        1,
-        ("snapshot-isolation", "strong-session-parallel-snapshot-isolation"),
+        column=1,
+        row=1,
+        implies=("snapshot-isolation", "strong-session-parallel-snapshot-isolation"),
     ),
     LatticeLevel(
-        "snapshot-isolation", "Snapshot isolation", "reads see one moment", 0, 1, ("parallel-snapshot-isolation",)
+        "snapshot-isolation",
+        "Snapshot isolation",
+        "reads see one moment",
+        column=0,
+        row=1,
+        implies=("parallel-snapshot-isolation",),
     ),
     LatticeLevel(
         "strong-session-parallel-snapshot-isolation",
         "Session parallel",
         "parallel snapshots that see the client’s own work",
-        1,
-        2,
-        ("parallel-snapshot-isolation", "causal"),
+        column=1,
+        row=2,
+        implies=("parallel-snapshot-isolation", "causal"),
     ),
     LatticeLevel(
         "parallel-snapshot-isolation",
         "Parallel snapshot",
         "snapshots that may differ in order",
-        0,
-        2,
-        ("causal-cerone",),
+        column=0,
+        row=2,
+        implies=("causal-cerone",),
     ),
     LatticeLevel(
         "causal",
         "Causal",
         "no effect is seen before its cause",
-        1,
-        3,
-        ("causal-cerone", "strong-session-read-atomic"),
+        column=1,
+        row=3,
+        implies=("causal-cerone", "strong-session-read-atomic"),
     ),
-    LatticeLevel("causal-cerone", "Causal by reads", "what a writer had read is seen too", 0, 3, ("read-atomic",)),
+    LatticeLevel(
+        "causal-cerone",
+        "Causal by reads",
+        "what a writer had read is seen too",
+        column=0,
+        row=3,
+        implies=("read-atomic",),
+    ),
     LatticeLevel(
         "strong-session-read-atomic",
         "Session read atomic",
         "whole transactions, and the client’s own work",
-        1,
-        4,
-        ("read-atomic", "monotonic-read-committed"),
+        column=1,
+        row=4,
+        implies=("read-atomic", "monotonic-read-committed"),
     ),
-    LatticeLevel("read-atomic", "Read atomic", "no transaction is seen in part", 0, 4, ("monotonic-atomic-view",)),
+    LatticeLevel(
+        "read-atomic",
+        "Read atomic",
+        "no transaction is seen in part",
+        column=0,
+        row=4,
+        implies=("monotonic-atomic-view",),
+    ),
     LatticeLevel(
         "monotonic-read-committed",
         "Monotonic committed",
         "a monotonic view, and commits in each client’s order",
-        1,
-        5,
-        ("monotonic-atomic-view", "strong-session-read-committed"),
+        column=1,
+        row=5,
+        implies=("monotonic-atomic-view", "strong-session-read-committed"),
     ),
     LatticeLevel(
         "monotonic-atomic-view",
         "Monotonic view",
         "a transaction that was seen stays seen",
-        0,
-        5,
-        ("read-committed",),
+        column=0,
+        row=5,
+        implies=("read-committed",),
     ),
     LatticeLevel(
         "strong-read-committed",
         "Strong committed",
         "commits in real time",
-        2,
-        6,
-        ("strong-session-read-committed", "strong-read-uncommitted"),
+        column=2,
+        row=6,
+        implies=("strong-session-read-committed", "strong-read-uncommitted"),
     ),
     LatticeLevel(
         "strong-session-read-committed",
         "Session committed",
         "commits in each client’s order",
-        1,
-        6,
-        ("read-committed", "strong-session-read-uncommitted"),
+        column=1,
+        row=6,
+        implies=("read-committed", "strong-session-read-uncommitted"),
     ),
-    LatticeLevel("read-committed", "Read committed", "nothing unfinished is read", 0, 6, ("read-uncommitted",)),
+    LatticeLevel(
+        "read-committed", "Read committed", "nothing unfinished is read", column=0, row=6, implies=("read-uncommitted",)
+    ),
     LatticeLevel(
         "strong-read-uncommitted",
         "Strong uncommitted",
         "writes keep real time",
-        2,
-        7,
-        ("strong-session-read-uncommitted",),
+        column=2,
+        row=7,
+        implies=("strong-session-read-uncommitted",),
     ),
     LatticeLevel(
         "strong-session-read-uncommitted",
         "Session uncommitted",
         "writes keep each client’s order",
-        1,
-        7,
-        ("read-uncommitted",),
+        column=1,
+        row=7,
+        implies=("read-uncommitted",),
     ),
-    LatticeLevel("read-uncommitted", "Read uncommitted", "writes keep one order", 0, 7),
+    LatticeLevel("read-uncommitted", "Read uncommitted", "writes keep one order", column=0, row=7),
 )
 
 
-def levels_for(verdicts: Sequence[Verdict]) -> tuple[LatticeLevel, ...]:
-    """Return the hierarchy of levels that these verdicts belong to; empty for others, such as a queue's."""
-    names = set(answers_by_guarantee(verdicts))
-    # Objects can be causal too.
-    if names & {TRANSACTIONS, *(level.name for level in ISOLATION)} - {"causal"}:
+_BELOW_LINEARIZABILITY: Final = tuple(level.name for level in OBJECTS if level.row > 0)
+"""The strongest comes first."""
+_HELD: Final = LevelState("held", "held")
+
+
+def choose_lattice(verdicts: Sequence[Verdict]) -> tuple[LatticeLevel, ...]:
+    """Return the lattice that these verdicts belong to: ISOLATION, OBJECTS, or () for others, such as a queue's."""
+    guarantees = set(answers_by_guarantee(verdicts))
+    only_of_transactions = {TRANSACTIONS, *(level.name for level in ISOLATION)} - {
+        "causal"
+    }  # objects can be causal too
+    if guarantees & only_of_transactions:
         return ISOLATION
-    return OBJECTS if names & {"linearizability", *(level.name for level in OBJECTS[2:])} else ()
+    if guarantees & {"linearizability", *_BELOW_LINEARIZABILITY}:
+        return OBJECTS
+    return ()
 
 
-def find_level_states(verdicts: Sequence[Verdict]) -> dict[str, Kept]:
-    """What is known of each level, from the verdicts and from what the levels imply."""
-    levels = levels_for(verdicts)
-    judged = _isolation_states(verdicts) if levels is ISOLATION else _object_states(verdicts)
-    known = dict.fromkeys((level.name for level in levels), Kept("unknown", "not judged")) | dict(judged)
-    stricter = _broken_by_one_order(verdicts) if levels is OBJECTS else set()
-    if stricter and known["linearizability"].state == "unknown":
-        known["linearizability"] = Kept("broken", IMPLIED)
-    for level in reversed(levels):  # weakest first, so that a broken level propagates upwards
-        broken = {weaker for weaker in level.implies if known[weaker].state == "broken"}
-        if known[level.name].state != "broken" and broken - stricter:
-            known[level.name] = Kept("broken", IMPLIED)
-        elif known[level.name].state == "held":
-            known |= dict.fromkeys(broken, Kept("broken", "by a stricter order"))
+def find_level_states(verdicts: Sequence[Verdict]) -> dict[str, LevelState]:
+    """Return what is known of each level of the verdicts' lattice, from the verdicts and from what the levels imply."""
+    levels = choose_lattice(verdicts)
+    states = {level.name: LevelState("unknown", "not judged") for level in levels}
+    if levels is ISOLATION:
+        states.update(_list_isolation_states(verdicts))
+    else:
+        states.update(_list_object_states(verdicts))
+    broken_by_shared_order = _find_broken_by_shared_order(verdicts) if levels is OBJECTS else set()
+    if broken_by_shared_order and states["linearizability"].state == "unknown":
+        states["linearizability"] = LevelState("broken", IMPLIED)
+
+    # Go from weak to strong: a level is broken if one that it implies is.
+    for level in reversed(levels):
+        broken_below = {weaker for weaker in level.implies if states[weaker].state == "broken"}
+        if states[level.name].state != "broken" and broken_below - broken_by_shared_order:
+            states[level.name] = LevelState("broken", IMPLIED)
+        elif states[level.name].state == "held":
+            states |= dict.fromkeys(broken_below, LevelState("broken", "by a stricter order"))
+
+    # Go from strong to weak: a level held if one that implies it did.
     for level in levels:
-        if known[level.name].state == "held":
+        if states[level.name].state == "held":
             for weaker in level.implies:
-                if known[weaker].state == "unknown":
-                    known[weaker] = Kept("held", "held")
-    return {level.name: known[level.name] for level in levels}
+                if states[weaker].state == "unknown":
+                    states[weaker] = _HELD
+    return {level.name: states[level.name] for level in levels}
 
 
 def find_weakest_broken(verdicts: Sequence[Verdict]) -> list[str]:
-    """The broken levels that imply no other broken one. Durability is neither weaker nor stronger, and is left out."""
-    broken = {name for name, kept in find_level_states(verdicts).items() if kept.state == "broken"} - {"durability"}
-    return [level.name for level in levels_for(verdicts) if level.name in broken and broken.isdisjoint(level.implies)]
+    """Return the broken levels that imply no other broken one."""
+    broken = {name for name, known in find_level_states(verdicts).items() if known.state == "broken"}
+    broken.discard("durability")  # it is neither weaker nor stronger than the others
+    levels = choose_lattice(verdicts)
+    return [level.name for level in levels if level.name in broken and broken.isdisjoint(level.implies)]
 
 
-def broken_promises(verdicts: Sequence[Verdict]) -> list[str]:
-    """The broken guarantees that a system can promise. It promises TRANSACTIONS as a whole, not each level."""
+def list_broken_promises(verdicts: Sequence[Verdict]) -> list[str]:
+    """Return the broken guarantees that a system can promise. It promises TRANSACTIONS as a whole, not each level."""
     broken = []
     for verdict in verdicts:
         answers = answers_by_guarantee([verdict])
@@ -237,15 +293,15 @@ def broken_promises(verdicts: Sequence[Verdict]) -> list[str]:
     return list(dict.fromkeys(broken))
 
 
-def find_undecided(states: Mapping[str, Kept]) -> Iterator[str]:
-    """Levels that a checker of their own could decide, the weakest first."""
-    yield from (
-        level.name for level in reversed(OBJECTS[2:]) if states.get(level.name, Kept("held")).state == "unknown"
-    )
+def find_undecided(states: Mapping[str, LevelState]) -> Iterator[str]:
+    """Yield the levels of objects that a checker of their own could still decide, the weakest first."""
+    for name in reversed(_BELOW_LINEARIZABILITY):
+        if name in states and states[name].state == "unknown":
+            yield name
 
 
-def _broken_by_one_order(verdicts: Sequence[Verdict]) -> set[str]:
-    """The session guarantees that were judged by one order of writes for all sessions, in a check that failed.
+def _find_broken_by_shared_order(verdicts: Sequence[Verdict]) -> set[str]:
+    """Return the session guarantees that were judged by one order of writes for all sessions, in a check that failed.
 
     The levels above ask less of that order, and may still hold. If p0 writes 1, then p1 writes 2, and p2 reads 2 and 1,
     reads are not monotonic in real time, yet the history is sequentially consistent.
@@ -254,56 +310,56 @@ def _broken_by_one_order(verdicts: Sequence[Verdict]) -> set[str]:
     return set(answers_by_guarantee(failed)) - {"causal-convergent"}
 
 
-def _object_states(verdicts: Sequence[Verdict]) -> Iterator[tuple[str, Kept]]:
-    """Yield the state of each level that has a verdict of its own. Its first verdict comes last, and so counts."""
+def _list_object_states(verdicts: Sequence[Verdict]) -> Iterator[tuple[str, LevelState]]:
+    """Yield the state of each level that has a verdict of its own. If it has several, the last one yielded counts."""
     for verdict in flat(verdicts[::-1]):
         for guarantee, answer in verdict.guarantees.items():
             if answer == "unknown":
-                yield guarantee, Kept("unknown", "not decided")
+                yield guarantee, LevelState("unknown", "not decided")
             elif answer == "valid":
-                yield guarantee, Kept("held", "held")
+                yield guarantee, _HELD
             else:
-                yield guarantee, Kept("broken", _describe_damage(verdict))
+                yield guarantee, LevelState("broken", _describe_damage(verdict))
 
 
 def _describe_damage(verdict: Verdict) -> str:
+    """Say how badly a level is broken, in a few words that fit into its box."""
     counts = verdict.counts
     if verdict.per_key:
         return f"{counts.get('anomalies', 1)} of {counts.get('keys', 1)} keys"
-    if "acknowledged_writes" in counts:
-        share = _format_share(counts, "acknowledged_writes", "writes")
-        return share.replace(" ", "+ ", 1) if counts.get("lost_is_lower_bound") else share  # "at least" would not fit
     if not counts:
-        # Without anomalies, it is a session guarantee that would hold by itself.
-        return format_count(len(verdict.anomalies), "anomaly", "anomalies") if verdict.anomalies else "with another one"
-    return _format_share(counts, "reads", "reads")
-
-
-def _format_share(counts: Mapping[str, int], total: str, noun: str) -> str:
+        if verdict.anomalies:
+            return format_count(len(verdict.anomalies), "anomaly", "anomalies")
+        return "with another one"  # a session guarantee that would hold by itself
     anomalies = format_number(counts.get("anomalies", 0))
-    return f"{anomalies} of {format_number(counts[total])} {noun}" if total in counts else f"{anomalies} {noun}"
+    if "acknowledged_writes" in counts:
+        plus = "+" if counts.get("lost_is_lower_bound") else ""  # "at least" would not fit
+        return f"{anomalies}{plus} of {format_number(counts['acknowledged_writes'])} writes"
+    if "reads" in counts:
+        return f"{anomalies} of {format_number(counts['reads'])} reads"
+    return f"{anomalies} reads"
 
 
-def _isolation_states(verdicts: Iterable[Verdict]) -> Iterator[tuple[str, Kept]]:
+def _list_isolation_states(verdicts: Iterable[Verdict]) -> Iterator[tuple[str, LevelState]]:
     """Yield the states of the isolation levels. After a violation, the checker has tested the weaker levels too."""
-    for verdict in sorted(verdicts, key=lambda verdict: verdict.answer == "invalid"):  # violations count
-        if verdict.answer == "unknown" or levels_for([verdict]) is not ISOLATION:
+    for verdict in sorted(verdicts, key=lambda verdict: verdict.answer == "invalid"):  # violations last, so they win
+        if verdict.answer == "unknown" or choose_lattice([verdict]) is not ISOLATION:
             continue
         for level, answer in verdict.guarantees.items():
             if answer == "valid":
-                yield level, Kept("held", "held")
+                yield level, _HELD
             elif answer == "invalid":
-                yield level, Kept("broken", IMPLIED)
+                yield level, LevelState("broken", IMPLIED)
             else:
-                yield level, Kept("held", "nothing found")
+                yield level, LevelState("held", "nothing found")
         for anomaly in verdict.anomalies:
-            yield anomaly.guarantee, Kept("broken", anomaly.name)
+            yield anomaly.guarantee, LevelState("broken", anomaly.name)
 
 
-def implied_levels(name: str, levels: Sequence[LatticeLevel] = ISOLATION) -> Iterator[str]:
-    """A level and all that it implies."""
+def list_implied_levels(name: str, levels: Sequence[LatticeLevel] = ISOLATION) -> Iterator[str]:
+    """Yield a level and all that it implies, some of them more than once."""
     yield name
     for level in levels:
         if level.name == name:
             for weaker in level.implies:
-                yield from implied_levels(weaker, levels)
+                yield from list_implied_levels(weaker, levels)

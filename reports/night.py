@@ -1,4 +1,4 @@
-"""What a night came to, for its page, its Markdown, JUnit and the terminal: the first sentence names what is new."""
+"""Summarizes a night for its page, its Markdown, JUnit and the terminal. The first sentence names what is new."""
 
 from __future__ import annotations
 
@@ -11,15 +11,16 @@ from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import STATES, Triage, Triaged, likely_share
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.reports.story import Story
-from splitbrain.reports.text import format_count, sanitize
+from splitbrain.reports.text import format_count, format_others, lower_first, sanitize
 
 SEEN: Final = ("new", "open", "flaky")
+"""The states of findings that still occur, and are not marked as known."""
 DETAIL_MAX: Final = 1500
-"""Characters that are shown of the detail of a gap."""
+"""How many characters of a gap's detail are shown."""
 
 
-def how_often(finding: Triaged) -> str:
-    """ "6 of 24 (12 to 45 %)"; the interval holds the true share with 95 % confidence."""
+def format_frequency(finding: Triaged) -> str:
+    """Say how often a finding occurs: "6 of 24 (12 to 45 %)". The interval has 95 % confidence."""
     if not finding.anomaly:
         return "proves nothing"
     low, high = likely_share(finding.failed, finding.runs)
@@ -27,7 +28,7 @@ def how_often(finding: Triaged) -> str:
 
 
 def describe_place(finding: Triaged) -> str:
-    """Its configuration and fault, safe to print."""
+    """Name the configuration and the fault under which a finding occurs."""
     return sanitize(f"{finding.configuration.key}, {finding.fault}")
 
 
@@ -43,7 +44,10 @@ class NightCombination:
     @property
     def failed(self) -> int:
         """How many runs show a violation."""
-        return sum(max((found.failed for found in record.findings), default=0) for record in self.records)
+        total = 0
+        for record in self.records:  # one run can show several findings, so their counts don't add up
+            total += max((finding.failed for finding in record.findings), default=0)
+        return total
 
     @property
     def crashed(self) -> list[Record]:
@@ -52,8 +56,8 @@ class NightCombination:
 
     @property
     def state(self) -> str:
-        """That of the most urgent finding; "valid" without one."""
-        return min((one.state for one in self.findings), key=STATES.index, default="valid")
+        """The state of the most urgent finding; "valid" without one."""
+        return min((finding.state for finding in self.findings), key=STATES.index, default="valid")
 
 
 @dataclass(frozen=True)
@@ -61,11 +65,13 @@ class NightSummary:
     """One night.
 
     Attributes:
-        night: Its date; triage: of the store, up to this night.
+        night: Its date.
+        triage: The findings of the store, up to this night.
         gaps: The evidence that it lacks. It has no default: a night is not clean until somebody has looked.
-        stories: Of the runs that show something new, by run.
-        store: The directory, as commands name it; url: where it is published, "" if nowhere.
-        known: The file of marks.
+        stories: The stories of the runs that show something new, by run.
+        store: The directory, as commands name it.
+        url: Where the store is published; "" if nowhere.
+        known: The file in which findings are marked as known.
     """
 
     night: str
@@ -83,25 +89,28 @@ class NightSummary:
 
     @property
     def headline(self) -> str:
-        """The first sentence."""
+        """The first sentence: what is new, or else what is missing and what is still open."""
         new = self.triage.of("new")
         if new:
-            more = f", and {format_count(len(new) - 1, 'more new finding')}" if len(new) > 1 else ""
-            return sanitize(f"{new[0].word.capitalize()}: {new[0].headline[:1].lower()}{new[0].headline[1:]}{more}")
-        seen = [finding for finding in self.triage.of(*SEEN) if finding.tonight]
-        counts = ((len(seen), "open finding"), (len(self.triage.of("untested")), "untested combination"))
-        first = "Nothing new"
+            others = format_others(len(new), "new finding")
+            return sanitize(f"{new[0].word.capitalize()}: {lower_first(new[0].headline)}{others}")
+        text = "Nothing new"
         if self.gaps:
-            more = f", and {format_count(len(self.gaps) - 1, 'more gap')}" if len(self.gaps) > 1 else ""
             opening = "Not all jobs passed" if self.gaps[0].state == "failed" else "Incomplete night"
-            first = f"{opening}: {sanitize(self.gaps[0].clause)}{more}"
-        return ", ".join([first, *(format_count(number, noun) for number, noun in counts if number)])
+            text = f"{opening}: {sanitize(self.gaps[0].clause)}{format_others(len(self.gaps), 'gap')}"
+        seen_tonight = [finding for finding in self.triage.of(*SEEN) if finding.tonight]
+        if seen_tonight:
+            text += f", {format_count(len(seen_tonight), 'open finding')}"
+        untested = self.triage.of("untested")
+        if untested:
+            text += f", {format_count(len(untested), 'untested combination')}"
+        return text
 
     @property
     def lead(self) -> str:
         """How much was tested, and whether that is less than the night before."""
         combinations = self.combinations()
-        failing = sum(one.failed > 0 for one in combinations)
+        failing = sum(combination.failed > 0 for combination in combinations)
         runs = sum(record.runs for record in self.records)
         text = f"{format_count(runs, 'run')} of {format_count(len(combinations), 'combination')}."
         if failing:
@@ -117,29 +126,38 @@ class NightSummary:
             text += f" The night is not shown to be clean: its evidence has {format_count(len(self.gaps), 'gap')}."
         if self.triage.dropped:
             text += f" {format_count(len(self.triage.dropped), 'combination')} of the night before did not run."
+        undecided = self._count_undecided_runs()
+        if undecided:
+            text += f" {format_count(undecided, 'run')} proved nothing."
+        return text
+
+    def _count_undecided_runs(self) -> int:
         records = [record for record in self.records if record.kind != "bugs"]
         if self.exit_code("new") != 2:  # a run with a violation proved something, unless its gaps may fail the night
             records = [record for record in records if record.runs > 1 or not record.findings]
-        undecided = sum(record.runs - record.decided for record in records)
-        return text + (f" {format_count(undecided, 'run')} proved nothing." if undecided else "")
+        return sum(record.runs - record.decided for record in records)
 
     def combinations(self) -> Sequence[NightCombination]:
-        """Configurations and faults, the most urgent first."""
-        groups: dict[tuple[str, str], list[Record]] = {}
+        """Group the night's runs by configuration and fault, the most urgent first."""
+        records_by_place: dict[tuple[str, str], list[Record]] = {}
         for record in self.records:
-            groups.setdefault(record.combination, []).append(record)
-        found = [
-            NightCombination(*key, tuple(records), tuple(one for one in self.triage.findings if self._is_of(one, key)))
-            for key, records in groups.items()
-        ]
-        return sorted(found, key=lambda one: ((*STATES, "valid").index(one.state), one.configuration, one.fault))
+            records_by_place.setdefault(record.combination, []).append(record)
+        findings_by_place: dict[tuple[str, str], list[Triaged]] = {}
+        for finding in self.triage.findings:
+            if finding.tonight:
+                findings_by_place.setdefault((finding.configuration.key, finding.fault), []).append(finding)
 
-    @staticmethod
-    def _is_of(finding: Triaged, combination: tuple[str, str]) -> bool:
-        return finding.tonight and (finding.configuration.key, finding.fault) == combination
+        combinations = []
+        for (configuration, fault), records in sorted(records_by_place.items()):
+            findings = tuple(findings_by_place.get((configuration, fault), ()))
+            combinations.append(
+                NightCombination(configuration=configuration, fault=fault, records=tuple(records), findings=findings)
+            )
+        by_urgency = (*STATES, "valid")
+        return sorted(combinations, key=lambda combination: by_urgency.index(combination.state))
 
     def exit_code(self, fail_on: str) -> int:
-        """1 if a finding of this night counts; else 2 if evidence is lacking or proves nothing; else 0.
+        """Return 1 if a finding of this night counts; else 2 if evidence is lacking or proves nothing; else 0.
 
         Args:
             fail_on: "new", or "any" for every finding that is not known.
@@ -147,5 +165,7 @@ class NightSummary:
         counted_states = ("new",) if fail_on == "new" else SEEN
         if any(finding.tonight for finding in self.triage.of(*counted_states)):
             return 1
-        crashed = any(combination.crashed for combination in self.combinations())
-        return 2 if self.gaps or crashed or self.triage.of("untested") or not self.records else 0
+        has_crashed = any(combination.crashed for combination in self.combinations())
+        if self.gaps or has_crashed or self.triage.of("untested") or not self.records:
+            return 2
+        return 0

@@ -15,7 +15,7 @@ from typing import Final
 
 from splitbrain.harness.interfaces.matrix.cells import Narrowed
 from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promise, Promises
-from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, implied_levels
+from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, list_implied_levels
 
 EVENTUAL: Final = "eventual"
 OF_LINEARIZABLE_OBJECTS: Final = ("append-only", "counter", "fenced-lock", "set-full", "total-queue", "unique-ids")
@@ -36,25 +36,39 @@ class RunPromises(Narrowed):
     @classmethod
     def of(cls, whole: Promises, judged: Collection[str]) -> RunPromises:
         """Extend a system's promises with the levels that they imply."""
-        named = whole.guarantees
-        levels = tuple(dict.fromkeys([*named, *(level for name in named for level in list_implied(name))]))
+        guarantees = list(whole.guarantees)
+        for name in whole.guarantees:
+            guarantees += list_implied(name)
         return cls(
-            whole, whole.dimensions, whole.faults, whole.workloads, levels, whole.scenarios, whole.statements, judged
+            whole=whole,
+            dimensions=whole.dimensions,
+            faults=whole.faults,
+            workloads=whole.workloads,
+            guarantees=tuple(dict.fromkeys(guarantees)),
+            scenarios=whole.scenarios,
+            statements=whole.statements,
+            judged=judged,
         )
 
     def promise(self, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
-        """What the system says of the guarantee, or of one that implies it, unless a weaker one is not promised."""
-        named = self.whole.guarantees
-        stronger = (name for name in named if guarantee in list_implied(name))
-        source = guarantee if guarantee in named else next(stronger, guarantee)
-        weaker = [name for name in list_implied(guarantee) if name in named and name in self.judged]
-        asked = dict.fromkeys([source, *weaker])
-        promises = [self.whole.promise(configuration, faults, name, anomaly) for name in asked]
-        return next((promise for promise in promises if not promise.holds), promises[0])
+        """Return what the system says of the guarantee, or of one that implies it. A weaker one that fails wins."""
+        declared = self.whole.guarantees
+        source = guarantee
+        if guarantee not in declared:
+            source = next((name for name in declared if guarantee in list_implied(name)), guarantee)
+        promise = self.whole.promise(configuration, faults, source, anomaly)
+        if not promise.holds:
+            return promise
+        for weaker in list_implied(guarantee):
+            if weaker != source and weaker in declared and weaker in self.judged:
+                weaker_promise = self.whole.promise(configuration, faults, weaker, anomaly)
+                if not weaker_promise.holds:
+                    return weaker_promise
+        return promise
 
 
 def find_declared(promises: Promises, names: Sequence[str]) -> str | None:
-    """The declared guarantee that covers one of these, which a checker judges; None if there is none."""
+    """Return the declared guarantee that covers one of the `names` that a checker judges; None if there is none."""
     candidates = list(names)
     if TRANSACTIONS in names or "long-fork" in names:
         # Transactions that are linearizable as a whole are strictly serializable.
@@ -69,6 +83,10 @@ def find_declared(promises: Promises, names: Sequence[str]) -> str | None:
 
 
 def list_implied(name: str) -> list[str]:
-    """The level and all weaker ones. Both kinds of causal consistency imply the same guarantees."""
-    levels = dict.fromkeys(implied_levels("causal-convergent" if name == "causal" else name, OBJECTS))
-    return [*levels, "causal"] if "causal-convergent" in levels else [*levels]
+    """Return a level of objects and all weaker ones. Both kinds of causal consistency imply the same guarantees."""
+    if name == "causal":
+        name = "causal-convergent"
+    levels = list(dict.fromkeys(list_implied_levels(name, OBJECTS)))
+    if "causal-convergent" in levels:
+        levels.append("causal")
+    return levels

@@ -1,4 +1,4 @@
-"""Says in plain words what the faults of a run never did. What it did show is in `Result.claims`."""
+"""Says how much a run without a violation proves: what it has shown, and what its faults never did."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ FAMILIES: Final = {
 
 
 def list_shown(result: Result) -> list[str]:
-    """A sentence for each claim that the run has shown."""
+    """Return a sentence for each claim that the run has shown."""
     return [sanitize(claim.shown, 800) for claim in result.claims if claim.shown]
 
 
 def list_untested(result: Result) -> list[str]:
-    """A sentence for each thing that the run did not test, although it can be valid without."""
+    """Return a sentence for each thing that the run did not test, and that a valid run need not test."""
     sentences = [sanitize(gap.detail, 800) for gap in result.gaps if gap.is_tolerated]
     if not result.faults:
         return sentences
@@ -38,12 +38,12 @@ def list_untested(result: Result) -> list[str]:
 
 
 def list_blind_spots(result: Result) -> list[str]:
-    """A sentence for each class of bugs that the run's environment could not show."""
+    """Return a sentence for each class of bugs that the run's environment could not show."""
     return [sanitize(sentence, 400) for sentence in result.blind_spots]
 
 
 def _list_absent_faults(result: Result) -> list[str]:
-    """The families of faults that never happened, and any other kind that the plan allowed and that never did."""
+    """Name the FAMILIES that never happened, and any other kind of fault that the plan allowed but that never came."""
     kinds = {fault.kind for fault in result.faults}
     families = [name for name, members in FAMILIES.items() if kinds.isdisjoint(members)]
     covered = kinds.union(*(FAMILIES[name] for name in families))
@@ -52,7 +52,7 @@ def _list_absent_faults(result: Result) -> list[str]:
 
 
 def _describe_spared(result: Result) -> list[str]:
-    """Which roles and phases the faults left out; nothing if the system does not say who leads."""
+    """Say which roles and phases the faults left out; nothing if the system does not say who leads."""
     hits = [cell for cell in result.coverage if cell.count]
     if not hits or result.plan.get("nodes") == 1:
         return []
@@ -60,11 +60,11 @@ def _describe_spared(result: Result) -> list[str]:
         return []  # a crash point strikes before the nodes can be asked for their roles
     sentences = []
     kinds = {cell.kind for cell in hits}
-    sparing = sorted(kinds - {cell.kind for cell in hits if cell.role == LEADER})
-    if sparing == sorted(kinds):
+    kinds_on_leader = {cell.kind for cell in hits if cell.role == LEADER}
+    if not kinds_on_leader:
         sentences.append("No fault hit the leader.")
-    elif sparing:
-        nouns = [name_fault(sanitize(kind, 24)) for kind in sparing]
+    elif kinds != kinds_on_leader:
+        nouns = [name_fault(sanitize(kind, 24)) for kind in sorted(kinds - kinds_on_leader)]
         sentences.append(f"No {join_words(nouns, 'or')} hit the leader.")
     if all(cell.role == LEADER for cell in hits):
         sentences.append(f"No fault hit a {FOLLOWER}.")

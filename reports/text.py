@@ -1,6 +1,6 @@
 """Formats values, times and names the same way for all reports.
 
-The system under test controls these values. So all text from this module is *inert*: control characters, terminal
+The system under test controls these values. So all text from this module is *sanitized*: control characters, terminal
 escapes and direction marks are escaped as in JSON (`harness.base.output`). Long text is truncated, with its full length
 noted.
 
@@ -21,17 +21,20 @@ from splitbrain.harness.base.output import one_line
 _ASCII: Final = str.maketrans(
     {"→": "->", "—": "-", "–": "-", "−": "-", "…": "~", "←": "<-", "µ": "u", "·": "-", "×": "x", "⋯": "~"}
 )
-_UNITS: Final = ((1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "µs"), (1, "ns"))
+_SECOND_NS: Final = 1_000_000_000
+_UNITS: Final = ((_SECOND_NS, "s"), (1_000_000, "ms"), (1_000, "µs"), (1, "ns"))
 
 
 def sanitize(text: str, limit: int = 300) -> str:
     """Escape control characters, and truncate the text at `limit` characters."""
     short = one_line(text[:limit])
-    return short if len(text) <= limit else f"{short}… ({format_number(len(text))} characters)"
+    if len(text) <= limit:
+        return short
+    return f"{short}… ({format_number(len(text))} characters)"
 
 
 def to_ascii(text: str) -> str:
-    """The text for terminals that show ASCII only."""
+    """Replace common symbols by similar ASCII ones, and escape all other characters outside ASCII."""
     return text.translate(_ASCII).encode("ascii", "backslashreplace").decode()
 
 
@@ -40,13 +43,15 @@ def format_json(value: Any) -> str:
     try:
         text = msgspec.json.encode(value, order="deterministic").decode()
     except (TypeError, ValueError, msgspec.MsgspecError):
-        text = msgspec.json.encode(repr(value).encode("utf-8", "replace").decode()).decode()
+        encodable = repr(value).encode("utf-8", "replace").decode()  # replaces lone surrogates
+        text = msgspec.json.encode(encodable).decode()
     return one_line(text)
 
 
 def format_value(value: Any, limit: int = 60) -> str:
     """Format a value: a plain word without quotes, anything else as JSON."""
-    if isinstance(value, str) and value and len(value) <= limit and value.replace("-", "").replace("_", "").isalnum():
+    is_word = isinstance(value, str) and value.replace("-", "").replace("_", "").isalnum()
+    if is_word and len(value) <= limit:
         return sanitize(value, limit)
     return sanitize(format_json(value), limit)
 
@@ -69,36 +74,55 @@ def format_number(number: int) -> str:
 
 def format_count(number: int, noun: str, plural: str = "") -> str:
     """Format a `number` with its `noun`: "1 fault", "2 faults". Pass `plural` if it is irregular."""
-    return f"{format_number(number)} {noun if number == 1 else plural or noun + 's'}"
+    if number != 1:
+        noun = plural or f"{noun}s"
+    return f"{format_number(number)} {noun}"
 
 
 def format_duration(duration_ns: int) -> str:
-    """A length of time in the unit that suits it."""
-    if duration_ns >= 120_000_000_000:
-        minutes, seconds = divmod(duration_ns // 1_000_000_000, 60)
+    """Format a length of time in the unit that suits it: "5.2 ms", "120 ms", "2 min 05 s"."""
+    if duration_ns >= 120 * _SECOND_NS:
+        minutes, seconds = divmod(duration_ns // _SECOND_NS, 60)
         hours, minutes = divmod(minutes, 60)
-        return f"{hours} h {minutes:02} min" if hours else f"{minutes} min {seconds:02} s"
-    for size, unit in _UNITS:
-        if duration_ns >= size:
-            number = duration_ns / size
-            return f"{number:.1f} {unit}" if number < 100 and size > 1 else f"{number:.0f} {unit}"
+        if hours:
+            return f"{hours} h {minutes:02} min"
+        return f"{minutes} min {seconds:02} s"
+    for unit_ns, unit in _UNITS:
+        if duration_ns >= unit_ns:
+            number = duration_ns / unit_ns
+            decimals = 1 if number < 100 and unit != "ns" else 0
+            return f"{number:.{decimals}f} {unit}"
     return "0 s"
 
 
 def format_pause(duration_ns: int) -> str:
-    """A length of time in a sentence, with no more digits than matter there: "35 ms", "7.6 s"."""
-    for size, unit in _UNITS:
-        number = round(duration_ns / size, 1)
-        if size <= duration_ns and 10 <= number < 100:
-            return f"{number:.0f} {unit}"
-        if size <= duration_ns:
+    """Format a length of time for a sentence. Two digits are enough there: "35 ms", "7.6 s"."""
+    for unit_ns, unit in _UNITS:
+        if duration_ns >= unit_ns:
+            number = round(duration_ns / unit_ns, 1)
+            if 10 <= number < 100:
+                return f"{number:.0f} {unit}"
             break
     return format_duration(duration_ns)
 
 
 def format_moment(time_ns: int, step_ns: int = 10_000_000) -> str:
-    """A moment from the start of the run, in seconds, with as many digits as a step of `step_ns` needs."""
-    digits = 0
-    while digits < 9 and 10 ** (9 - digits) > max(step_ns, 1):
-        digits += 1
-    return f"{time_ns / 1e9:.{digits}f} s"
+    """Format a time since the start of the run in seconds, with enough decimals to show a step of `step_ns`."""
+    decimals = 0
+    last_digit_ns = _SECOND_NS
+    while last_digit_ns > max(step_ns, 1):
+        decimals += 1
+        last_digit_ns //= 10
+    return f"{time_ns / 1e9:.{decimals}f} s"
+
+
+def lower_first(text: str) -> str:
+    """Start a text with a small letter, so that it can continue a sentence."""
+    return text[:1].lower() + text[1:]
+
+
+def format_others(count: int, noun: str) -> str:
+    """Return ", and 2 more findings" to follow the first of `count` things; "" if it is the only one."""
+    if count <= 1:
+        return ""
+    return f", and {format_count(count - 1, f'more {noun}')}"

@@ -49,7 +49,7 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[NightGap], give
     """
     from splitbrain.reports.ci import night as formats
     from splitbrain.reports.html.night_page import render_night
-    from splitbrain.reports.night import DETAIL_MAX, NightSummary, describe_place, how_often
+    from splitbrain.reports.night import DETAIL_MAX, NightSummary, describe_place, format_frequency
     from splitbrain.reports.text import sanitize
 
     store: Path = given.store
@@ -76,7 +76,7 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[NightGap], give
         sys.stdout.write(f"  {gap.state:<10} {sanitize(gap.subject)}\n")
         sys.stdout.write(f"             {sanitize(gap.detail, DETAIL_MAX)}\n")
     for finding in triaged.findings:
-        sys.stdout.write(f"  {finding.word:<10} {sanitize(finding.headline)}: {how_often(finding)}\n")
+        sys.stdout.write(f"  {finding.word:<10} {sanitize(finding.headline)}: {format_frequency(finding)}\n")
         sys.stdout.write(f"             {describe_place(finding)}\n")
         if finding.state == "untested" and finding.why:
             sys.stdout.write(f"             why: {sanitize(finding.why)}\n")

@@ -14,7 +14,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from splitbrain.reports.intervals import share_below
+from splitbrain.reports.intervals import format_upper_bound
 
 ALPHA = 1 - 0.95
 """The probability that a bound is wrong."""
@@ -47,7 +47,7 @@ def describe_rate(failures: int, decided: int) -> str:
         return "No run was decided, so nothing is known."
     runs = f"{decided} decided {'run' if decided == 1 else 'runs'}"
     if not failures:
-        below = share_below(upper_bound(0, decided))
+        below = format_upper_bound(upper_bound(0, decided))
         return f"No failure in {runs}: with 95 % confidence fewer than {below} of such runs fail."
     low, high = interval(failures, decided)
     return f"{failures} of {runs} failed: with 95 % confidence between {low:.1%} and {high:.1%} of such runs fail."

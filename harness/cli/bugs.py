@@ -51,13 +51,13 @@ def main(argv: Sequence[str]) -> int:
         for name in names:
             sys.stdout.write(f"{name}\n    {bugs.bugs[name].safeguard}\n    {bugs.bugs[name].made_by}\n")
         return 0
-    from splitbrain.reports.terminal.bugs import BugRow, bug_lines, correct_lines
+    from splitbrain.reports.terminal.bugs import BugRow, format_bug, format_correct_store
 
     out = sys.stderr if args.json else sys.stdout
     width = max(60, min(120, shutil.get_terminal_size((100, 24)).columns))
 
     def print_bug(row: BugRow) -> None:
-        out.writelines(f"{line}\n" for line in bug_lines(row, width))
+        out.writelines(f"{line}\n" for line in format_bug(row, width))
         out.flush()
 
     options = planted_bugs.SearchOptions(searches=args.searches, limit=args.limit, correct=args.correct, seed=args.seed)
@@ -66,7 +66,7 @@ def main(argv: Sequence[str]) -> int:
         result = run_campaign(campaign, workers, args.store or default_store())
     assert result.folder is not None
     report = campaign.report
-    out.writelines(f"{line}\n" for line in correct_lines(report, width))
+    out.writelines(f"{line}\n" for line in format_correct_store(report, width))
     if args.json:
         arguments.print_json(report)
     else:

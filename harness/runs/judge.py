@@ -204,7 +204,7 @@ def with_promises(history: History, result: Result, test: Test, budget: Budget) 
     if promises is None:
         return result
     from splitbrain.harness.runs.without_reads import judge_updates
-    from splitbrain.reports.levels import TRANSACTIONS, broken_promises
+    from splitbrain.reports.levels import TRANSACTIONS, list_broken_promises
 
     if any(classify_anomalies(test, result).values()):
         return result
@@ -216,7 +216,7 @@ def with_promises(history: History, result: Result, test: Test, budget: Budget) 
     settings = settings_of(plan, test.system)
     faults = frozenset(fault.kind for fault in result.faults)
     sentences = [result.headline]
-    for name in broken_promises(result.verdicts):
+    for name in list_broken_promises(result.verdicts):
         guarantee = (plan.level or name) if name == TRANSACTIONS else name
         sentences.append(describe_unpromised(test.system.name, promises, settings, faults, guarantee))
     return msgspec.structs.replace(result, headline=" ".join(filter(None, sentences)))

@@ -17,7 +17,7 @@ from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs import suites
-from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, implied_levels
+from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, list_implied_levels
 from splitbrain.reports.promised import EVENTUAL, OF_LINEARIZABLE_OBJECTS, RunPromises, find_declared, list_implied
 
 if TYPE_CHECKING:
@@ -244,7 +244,7 @@ def find_untested_promises(test: Resolved) -> dict[str, str]:
     for name in find_judged(test):
         if name == TRANSACTIONS:
             level = level_of(plan.level) or STRICT
-            levels.update(implied_levels(level.name))
+            levels.update(list_implied_levels(level.name))
             covered.update(list_implied("linearizability") if level == STRICT else ())
         elif name in OF_LINEARIZABLE_OBJECTS or name.startswith("linearizable-"):
             covered.update([name, *list_implied("linearizability")])

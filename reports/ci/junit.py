@@ -31,7 +31,7 @@ from splitbrain.reports.summary import (
     summarize_faults,
     summarize_verdict,
 )
-from splitbrain.reports.terminal.coverage import FIGURES, circumstance_of, figures_of, list_coverage_lines
+from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures, list_coverage_lines
 from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import format_name, format_number, sanitize
 
@@ -112,8 +112,8 @@ def _add_run_case(suite: ElementTree.Element, result: Result, undecided: bool) -
         f"{line.kind}: {line.struck or 'never'}; never: {line.never or '-'}" for line in list_coverage_lines(result)
     ]
     for fault in result.faults[:_FAULTS_MAX]:
-        figures = ", ".join(f"{name} {figure}" for name, figure in zip(FIGURES, figures_of(fault), strict=True))
-        lines.append(f"{fault.fault}: {figures}; hit: {circumstance_of(fault) or 'unknown'}")
+        figures = ", ".join(f"{name} {figure}" for name, figure in zip(FIGURES, format_figures(fault), strict=True))
+        lines.append(f"{fault.fault}: {figures}; hit: {describe_circumstance(fault) or 'unknown'}")
     ElementTree.SubElement(case, "system-out").text = "\n".join(sanitize(line, 1000) for line in lines if line)
 
 

@@ -31,8 +31,8 @@ from splitbrain.reports.summary import (
 )
 from splitbrain.reports.terminal.coverage import (
     FIGURES,
-    circumstance_of,
-    figures_of,
+    describe_circumstance,
+    format_figures,
     list_coverage_lines,
     list_coverage_rows,
     summarize_coverage,
@@ -120,8 +120,8 @@ def _render_faults(faults: Sequence[FaultProof]) -> str:
             f"{fault.start_ns / 1e9:.2f} s",
             "never" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
             "proven" if fault.proven else "UNPROVEN",
-            circumstance_of(fault),
-            *figures_of(fault),
+            describe_circumstance(fault),
+            *format_figures(fault),
         )
         for fault in faults[:_FAULTS_MAX]
     ]

@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 from splitbrain.harness.archive.triage import STATES, URGENT, Triaged
 from splitbrain.reports.ci.markdown import escaped
-from splitbrain.reports.night import DETAIL_MAX, SEEN, NightCombination, NightSummary, describe_place, how_often
+from splitbrain.reports.night import DETAIL_MAX, SEEN, NightCombination, NightSummary, describe_place, format_frequency
 from splitbrain.reports.text import format_json, sanitize
 
 _ROWS_MAX: Final = 200
@@ -36,7 +36,13 @@ def render_night_markdown(summary: NightSummary) -> str:
 
 def _rows(summary: NightSummary) -> Iterator[tuple[str, ...]]:
     for finding in summary.triage.of(*STATES):
-        cells = (finding.word, sanitize(finding.headline), describe_place(finding), how_often(finding), finding.since)
+        cells = (
+            finding.word,
+            sanitize(finding.headline),
+            describe_place(finding),
+            format_frequency(finding),
+            finding.since,
+        )
         run = escaped(sanitize(finding.example.run))
         link = _link_run(summary, finding)
         yield *map(escaped, cells), f"[{run}]({link})" if link else run
@@ -65,7 +71,7 @@ def render_github_annotations(summary: NightSummary) -> str:
         if finding.tonight:
             level = "error" if finding.state == "new" else "warning"
             run = _link_run(summary, finding) or sanitize(finding.example.run)
-            text = f"{sanitize(finding.headline)}: {describe_place(finding)}; {how_often(finding)}. {run}"
+            text = f"{sanitize(finding.headline)}: {describe_place(finding)}; {format_frequency(finding)}. {run}"
             lines.append(f"::{level} title=splitbrain ({finding.word})::{text.replace('%', '%25')}\n")
     return "".join(lines)
 

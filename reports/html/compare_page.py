@@ -1,8 +1,9 @@
-"""The page that shows two runs on one time axis, with what differs between them."""
+"""Renders the page that shows two runs on one time axis, with what differs between them."""
 
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterator
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -11,39 +12,41 @@ from markupsafe import Markup
 from splitbrain.reports.comparison import Comparison, Figure, Side
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, group, share
-from splitbrain.reports.story.structure import NodeRow
+from splitbrain.reports.story.structure import NodeRow, RoleSpan
 from splitbrain.reports.summary import GLYPHS, format_outcome
 from splitbrain.reports.text import format_count, sanitize
 
 ROW_PX: Final = 26
-NAMED_FROM: Final = 0.09
-"""The share of the width from which a leader has its name written on it."""
+LABEL_SHARE_MIN: Final = 0.09
+"""A leadership gets a label if it takes more than this share of the width."""
 STEPS_S: Final = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600)
+STEPS_MAX: Final = 8
+"""The axis uses the smallest of STEPS_S that divides it into at most this many steps."""
 CHANGES: Final = {"new": "new in B", "open": "in both", "resolved": "resolved in B", "untested": "untested in B"}
 
 
 def render_comparison(comparison: Comparison) -> bytes:
-    """The page."""
+    """Return a self-contained HTML page, in UTF-8."""
     a = comparison.a
     b = comparison.b
     end_ns = max(a.result.duration_ns, b.result.duration_ns, 1)
     return render_page(
         "compare.html",
         comparison=comparison,
-        sides=[_side("A", a, end_ns), _side("B", b, end_ns)],
+        sides=[_describe_side("A", a, end_ns), _describe_side("B", b, end_ns)],
         axis=_draw_axis(end_ns),
-        figures=[_figure(figure) for figure in comparison.figures],
+        figures=[_describe_figure(figure) for figure in comparison.figures],
         changes=CHANGES,
         command=f"splitbrain runs compare {shlex.quote(a.name)} {shlex.quote(b.name)}",
     )
 
 
-def _side(letter: str, side: Side, end_ns: int) -> dict[str, Any]:
+def _describe_side(letter: str, side: Side, end_ns: int) -> dict[str, Any]:
     rows = [row for row in side.story.nodes if row.roles or row.troubles]
     return {
         "letter": letter,
         "outcome": side.result.outcome,
-        "word": f"{GLYPHS[side.result.outcome][0]} {format_outcome(side.result).capitalize()}",
+        "word": f"{GLYPHS[side.result.outcome].unicode} {format_outcome(side.result).capitalize()}",
         "headline": side.story.headline,
         "repeat": sanitize(side.result.repeat or side.name, 400),
         "page": quote(side.page, errors="surrogateescape"),
@@ -55,38 +58,34 @@ def _side(letter: str, side: Side, end_ns: int) -> dict[str, Any]:
 
 
 def _describe_leaders(rows: list[NodeRow]) -> str:
-    """What a reader should see in the rows."""
-    leaders = sum(span.state == "leader" for row in rows for span in row.roles)
-    replaced = [span for row in rows for span in row.roles if span.state == "replaced"]
-    deleted = sum(mark.count for row in rows for mark in row.marks if mark.form == "deleted")
+    """Say what a reader should see in the rows."""
+    roles = [role for row in rows for role in row.roles]
+    replaced = [role for role in roles if role.state == "replaced"]
     if not replaced:
-        return (
-            f"{format_count(leaders, 'leader')}, one after another." if leaders else "No leader is known from the logs."
-        )
-    longest_s = max(span.stop_ns - span.start_ns for span in replaced) / 1e9
-    lost = f" {format_count(deleted, 'log entry', 'log entries')} were deleted later." if deleted else ""
-    return f"A leader went on for up to {longest_s:.1f} s beside its successor.{lost}"
+        leader_count = sum(role.state == "leader" for role in roles)
+        if leader_count == 0:
+            return "No leader is known from the logs."
+        return f"{format_count(leader_count, 'leader')}, one after another."
+    longest_s = max(role.stop_ns - role.start_ns for role in replaced) / 1e9
+    text = f"A leader went on for up to {longest_s:.1f} s beside its successor."
+    deleted = sum(mark.count for row in rows for mark in row.marks if mark.form == "deleted")
+    if deleted:
+        text += f" {format_count(deleted, 'log entry', 'log entries')} were deleted later."
+    return text
 
 
 def _draw_nodes(rows: list[NodeRow], end_ns: int) -> Markup:
-    """A row per node: filled while it leads, outlined in red once it is replaced, hatched under a fault."""
+    """Draw a row per node: filled while it leads, outlined in red once it is replaced, hatched under a fault."""
     parts = []
     for number, row in enumerate(rows):
         top = number * ROW_PX
         parts.append(element("line", x1=0, x2="100%", y1=top + 0.5, y2=top + 0.5, class_="hair"))
-        for trouble in row.troubles:
-            stop_ns = trouble.stop_ns or end_ns
-            title = element("title", f"{row.node} is {trouble.condition}, {_between(trouble.start_ns, stop_ns)}")
-            parts.append(_bar(title, trouble.start_ns, stop_ns, end_ns, y=top, height=ROW_PX, class_="trouble"))
-        for span in row.roles:
-            shape = {"y": top + 12, "height": 2} if span.state == "follower" else {"y": top + 5, "height": 16, "rx": 3}
-            name = f"{span.state}{f', generation {span.generation}' if span.generation else ''}"
-            title = element("title", f"{row.node}: {name}, {_between(span.start_ns, span.stop_ns)}")
-            parts.append(_bar(title, span.start_ns, span.stop_ns, end_ns, class_=span.state, **shape))
-            if span.state != "follower" and span.stop_ns - span.start_ns > NAMED_FROM * end_ns:
-                text = f"leader {span.generation or ''}".strip() if span.state == "leader" else "replaced"
-                left = share(span.start_ns / end_ns)
-                parts.append(element("text", text, x=left, dx=6, y=top + 17, class_=f"on-{span.state}"))
+        for fault in row.troubles:
+            title = f"{row.node} is {fault.condition}"
+            stop_ns = fault.stop_ns or end_ns
+            parts.append(_draw_bar(title, fault.start_ns, stop_ns, end_ns, y=top, height=ROW_PX, class_="trouble"))
+        for role in row.roles:
+            parts += _draw_role(row.node, role, top, end_ns)
         for mark in row.marks:
             if mark.form == "deleted" and mark.count:
                 left = share(mark.time_ns / end_ns)
@@ -94,32 +93,48 @@ def _draw_nodes(rows: list[NodeRow], end_ns: int) -> Markup:
     return group(parts)
 
 
-def _bar(content: Markup, start_ns: int, stop_ns: int, end_ns: int, **attributes: object) -> Markup:
+def _draw_role(node: str, role: RoleSpan, top: int, end_ns: int) -> Iterator[Markup]:
+    title = f"{node}: {role.state}"
+    if role.generation:
+        title += f", generation {role.generation}"
+    if role.state == "follower":
+        yield _draw_bar(title, role.start_ns, role.stop_ns, end_ns, class_=role.state, y=top + 12, height=2)
+        return
+    yield _draw_bar(title, role.start_ns, role.stop_ns, end_ns, class_=role.state, y=top + 5, height=16, rx=3)
+    if role.stop_ns - role.start_ns > LABEL_SHARE_MIN * end_ns:
+        label: str = role.state
+        if role.state == "leader" and role.generation:
+            label += f" {role.generation}"
+        yield element("text", label, x=share(role.start_ns / end_ns), dx=6, y=top + 17, class_=f"on-{role.state}")
+
+
+def _draw_bar(title: str, start_ns: int, stop_ns: int, end_ns: int, **attributes: object) -> Markup:
+    """Draw an interval of a run that ends at `end_ns`. Its tooltip shows the `title` and the times."""
+    tooltip = element("title", f"{title}, {start_ns / 1e9:.2f} to {stop_ns / 1e9:.2f} s")
     width = share(max(0, stop_ns - start_ns) / end_ns)
-    return element("rect", content, x=share(start_ns / end_ns), width=width, **attributes)
-
-
-def _between(start_ns: int, stop_ns: int) -> str:
-    return f"{start_ns / 1e9:.2f} to {stop_ns / 1e9:.2f} s"
+    return element("rect", tooltip, x=share(start_ns / end_ns), width=width, **attributes)
 
 
 def _draw_axis(end_ns: int) -> Markup:
     end_s = end_ns / 1e9
-    step = next((step for step in STEPS_S if end_s / step <= 8), STEPS_S[-1])
-    marks = range(0, int(end_s * 0.97) + 1, step)
-    anchors = ["middle" if second else "start" for second in marks]
-    return group(
-        element("text", f"{second} s", x=share(second / end_s), y=14, text_anchor=anchor, class_="note")
-        for second, anchor in zip(marks, anchors, strict=True)
-    )
+    step_s = next((step for step in STEPS_S if end_s / step <= STEPS_MAX), STEPS_S[-1])
+    last_s = int(end_s * 0.97)  # a label at the very edge would be cut off
+    labels = []
+    for second in range(0, last_s + 1, step_s):
+        anchor = "middle" if second else "start"
+        labels.append(element("text", f"{second} s", x=share(second / end_s), y=14, text_anchor=anchor, class_="note"))
+    return group(labels)
 
 
-def _figure(figure: Figure) -> dict[str, Any]:
-    values = {"A": figure.a, "B": figure.b}
+def _describe_figure(figure: Figure) -> dict[str, Any]:
     largest = max(figure.a, figure.b) or 1
+    bars = []
+    for letter, value in (("A", figure.a), ("B", figure.b)):
+        width = share(0.98 * value / largest)  # leaves room for the outline
+        bars.append((letter, width, figure.format(value)))
     return {
         "name": figure.name,
         "change": figure.change,
         "tone": {None: "quiet", True: "better", False: "worse"}[figure.is_better],
-        "bars": [(name, share(0.98 * value / largest), figure.text(value)) for name, value in values.items()],
+        "bars": bars,
     }

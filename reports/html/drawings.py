@@ -12,7 +12,7 @@ from splitbrain.harness.history import Operations
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.reports.html.svg import element, group
-from splitbrain.reports.levels import IMPLIED, Kept, LatticeLevel
+from splitbrain.reports.levels import IMPLIED, LatticeLevel, LevelState
 from splitbrain.reports.rows import find_rows, list_dependencies
 from splitbrain.reports.story.calls import READS, ClientCall, describe_transaction_step, normalize_steps, read_call
 from splitbrain.reports.text import format_moment, format_name, sanitize
@@ -38,7 +38,7 @@ STEPS_MAX = 4
 # ── levels ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def draw_levels(levels: Sequence[LatticeLevel], states: Mapping[str, Kept]) -> Markup:
+def draw_levels(levels: Sequence[LatticeLevel], states: Mapping[str, LevelState]) -> Markup:
     """A box for each level, and lines to those that it implies."""
     columns = 1 + max(level.column for level in levels)
     box_width = (WIDTH - GAP_X * (columns - 1)) // columns

@@ -19,7 +19,7 @@ from splitbrain.harness.archive.record import DECIDED, Record
 from splitbrain.harness.archive.triage import STATES, URGENT, Triage, Triaged
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, group
-from splitbrain.reports.night import how_often
+from splitbrain.reports.night import format_frequency
 from splitbrain.reports.text import format_count, format_json, sanitize
 
 NEEDS_MAX: Final = 4
@@ -81,7 +81,7 @@ def describe(finding: Triaged) -> dict[str, Any]:
     """A finding for a list: what, where, how often, since when, and the run that shows it."""
     share = f"{finding.failed} of {finding.runs} runs" if finding.anomaly else sanitize(finding.why, 200)
     if finding.state == "flaky":
-        share = how_often(finding)
+        share = format_frequency(finding)
     since = "since last night" if finding.state == "new" else f"since {format_night(finding.since)}"
     where = " · ".join(filter(None, (finding.configuration.key, finding.fault, share, since)))
     return {

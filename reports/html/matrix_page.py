@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
 from splitbrain.reports.html.shell import hash_source, load_template, read_assets
-from splitbrain.reports.terminal.matrix import label, mark
+from splitbrain.reports.terminal.matrix import format_observation, label_row
 from splitbrain.reports.text import sanitize
 
 ROW_PX: Final = 22
@@ -190,13 +190,19 @@ class _MatrixLayout:
         left = self.marks_left + self.table.guarantees.index(observed.guarantee) * GUARANTEE_PX
         runs = f"{observed.broken} of {observed.decided} runs"
         title = f"{observed.guarantee}: {STATE_WORDS[observed.state]} ({runs}). {observed.promise.reason}"
-        return Square(left, observed.state, mark(observed), f"row-{number}-{observed.guarantee}", sanitize(title, 600))
+        return Square(
+            left,
+            observed.state,
+            format_observation(observed),
+            f"row-{number}-{observed.guarantee}",
+            sanitize(title, 600),
+        )
 
 
 def _describe_row(number: int, row: MatrixRow, table: MatrixTable) -> dict[str, Any]:
     return {
         "id": f"row-{number}",
-        "name": label(row, table),
+        "name": label_row(row, table),
         "faults": row.cell.format_faults(),
         "workload": sanitize(row.cell.workload, 60),
         "observations": [

@@ -30,7 +30,7 @@ from splitbrain.reports.html.orders import orders_of, pack_orders
 from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import bundle_scripts, content_policy, load_template, read_assets
-from splitbrain.reports.levels import find_level_states, levels_for
+from splitbrain.reports.levels import choose_lattice, find_level_states
 from splitbrain.reports.rows import find_rows, has_times, list_dependencies
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import TimedLogLine
@@ -48,7 +48,7 @@ from splitbrain.reports.summary import (
     summarize_faults,
     summarize_verdict,
 )
-from splitbrain.reports.terminal.coverage import FIGURES, circumstance_of, figures_of
+from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures
 from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import (
     format_count,
@@ -319,7 +319,7 @@ def _format_interval(start_ns: int | None, stop_ns: int | None) -> str:
 def _describe_levels(content: Content) -> dict[str, Any] | None:
     """The levels of consistency as a picture, and as rows for a small screen."""
     verdicts = [*content.result.verdicts, *content.levels]
-    levels = levels_for(verdicts)
+    levels = choose_lattice(verdicts)
     states = find_level_states(verdicts)
     if not levels:
         return None
@@ -357,8 +357,8 @@ def _describe_fault(number: int, fault: FaultProof) -> dict[str, Any]:
         "start": f"{fault.start_ns / 1e9:.2f} s",
         "length": "never lifted" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
         "proven": fault.proven,
-        "hit": circumstance_of(fault),
-        "figures": figures_of(fault),
+        "hit": describe_circumstance(fault),
+        "figures": format_figures(fault),
         "evidence": [sanitize(sentence, 400) for sentence in fault.evidence[:8]],
     }
 

@@ -1,4 +1,4 @@
-"""The results of a search for planted bugs, as data and as text.
+"""Defines the results of a search for planted bugs, and formats them as text and as Markdown.
 
     no-fencing        30/30 found   median 2 runs (1–4)   linearizability on register
       p24 read 160 after p8 had changed 160 into 187; by then 160 was replaced.
@@ -16,7 +16,7 @@ from math import inf
 
 import msgspec
 
-from splitbrain.reports.intervals import median_interval, share_below
+from splitbrain.reports.intervals import format_upper_bound, median_interval
 from splitbrain.reports.text import format_count, format_number, sanitize
 
 
@@ -38,7 +38,7 @@ class BugRow(msgspec.Struct, frozen=True, kw_only=True):
         runs: how many runs each successful search took.
         given_up: how many searches reached `limit` runs.
         checkers: in how many searches each checker found it.
-        witness: the smallest, if it was found.
+        witness: the smallest anomaly that showed the bug; None if it was never found.
     """
 
     name: str
@@ -51,6 +51,11 @@ class BugRow(msgspec.Struct, frozen=True, kw_only=True):
     limit: int
     checkers: dict[str, int] = msgspec.field(default_factory=dict)
     witness: BugWitness | None = None
+
+    @property
+    def searches(self) -> int:
+        """How many searches were made, successful or not."""
+        return len(self.runs) + self.given_up
 
 
 class CorrectRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -93,58 +98,60 @@ class BugsReport(msgspec.Struct, frozen=True, kw_only=True):
         return 1 if self.missed or self.alarms else 0
 
 
-def bug_lines(row: BugRow, width: int = 100) -> Iterator[str]:
-    """One bug, in two to four lines."""
-    searches = len(row.runs) + row.given_up
+def format_bug(row: BugRow, width: int = 100) -> Iterator[str]:
+    """Yield the result for one bug, with its witness, or else with the safeguard that it removes."""
     if not row.runs:
-        yield f"{row.name:<28} NOT FOUND in {format_count(searches, 'search', 'searches')} of {row.limit} runs"
+        yield f"{row.name:<28} NOT FOUND in {format_count(row.searches, 'search', 'searches')} of {row.limit} runs"
         yield from _wrap(row.safeguard, width)
         return
-    needed = _format_median(row)
-    by = _list_checkers(row)
-    yield f"{row.name:<28} {len(row.runs)}/{searches} found   runs {needed:<12} {by} on {row.workload}"
+    successes = f"{len(row.runs)}/{row.searches} found"
+    yield f"{row.name:<28} {successes}   runs {_format_median(row):<12} {_list_checkers(row)} on {row.workload}"
     if row.witness is not None:
         yield from _wrap(sanitize(row.witness.sentence, 400), width)
 
 
-def correct_lines(report: BugsReport, width: int = 100) -> Iterator[str]:
+def format_correct_store(report: BugsReport, width: int = 100) -> Iterator[str]:
     """Yield the results of the correct store, then the totals."""
     for row in report.correct:
         yield f"  correct store, {row.setting:<32} {_format_outcomes(row)}"
         for alarm in row.alarms:
             yield from _wrap(f"FALSE ALARM or bug: {sanitize(alarm.sentence, 400)}", width)
             yield f"    {alarm.repeat}"
+    yield from _format_totals(report)
+
+
+def _format_totals(report: BugsReport) -> Iterator[str]:
     if report.correct:
-        yield (
-            f"{format_count(report.alarms, 'violation')} of the correct store "
-            f"in {format_count(report.clean, 'clean run')}:"
-            f" the true rate is below {share_below(report.bound)} with 95 % confidence"
-        )
-    found = len(report.bugs) - len(report.missed)
+        alarms = format_count(report.alarms, "violation")
+        clean_runs = format_count(report.clean, "clean run")
+        bound = format_upper_bound(report.bound)
+        yield f"{alarms} of the correct store in {clean_runs}: the true rate is below {bound} with 95 % confidence"
+    found_count = len(report.bugs) - len(report.missed)
     missed = f"; not found: {', '.join(report.missed)}" if report.missed else ""
-    yield f"{found} of {format_count(len(report.bugs), 'planted bug')} found{missed}"
+    yield f"{found_count} of {format_count(len(report.bugs), 'planted bug')} found{missed}"
 
 
 def render_bugs_markdown(report: BugsReport) -> str:
-    """The whole search as tables for a page or a job's summary."""
+    """Format the whole search as tables for a page or a job's summary."""
     lines = [
         "| bug | mistake | made by | workload | found by | seeds to find it | operations of the witness |",
         "|---|---|---|---|---|---|---|",
-        *map(_markdown_row, report.bugs),
+        *map(_format_markdown_row, report.bugs),
     ]
     if report.correct:
         lines += ["", "| correct store, in the setting | workload | runs |", "|---|---|---|"]
         lines += [f"| {row.setting} | {row.workload} | {_format_outcomes(row)} |" for row in report.correct]
-    return "\n".join([*lines, "", *(line for line in correct_lines(report) if not line.startswith(" ")), ""])
+    lines += ["", *_format_totals(report), ""]
+    return "\n".join(lines)
 
 
-def _markdown_row(row: BugRow) -> str:
-    needed = _format_median(row)
+def _format_markdown_row(row: BugRow) -> str:
+    seeds = _format_median(row)
     if row.given_up:
-        needed += f", in {len(row.runs)} of {len(row.runs) + row.given_up} searches"
-    by = _list_checkers(row) or "none"
-    size = "–" if row.witness is None else str(row.witness.operations)
-    cells = (f"`{row.name}`", row.safeguard, row.made_by, row.workload, by, needed, size)
+        seeds += f", in {len(row.runs)} of {row.searches} searches"
+    checkers = _list_checkers(row) or "none"
+    witness_size = "–" if row.witness is None else str(row.witness.operations)
+    cells = (f"`{row.name}`", row.safeguard, row.made_by, row.workload, checkers, seeds, witness_size)
     return "| " + " | ".join(sanitize(cell, 400).replace("|", "\\|") for cell in cells) + " |"
 
 
@@ -154,9 +161,13 @@ def _format_outcomes(row: CorrectRow) -> str:
 
 def _format_median(row: BugRow) -> str:
     """Format the median number of runs with its interval: "2 (1–4)"."""
-    median = median_interval([*row.runs, *[inf] * row.given_up])
-    middle, low, high = (f">{row.limit}" if runs == inf else f"{runs:g}" for runs in median)
-    return f"{middle} ({low}–{high})"
+    abandoned = [inf] * row.given_up
+    median = median_interval([*row.runs, *abandoned])
+
+    def format_runs(runs: float) -> str:
+        return f">{row.limit}" if runs == inf else f"{runs:g}"
+
+    return f"{format_runs(median.middle)} ({format_runs(median.low)}–{format_runs(median.high)})"
 
 
 def _list_checkers(row: BugRow) -> str:

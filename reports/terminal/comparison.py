@@ -7,11 +7,11 @@ from typing import Final
 
 from rich.text import Text
 
-from splitbrain.reports.comparison import Comparison
+from splitbrain.reports.comparison import ComparedFinding, Comparison, Difference, Figure
 from splitbrain.reports.summary import GLYPHS, format_outcome
 from splitbrain.reports.terminal.console import make_console
 
-_WORDS: Final = {
+_CHANGE_LABELS: Final = {
     "new": ("new in B", "bold red"),
     "open": ("in both", ""),
     "resolved": ("resolved in B", "green"),
@@ -19,47 +19,55 @@ _WORDS: Final = {
 }
 
 
+_FIGURE_STYLES: Final = {None: "dim", True: "green", False: "red"}
+"""By `Figure.is_better`."""
+
+
 def print_comparison(comparison: Comparison) -> None:
-    """Print the comparison, at most 100 columns wide."""
+    """Print the comparison on standard output."""
     console = make_console()
     for line in format_comparison(comparison):
         console.print(line)
 
 
 def format_comparison(comparison: Comparison) -> Iterator[Text]:
-    """The lines of a comparison, for the command and the viewer."""
+    """Yield the lines of a comparison, for the command and the viewer."""
     yield Text(comparison.headline, "bold")
     yield Text(comparison.lead, "dim")
-    for name, side in (("A", comparison.a), ("B", comparison.b)):
-        result = side.result
-        yield Text(f"\n {name}  {GLYPHS[result.outcome][0]} {format_outcome(result)}  {side.story.headline}")
+    for letter, side in (("A", comparison.a), ("B", comparison.b)):
+        glyph = GLYPHS[side.result.outcome].unicode
+        yield Text(f"\n {letter}  {glyph} {format_outcome(side.result)}  {side.story.headline}")
         yield Text(f"    {side.name}", "dim")
-    for title, lines in _sections(comparison):
-        if lines:
-            yield Text(f"\n{title}", "bold")
-            yield from lines
+    yield from _format_findings(comparison.findings)
+    yield from _format_figures(comparison.figures)
+    yield from _format_differences("Settings that differ", comparison.settings)
+    yield from _format_differences("Versions that differ", comparison.versions)
 
 
-def _sections(comparison: Comparison) -> Iterator[tuple[str, Sequence[Text]]]:
-    findings = []
-    for finding in comparison.findings:
-        label, style = _WORDS[finding.change]
-        findings.append(Text.assemble((f" {label:<14}", style), finding.b or finding.a))
+def _format_findings(findings: Sequence[ComparedFinding]) -> Iterator[Text]:
+    if findings:
+        yield Text("\nFindings", "bold")
+    for finding in findings:
+        label, style = _CHANGE_LABELS[finding.change]
+        yield Text.assemble((f" {label:<14}", style), finding.b or finding.a)
         if finding.change == "open" and finding.a != finding.b:
-            findings.append(Text(f" {'':<14}in A {finding.a}", "dim"))
-    yield "Findings", findings
-    width = max((len(figure.name) for figure in comparison.figures), default=0)
-    styles = {None: "dim", True: "green", False: "red"}
-    yield (
-        f"Service{'':<{max(0, width - 4)}}{'A':>9}{'B':>9}",
-        [
-            Text.assemble(
-                f" {figure.name:<{width}}  {figure.text(figure.a):>9}{figure.text(figure.b):>9}   ",
-                (figure.change, styles[figure.is_better]),
-            )
-            for figure in comparison.figures
-        ],
-    )
-    for title, rows in (("Settings that differ", comparison.settings), ("Versions that differ", comparison.versions)):
-        width = max((len(name) for name, _, _ in rows), default=0)
-        yield title, [Text(f" {name:<{width}}  A {a}   B {b}") for name, a, b in rows]
+            yield Text(f" {'':<14}in A {finding.a}", "dim")
+
+
+def _format_figures(figures: Sequence[Figure]) -> Iterator[Text]:
+    if not figures:
+        return
+    width = max(len(figure.name) for figure in figures)
+    yield Text(f"\n{'Service':<{width + 3}}{'A':>9}{'B':>9}", "bold")
+    for figure in figures:
+        values = f" {figure.name:<{width}}  {figure.format(figure.a):>9}{figure.format(figure.b):>9}   "
+        yield Text.assemble(values, (figure.change, _FIGURE_STYLES[figure.is_better]))
+
+
+def _format_differences(title: str, differences: Sequence[Difference]) -> Iterator[Text]:
+    if not differences:
+        return
+    yield Text(f"\n{title}", "bold")
+    width = max(len(difference.name) for difference in differences)
+    for difference in differences:
+        yield Text(f" {difference.name:<{width}}  A {difference.a}   B {difference.b}")

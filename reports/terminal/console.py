@@ -1,7 +1,4 @@
-"""The rich console of all reports. It never interprets data as markup or as an escape sequence.
-
-    console = screen()            standard output
-    console = screen(stderr=True) standard error
+"""Provides the rich console of all reports. It never interprets data as markup or as an escape sequence.
 
 Rich emits its own escape sequences for styles, so its output cannot be escaped afterwards like all other output
 (`harness.base.output`). This console escapes the text before it is styled.
@@ -23,8 +20,8 @@ class EscapingConsole(Console):
     """A console that escapes control characters. Everything that it prints passes through `render`."""
 
     def __init__(self, file: TextIO | Output, **settings: Any) -> None:
-        styled = (file if isinstance(file, Output) else Output(file)).styled
-        super().__init__(file=styled, highlight=False, markup=False, emoji=False, **settings)
+        output = file if isinstance(file, Output) else Output(file)
+        super().__init__(file=output.styled, highlight=False, markup=False, emoji=False, **settings)
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
         """Escape every segment except rich's own control segments."""
@@ -33,5 +30,5 @@ class EscapingConsole(Console):
 
 
 def make_console(stderr: bool = False) -> Console:
-    """A console on standard output or standard error; NO_COLOR and FORCE_COLOR decide about colour."""
+    """Return a console on standard output or standard error. NO_COLOR and FORCE_COLOR decide about colour."""
     return EscapingConsole(sys.stderr if stderr else sys.stdout)

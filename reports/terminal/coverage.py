@@ -1,7 +1,7 @@
 """Formats fault coverage and each fault's availability figures, for all reports.
 
-    coverage_lines(result)      [("kill", "leader 3 steady, 1 recovering; follower 4 steady",
-                                  "old-leader; leader catching up; follower electing, catching up, recovering")]
+    kind    struck                                              never
+    kill    leader 3 steady, 1 recovering; follower 4 steady    old-leader; leader catching up; follower electing
 
 A gap is a possible combination of role and phase that no fault hit. A role that was never hit is listed without phases.
 
@@ -19,7 +19,7 @@ from splitbrain.reports.text import format_number, sanitize
 
 KINDS_MAX: Final = 40
 FIGURES: Final = ("first success", "recovery", "longest outage", "dip")
-"""The column headings for `figures_of`."""
+"""The column headings for `format_figures`."""
 
 
 class CoverageLine(NamedTuple):
@@ -39,30 +39,32 @@ class CoverageRow(NamedTuple):
 
 
 def list_coverage_lines(result: Result) -> list[CoverageLine]:
-    """One line for each kind of fault."""
-    return [
-        CoverageLine(
-            sanitize(kind, 24),
-            "; ".join(
-                _describe_role(role, cells, struck=True) for role, cells in roles if any(cell.count for cell in cells)
-            ),
-            "; ".join(
-                _describe_role(role, cells, struck=False)
-                for role, cells in roles
-                if not all(cell.count for cell in cells)
-            ),
-        )
-        for kind, roles in _group_by_kind(result.coverage)
-    ]
+    """Return one line for each kind of fault."""
+    lines = []
+    for kind, cells_by_role in _group_by_kind(result.coverage):
+        hits = []
+        gaps = []
+        for role, cells in cells_by_role.items():
+            hit_phases = [f"{format_number(cell.count)} {cell.phase}" for cell in cells if cell.count]
+            missed_phases = [cell.phase for cell in cells if not cell.count]
+            if not hit_phases:
+                gaps.append(_describe_role(role, []))
+                continue
+            hits.append(_describe_role(role, hit_phases))
+            if missed_phases:
+                gaps.append(_describe_role(role, missed_phases))
+        lines.append(CoverageLine(kind=sanitize(kind, 24), struck="; ".join(hits), never="; ".join(gaps)))
+    return lines
 
 
 def list_coverage_rows(result: Result) -> list[CoverageRow]:
-    """The table, kind by kind and role by role; its columns are PHASES."""
-    return [
-        CoverageRow(sanitize(kind, 24), sanitize(role, 24), tuple(_format_cell(cells, phase) for phase in PHASES))
-        for kind, roles in _group_by_kind(result.coverage)
-        for role, cells in roles
-    ]
+    """Return a row for each kind of fault and each role. The columns are PHASES."""
+    rows = []
+    for kind, cells_by_role in _group_by_kind(result.coverage):
+        for role, cells in cells_by_role.items():
+            texts = tuple(_format_cell(cells, phase) for phase in PHASES)
+            rows.append(CoverageRow(kind=sanitize(kind, 24), role=sanitize(role, 24), cells=texts))
+    return rows
 
 
 def summarize_coverage(result: Result) -> str:
@@ -71,36 +73,43 @@ def summarize_coverage(result: Result) -> str:
     return f"faults struck in {reached} of {len(result.coverage)} circumstances"
 
 
-def circumstance_of(fault: FaultProof) -> str:
+def describe_circumstance(fault: FaultProof) -> str:
     """Describe the roles that a fault hit and the cluster's phase: "leader, follower; steady"."""
+    if not fault.phase:
+        return ""
     roles = ", ".join(dict.fromkeys(sanitize(role, 20) for role in fault.roles))
-    return f"{roles or 'no node'}; {sanitize(fault.phase, 20)}" if fault.phase else ""
+    return f"{roles or 'no node'}; {sanitize(fault.phase, 20)}"
 
 
-def figures_of(fault: FaultProof) -> tuple[str, ...]:
-    """Its figures, in the order of FIGURES; "–" where there is none."""
-    seconds = (fault.first_success_s, fault.recovery_s, fault.unavailable_s)
+def format_figures(fault: FaultProof) -> tuple[str, ...]:
+    """Format how the system fared under a fault, in the order of FIGURES; "–" where there is no figure."""
     dip = "–" if fault.dip is None else f"{100 * fault.dip:.0f} %"
-    return (*("–" if value is None else f"{value:.2f} s" for value in seconds), dip)
+    return (
+        _format_seconds(fault.first_success_s),
+        _format_seconds(fault.recovery_s),
+        _format_seconds(fault.unavailable_s),
+        dip,
+    )
 
 
-def _group_by_kind(coverage: Sequence[FaultHits]) -> list[tuple[str, list[tuple[str, list[FaultHits]]]]]:
+def _format_seconds(seconds: float | None) -> str:
+    return "–" if seconds is None else f"{seconds:.2f} s"
+
+
+def _group_by_kind(coverage: Sequence[FaultHits]) -> list[tuple[str, dict[str, list[FaultHits]]]]:
+    """Return (kind, its cells by role) for the first KINDS_MAX kinds."""
     kinds: dict[str, dict[str, list[FaultHits]]] = {}
     for cell in coverage:
         kinds.setdefault(cell.kind, {}).setdefault(cell.role, []).append(cell)
-    return [(kind, list(roles.items())) for kind, roles in kinds.items()][:KINDS_MAX]
+    return list(kinds.items())[:KINDS_MAX]
 
 
-def _describe_role(role: str, cells: Iterable[FaultHits], *, struck: bool) -> str:
-    all_cells = list(cells)
-    chosen = [cell for cell in all_cells if bool(cell.count) == struck]
-    if not struck:
-        phases = [] if len(chosen) == len(all_cells) else [cell.phase for cell in chosen]
-    else:
-        phases = [f"{format_number(cell.count)} {cell.phase}" for cell in chosen]
+def _describe_role(role: str, phases: Iterable[str]) -> str:
     return f"{sanitize(role, 24)} {', '.join(sanitize(phase, 40) for phase in phases)}".strip()
 
 
 def _format_cell(cells: Iterable[FaultHits], phase: str) -> str:
-    counts = [cell.count for cell in cells if cell.phase == phase]
-    return "" if not counts else format_number(counts[0]) if counts[0] else "never"
+    for cell in cells:
+        if cell.phase == phase:
+            return format_number(cell.count) if cell.count else "never"
+    return ""

@@ -16,6 +16,7 @@ from splitbrain.reports.text import sanitize, to_ascii
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.doctor import Diagnosis
+    from splitbrain.harness.history.verdict import Answer
 
 WIDEST: Final = 100
 LABEL_MAX: Final = 24
@@ -29,17 +30,15 @@ def print_overview(diagnoses: Sequence[Diagnosis], console: Console | None = Non
     for diagnosis in diagnoses:
         by_environment[diagnosis.environment].append(diagnosis)
     table = _DoctorTable(console or make_console(), list(by_environment), OVERVIEW_LINES)
-    for environment, own in by_environment.items():
-        obstacles = [diagnosis for diagnosis in own if diagnosis.is_obstacle]
+    for environment, checks in by_environment.items():
+        obstacles = [check for check in checks if check.is_obstacle]
         if obstacles:
             table.add(environment, obstacles[0].detail, available=False, remedy=obstacles[0].remedy)
             continue
-        table.add(environment, own[0].detail, available=True)
-        faults = [diagnosis for diagnosis in own if diagnosis.kind == "fault"]
-        missing = [fault.capability for fault in faults if not fault.available]
+        table.add(environment, checks[0].detail, available=True)
+        faults = [check for check in checks if check.kind == "fault"]
         if faults:
-            share = f"{len(faults) - len(missing)} of {len(faults)} faults"
-            table.add_note(f"{share}; not {', '.join(missing)}" if missing else share)
+            table.add_note(_summarize_faults(faults))
     table.console.print()
     table.console.print("Details of one environment: splitbrain doctor NAME", highlight=False)
 
@@ -47,16 +46,28 @@ def print_overview(diagnoses: Sequence[Diagnosis], console: Console | None = Non
 def print_details(diagnoses: Sequence[Diagnosis], console: Console | None = None) -> None:
     """Print every check of one environment. Faults share a row if the same holds for them."""
     checks = [diagnosis for diagnosis in diagnoses if diagnosis.kind != "fault"]
-    table = _DoctorTable(console or make_console(), ["faults", *(check.capability for check in checks)], lines_max=None)
+    labels = ["faults", *(check.capability for check in checks)]
+    table = _DoctorTable(console or make_console(), labels, lines_max=None)
     for check in checks:
         table.add(check.capability, check.detail, available=check.available, remedy=check.remedy)
+    faults = [diagnosis for diagnosis in diagnoses if diagnosis.kind == "fault"]
+    faults.sort(key=lambda fault: (not fault.available, fault.detail))
     alike = defaultdict(list)
-    for fault in diagnoses:
-        if fault.kind == "fault":
-            alike[fault.available, fault.detail, fault.remedy].append(fault.capability)
-    for (available, detail, remedy), names in sorted(alike.items(), key=lambda item: (not item[0][0], item[0][1])):
-        listed = ", ".join(names)
-        table.add("faults", f"{listed}: {detail}" if detail else listed, available=available, remedy=remedy)
+    for fault in faults:
+        alike[fault.available, fault.detail, fault.remedy].append(fault.capability)
+    for (available, detail, remedy), names in alike.items():
+        text = ", ".join(names)
+        if detail:
+            text += f": {detail}"
+        table.add("faults", text, available=available, remedy=remedy)
+
+
+def _summarize_faults(faults: Sequence[Diagnosis]) -> str:
+    missing = [fault.capability for fault in faults if not fault.available]
+    text = f"{len(faults) - len(missing)} of {len(faults)} faults"
+    if missing:
+        text += f"; not {', '.join(missing)}"
+    return text
 
 
 class _DoctorTable:
@@ -70,11 +81,14 @@ class _DoctorTable:
         self._lines_max = lines_max
 
     def add(self, label: str, text: str, *, available: bool, remedy: str = "") -> None:
-        sign = ANSWER_GLYPHS["valid" if available else "invalid"][0 if self._is_unicode else 1]
+        answer: Answer = "valid" if available else "invalid"
+        sign = ANSWER_GLYPHS[answer].choose(unicode=self._is_unicode)
+        sign_style = "bold green" if available else "bold red"
         lines = self._wrap(f"{sign} {sanitize(label, 60):<{self._label_width}}  ", text)
-        lines[0].stylize("bold green" if available else "bold red", 0, len(sign))
+        lines[0].stylize(sign_style, 0, len(sign))
         if remedy and not available:
-            lines += self._wrap(self._indent + ("→ " if self._is_unicode else "> "), remedy, "yellow")
+            arrow = "→" if self._is_unicode else ">"
+            lines += self._wrap(f"{self._indent}{arrow} ", remedy, "yellow")
         self._print(lines)
 
     def add_note(self, text: str) -> None:
@@ -82,8 +96,10 @@ class _DoctorTable:
 
     def _wrap(self, lead: str, text: str, style: str = "") -> list[Text]:
         text = sanitize(text, 1000)
+        if not self._is_unicode:
+            text = to_ascii(text)
         pieces = textwrap.wrap(
-            text if self._is_unicode else to_ascii(text),
+            text,
             min(self.console.width, WIDEST),
             initial_indent=lead,
             subsequent_indent=self._indent,

@@ -1,4 +1,4 @@
-"""The summary of a hunt in the terminal."""
+"""Formats the summary of a hunt for the terminal."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ WORDS: Final = {"valid": "VALID", "violation": "VIOLATION", "untested": "UNTESTE
 
 
 def format_summary(report: HuntReport) -> str:
-    """The verdict, the findings, what was not shown, and what was learned."""
+    """Format the verdict, the findings, what was not shown, and what was learned."""
     lines = ["", *wrap(f"{WORDS[report.outcome]}  ", report.headline)]
     lines += wrap("", report.advise())
     lines += wrap("", f"{report.title}   seed {report.seed}   {report.describe_effort()}")
@@ -60,19 +60,20 @@ def wrap(lead: str, text: str) -> list[str]:
 
 def _describe_round(findings: list[Finding]) -> Iterator[str]:
     first = findings[0]
-    found = f"Found after {first.found_s:,.0f} s, in round {first.round}: {first.means}."
+    discovery = f"Found after {first.found_s:,.0f} s, in round {first.round}: {first.means}."
     headline = first.story_headline or first.headline
-    yield from _wrap_all("finding", [headline, found, f"Anomalies: {name_anomalies(findings)}."])
+    yield from _wrap_all("finding", [headline, discovery, f"Anomalies: {name_anomalies(findings)}."])
     yield from _wrap_all("", first.tried)
     yield _label("again", f"splitbrain run {shlex.quote(first.plan)}")
 
 
 def _label(label: str, text: str) -> str:
-    """One line that is not wrapped, so that it can be copied."""
+    """Return one line that is not wrapped, so that it can be copied."""
     return f"  {label:<{LABEL_WIDTH}} {text}"
 
 
 def _wrap_all(label: str, sentences: Iterable[str]) -> Iterator[str]:
+    """Start each sentence on a new line. Only the first gets the label."""
     for sentence in sentences:
         yield from wrap(_label(label, ""), sentence)
         label = ""

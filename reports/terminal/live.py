@@ -41,20 +41,38 @@ PHASES: Final = (
 )  # fmt: skip
 """The phases of a run, in order. Any other phase is appended when it begins."""
 PLAIN_NS: Final = 5_000_000_000
+"""Without a panel, a plain line is printed this often."""
 REFRESHES_PER_SECOND: Final = 8
 SPARK_CELLS: Final = 60
 SECOND_NS: Final = 1_000_000_000
 _SPARKS: Final = "▁▂▃▄▅▆▇█"
 _LATENCIES_MAX: Final = 4096
-_FAULTS_SHOWN: Final = 3
+_FAULT_ROWS: Final = 3
 _NODE_ROWS_MAX: Final = 9
 _STRIP_S: Final = 60
 """How many seconds the fault timelines cover."""
 UNDER_WAY_MAX: Final = 8
 _WIDEST: Final = 116
-_FRAME: Final = 4
-_CLOCK: Final = 12
-"""The cells beside the phases: _FRAME for the panel's border, _CLOCK for the spinner and the time."""
+_BORDER_CELLS: Final = 4
+"""What the panel's border and padding take from its width."""
+_CLOCK_CELLS: Final = 12
+"""What the spinner and the time take from the row of phases."""
+_LOG_COLUMN: Final = 15
+"""Where the last log line begins in a node's row."""
+
+
+class _SetupStep(NamedTuple):
+    """What the setup or a checker is doing, and its latest line of output."""
+
+    title: str = ""
+    line: str = ""
+
+
+class Latency(NamedTuple):
+    """The median and the 99th percentile of the latest successful operations."""
+
+    p50_ns: int
+    p99_ns: int
 
 
 class _FaultWindow(NamedTuple):
@@ -90,24 +108,32 @@ class LivePanel:
         self._console = console or make_console(stderr=True)
         self._unicode = "utf" in self._console.encoding.lower()
         self._live: Live | None = None
-        self._origin_ns = self._phase_ns = self._last_line_ns = now_ns()
-        self._phase, self._phases = "", list(PHASES)
-        self._news = ("", "")
         self._spinner = Spinner("dots" if self._unicode else "line", style="cyan")
-        self.counts = {"ok": 0, "fail": 0, "info": 0}
+
+        # These are readings of the environment's clock. The times of events count from `_history_origin_ns`.
+        self._origin_ns = now_ns()
+        self._history_origin_ns = self._origin_ns
+        self._phase_start_ns = self._origin_ns
+        self._last_line_ns = self._origin_ns
+
+        self._phase = ""
+        self._phases = list(PHASES)
+        self._step = _SetupStep()
+        self._log_lines: dict[str, str] = {}
         self.faults: dict[str, str] = {}
         self._windows: dict[str, _FaultWindow] = {}
-        self._log_lines: dict[str, str] = {}
-        self._history_origin_ns = self._origin_ns
-        self._started: dict[int | str, Op] = {}
-        self._latencies: deque[int] = deque(maxlen=_LATENCIES_MAX)
-        self._seconds: deque[int] = deque(maxlen=SPARK_CELLS)
-        self._second = self._shown_total = 0
+
+        self.counts = {"ok": 0, "fail": 0, "info": 0}
+        self._total_in_last_line = 0
+        self._open_invocations: dict[int | str, Op] = {}
+        self._latencies_ns: deque[int] = deque(maxlen=_LATENCIES_MAX)
+        self._completions_per_second: deque[int] = deque(maxlen=SPARK_CELLS)  # the last one is the current second
+        self._current_second = 0
 
     def __enter__(self) -> LivePanel:
         if self._quiet:
             return self
-        self._print(title_text(self._plan), "bold")
+        self._print(format_title(self._plan), "bold")
         for line in self._header:
             self._print(line, "dim")
         if self._console.is_terminal and not self._console.is_dumb_terminal:
@@ -130,27 +156,31 @@ class LivePanel:
                 self._live.stop()
             self._live = None
 
+    # ── what the run reports ─────────────────────────────────────────────────────────────────────────────────────────
+
     def phase(self, name: str) -> None:
-        """A phase of the run begins."""
-        self._phase, self._phase_ns, self._news = sanitize(name, 40), self._now_ns(), ("", "")
+        """Note that a phase of the run begins."""
+        self._phase = sanitize(name, 40)
+        self._phase_start_ns = self._now_ns()
+        self._step = _SetupStep()
         if self._phase not in self._phases:
             self._phases.append(self._phase)
-        if not self._quiet and self._live is None:
-            self._print_plain_line(self._phase_ns)
+        if self._prints_plain_lines:
+            self._print_plain_line(self._phase_start_ns)
 
     def news(self, step: str, line: str) -> None:
         """Show a setup step and its latest line of output. Safe to call from any thread."""
-        before = self._news[0]
-        self._news = (sanitize(step, 200), sanitize(line, 200))
-        if self._news[0] != before and not self._quiet and self._live is None:
-            self._print(f"{'':10}{self._news[0]}")
+        previous_title = self._step.title
+        self._step = _SetupStep(title=sanitize(step, 200), line=sanitize(line, 200))
+        if self._step.title != previous_title and self._prints_plain_lines:
+            self._print(f"{'':10}{self._step.title}")
 
     def logged(self, node: str, line: str) -> None:
-        """Show the last line of a node's log; from any thread."""
+        """Show the last line of a node's log. Safe to call from any thread."""
         self._log_lines[node] = sanitize(line, 200)
 
     def warn(self, text: str) -> None:
-        """Print a warning above the panel; from any thread.
+        """Print a warning above the panel. Safe to call from any thread.
 
         Without a panel it is left to the log, unless it comes while provisioning: it then concerns what is tested.
         """
@@ -163,43 +193,46 @@ class LivePanel:
 
     def next_checker(self) -> None:
         """Clear the progress text for the next checker."""
-        self._news = ("", "")
+        self._step = _SetupStep()
 
     def progress(self, text: str) -> None:
         """Show a checker's progress. Its first message stays, with the latest below it. May be called often."""
-        self._news = (self._news[0], sanitize(text, 200)) if self._news[0] else (sanitize(text, 200), "")
+        if self._step.title:
+            self._step = self._step._replace(line=sanitize(text, 200))
+        else:
+            self._step = _SetupStep(title=sanitize(text, 200))
 
     def event(self, op: Op) -> None:
-        """An event was recorded. Called for every one, so it only counts."""
-        if op.process == NEMESIS and op.f == UPGRADE:
-            self._announce_upgrade(op)
-            return
+        """Count an event. The run calls this for every event, so it does little else."""
         if op.process == NEMESIS:
-            self._track_fault(op)
+            if op.f == UPGRADE:
+                self._announce_upgrade(op)
+            else:
+                self._track_fault(op)
             return
-        time_ns = op.time
         if op.type == "invoke":
-            self._started[op.process] = op
+            self._open_invocations[op.process] = op
             return
         self.counts[op.type] += 1
-        began = self._started.pop(op.process, None)
+        invocation = self._open_invocations.pop(op.process, None)
+        time_ns = op.time
         if time_ns is None:
             return
-        if began is not None and began.time is not None and op.type == "ok":
-            self._latencies.append(time_ns - began.time)
+        if invocation is not None and invocation.time is not None and op.type == "ok":
+            self._latencies_ns.append(time_ns - invocation.time)
         second = time_ns // SECOND_NS
-        if second != self._second or not self._seconds:
-            self._advance(second)
+        if second != self._current_second or not self._completions_per_second:
+            self._begin_second(second)
             self._history_origin_ns = self._now_ns() - time_ns
-        self._seconds[-1] += 1
+        self._completions_per_second[-1] += 1
 
-    def _advance(self, second: int) -> None:
-        """A new second of the run: one more cell of the sparkline, and maybe a plain line."""
-        missing = second - self._second if self._seconds else 1
-        self._seconds.extend([0] * max(0, min(missing, SPARK_CELLS)))
-        self._second = max(second, self._second)
+    def _begin_second(self, second: int) -> None:
+        """Add a cell to the sparkline for each second that has begun, and print a plain line if one is due."""
+        new_cells = second - self._current_second if self._completions_per_second else 1
+        self._completions_per_second.extend([0] * min(new_cells, SPARK_CELLS))
+        self._current_second = max(second, self._current_second)
         now_ns = self._now_ns()
-        if not self._quiet and self._live is None and now_ns - self._last_line_ns >= PLAIN_NS:
+        if self._prints_plain_lines and now_ns - self._last_line_ns >= PLAIN_NS:
             self._print_plain_line(now_ns)
 
     def _announce_upgrade(self, op: Op) -> None:
@@ -215,80 +248,117 @@ class LivePanel:
             return
         verb, _, kind = op.f.partition("-")
         value: dict[str, Any] = op.value if isinstance(op.value, dict) else {}
-        name = sanitize(str(value.get("fault") or ""), 40)
-        if verb == "start" and name:
+        fault_id = sanitize(str(value.get("fault") or ""), 40)
+        if verb == "start" and fault_id:
+            kind = sanitize(kind, 24)
             nodes = tuple(map(str, value.get("nodes") or ()))
             where = value.get("detail") or " ".join(nodes)
-            text = f"{sanitize(kind, 24)} {sanitize(str(where), 60)}".strip()
-            self.faults = {**self.faults, name: text}
-            self._windows = {**self._windows, name: _FaultWindow(text, sanitize(kind, 24), nodes, op.time or 0)}
+            text = f"{kind} {sanitize(str(where), 60)}".strip()
+            window = _FaultWindow(text=text, kind=kind, nodes=nodes, start_ns=op.time or 0)
+            self.faults = self.faults | {fault_id: text}
+            self._windows = self._windows | {fault_id: window}
         elif verb == "stop" and op.type == "ok":
-            self.faults = {fault: text for fault, text in self.faults.items() if fault != name}
-            if name in self._windows:
-                self._windows = {**self._windows, name: self._windows[name]._replace(stop_ns=op.time or 0)}
+            self.faults = {fault: text for fault, text in self.faults.items() if fault != fault_id}
+            if fault_id in self._windows:
+                window = self._windows[fault_id]._replace(stop_ns=op.time or 0)
+                self._windows = self._windows | {fault_id: window}
 
-    def _print_plain_line(self, now_ns: int) -> None:
-        self._last_line_ns = now_ns
-        self._print(self.plain_line())
-        self._shown_total = sum(self.counts.values())
-
-    def _print(self, text: str, style: str = "") -> None:
-        with contextlib.suppress(OSError, ValueError):
-            self._console.print(Text(text, style), soft_wrap=True)
+    # ── figures ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     @property
     def elapsed_ns(self) -> int:
         """Run time so far, on the environment's clock."""
         return max(0, self._now_ns() - self._origin_ns)
 
-    def rate(self) -> int:
-        """Operations that completed in the last whole second of run time."""
-        return self._seconds[-2] if len(self._seconds) > 1 else self._seconds[-1] if self._seconds else 0
+    @property
+    def _history_now_ns(self) -> int:
+        """The present, on the clock of the events."""
+        return self._now_ns() - self._history_origin_ns
 
-    def latency_ns(self) -> tuple[int, int] | None:
-        """Median and 99th percentile of the latest successful operations."""
-        ordered = sorted(list(self._latencies))  # noqa: C414 (the copy is one step, so the run cannot change it midway)
-        if not ordered:
+    def rate(self) -> int:
+        """Return how many operations completed in the last whole second, or so far during the first second."""
+        completions = self._completions_per_second
+        if len(completions) > 1:
+            return completions[-2]
+        return completions[-1] if completions else 0
+
+    def latency_ns(self) -> Latency | None:
+        """Return the current percentiles; None until an operation has succeeded."""
+        latencies_ns = list(self._latencies_ns)  # the copy is one step, so the run cannot change the deque midway
+        if not latencies_ns:
             return None
-        return ordered[len(ordered) // 2], ordered[min(len(ordered) - 1, len(ordered) * 99 // 100)]
+        latencies_ns.sort()
+        count = len(latencies_ns)
+        return Latency(p50_ns=latencies_ns[count // 2], p99_ns=latencies_ns[count * 99 // 100])
+
+    def under_way(self) -> list[tuple[int | str, str]]:
+        """Return the open operations, oldest first, as (process, description with age)."""
+        now_ns = self._history_now_ns
+        invocations = list(self._open_invocations.values())
+        invocations.sort(key=lambda op: op.time or 0)
+        descriptions = []
+        for op in invocations:
+            age = format_duration(max(0, now_ns - (op.time or 0)))
+            descriptions.append((op.process, f"{sanitize(process_name(op.process), 20)} {_format_call(op)} {age}"))
+        return descriptions
+
+    # ── plain lines ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+    @property
+    def _prints_plain_lines(self) -> bool:
+        return not self._quiet and self._live is None
 
     def plain_line(self) -> str:
         """Format the status as one plain line. The counts appear only if they changed."""
-        latency = self.latency_ns()
-        total = sum(self.counts.values())
         parts = [f"{self.elapsed_ns / 1e9:6.1f} s  {self._phase or 'start':<12}"]
-        if total != self._shown_total:
-            parts += [
-                *([f"{format_number(self.rate())} ops/s"] if self._phase == "main" else []),
-                ", ".join(f"{format_number(number)} {kind}" for kind, number in self.counts.items()),
-                f"{len(self._started)} in flight",
-            ]
-        if latency and total != self._shown_total:
-            parts.append(f"p50 {format_duration(latency[0])}, p99 {format_duration(latency[1])}")
+        if sum(self.counts.values()) != self._total_in_last_line:
+            if self._phase == "main":
+                parts.append(f"{format_number(self.rate())} ops/s")
+            parts.append(", ".join(f"{format_number(count)} {outcome}" for outcome, count in self.counts.items()))
+            parts.append(f"{len(self._open_invocations)} in flight")
+            if latency := self.latency_ns():
+                parts.append(f"p50 {format_duration(latency.p50_ns)}, p99 {format_duration(latency.p99_ns)}")
         if self.faults:
             parts.append(f"faults: {', '.join(self.faults.values())}")
         return "  ".join(parts).rstrip()
 
+    def _print_plain_line(self, now_ns: int) -> None:
+        self._last_line_ns = now_ns
+        self._print(self.plain_line())
+        self._total_in_last_line = sum(self.counts.values())
+
+    def _print(self, text: str, style: str = "") -> None:
+        with contextlib.suppress(OSError, ValueError):
+            self._console.print(Text(text, style), soft_wrap=True)
+
+    # ── the panel ────────────────────────────────────────────────────────────────────────────────────────────────────
+
     def picture(self) -> RenderableType:
         """Build the panel: phases, progress, counts, latency, open operations, nodes, faults. Its height is fixed."""
         width = min(self._console.width, _WIDEST)
-        rows = [self._counts_row(), self._latency_row(), self._slow_row(), *self._fault_rows(width - _FRAME)]
-        if self._news[0]:  # during setup and judging
-            news = [Text(line, no_wrap=True, overflow="ellipsis") for line in self._news]
-            rows = [*news, *[Text()] * (len(rows) - len(news))]
-        body = Group(self._phase_row(width), self._progress_row(width), *rows)
+        inner_width = width - _BORDER_CELLS
+        rows = [self._draw_counts(), self._draw_latency(), self._draw_open_operations()]
+        rows += self._draw_nodes()
+        rows += self._draw_faults(inner_width)
+        step = self._step
+        if step.title:  # during setup and judging
+            rows = _pad([_one_line(step.title), _one_line(step.line)], len(rows))
+        body = Group(self._draw_phases(inner_width), self._draw_progress(inner_width), *rows)
         return Panel(body, width=width, border_style="dim", padding=(0, 1))
 
-    def _phase_row(self, width: int) -> RenderableType:
-        """Show the phases, with a spinner as a sign of life."""
-        at = self._phases.index(self._phase) if self._phase in self._phases else 0
-        text = Text(no_wrap=True, overflow="ellipsis")
-        if sum(len(name) + 2 for name in self._phases) <= width - _FRAME - _CLOCK:
-            for number, name in enumerate(self._phases):
-                text.append(f"{name}  ", "bold cyan" if number == at else "green" if number < at else "dim")
+    def _draw_phases(self, width: int) -> RenderableType:
+        """Show all phases if they fit, or else the current one, with a spinner as a sign of life."""
+        current = self._phases.index(self._phase) if self._phase in self._phases else 0
+        text = _one_line()
+        if sum(len(name) + 2 for name in self._phases) <= width - _CLOCK_CELLS:
+            for name in self._phases[:current]:
+                text.append(f"{name}  ", "green")
+            text.append(f"{self._phases[current]}  ", "bold cyan")
+            for name in self._phases[current + 1 :]:
+                text.append(f"{name}  ", "dim")
         else:
             text.append(self._phase or "start", "bold cyan")
-            text.append(f"  {at + 1} of {len(self._phases)}", "dim")
+            text.append(f"  {current + 1} of {len(self._phases)}", "dim")
         row = Table.grid(padding=(0, 1), expand=True)
         row.add_column(width=1)
         row.add_column(ratio=1)
@@ -296,94 +366,115 @@ class LivePanel:
         row.add_row(self._spinner, text, Text(f"{self.elapsed_ns / 1e9:.1f} s", "bold"))
         return row
 
-    def _progress_row(self, width: int) -> Text:
+    def _draw_progress(self, width: int) -> Text:
         """Draw the progress bar of the main phase. It is readable without colour."""
-        share = float(self._phase in PHASES[PHASES.index("main") :])
         if self._phase == "main":
-            share = min(1.0, (self._now_ns() - self._phase_ns) / max(1.0, self._plan.time_limit_s * SECOND_NS))
-        cells = width - _FRAME
-        done = round(share * cells)
-        full, empty = ("━", "╌") if self._unicode else ("=", ".")
-        return Text.assemble((full * done, "cyan"), (empty * (cells - done), "dim"))
+            limit_ns = max(1.0, self._plan.time_limit_s * SECOND_NS)
+            share = min(1.0, (self._now_ns() - self._phase_start_ns) / limit_ns)
+        elif self._phase in PHASES[PHASES.index("main") :]:
+            share = 1.0
+        else:
+            share = 0.0
+        done = round(share * width)
+        full = "━" if self._unicode else "="
+        empty = "╌" if self._unicode else "."
+        return Text.assemble((full * done, "cyan"), (empty * (width - done), "dim"))
 
-    def _counts_row(self) -> Text:
-        line = Text(no_wrap=True, overflow="ellipsis")
-        for kind, style in (("ok", "bold blue"), ("fail", "bold magenta"), ("info", "bold yellow")):
-            line.append(f"{format_number(self.counts[kind])} ", style).append(f"{kind}   ")
-        return line.append(f"{len(self._started)} in flight", "dim")
+    def _draw_counts(self) -> Text:
+        line = _one_line()
+        for outcome, style in (("ok", "bold blue"), ("fail", "bold magenta"), ("info", "bold yellow")):
+            line.append(f"{format_number(self.counts[outcome])} ", style).append(f"{outcome}   ")
+        return line.append(f"{len(self._open_invocations)} in flight", "dim")
 
-    def _latency_row(self) -> Text:
-        latency = self.latency_ns()
-        seconds = list(self._seconds)[:-1]
-        line = Text(no_wrap=True, overflow="ellipsis")
+    def _draw_latency(self) -> Text:
+        """Show the rate, the latency, and a sparkline of the rate."""
+        line = _one_line()
         line.append(f"{format_number(self.rate())} ", "bold").append("ops/s   ")
-        if latency:
-            line.append("p50 ", "dim").append(f"{format_duration(latency[0])}   ")
-            line.append("p99 ", "dim").append(f"{format_duration(latency[1])}   ")
-        highest = max(seconds, default=0)
+        if latency := self.latency_ns():
+            line.append("p50 ", "dim").append(f"{format_duration(latency.p50_ns)}   ")
+            line.append("p99 ", "dim").append(f"{format_duration(latency.p99_ns)}   ")
+        rates = list(self._completions_per_second)[:-1]  # the current second is not over yet
+        highest = max(rates, default=0)
         if highest > 0 and self._unicode:
-            line.append("".join(_SPARKS[round(count / highest * 7)] for count in seconds), "blue")
+            sparks = [_SPARKS[round(rate / highest * (len(_SPARKS) - 1))] for rate in rates]
+            line.append("".join(sparks), "blue")
         return line
 
-    def under_way(self) -> list[tuple[int | str, str]]:
-        """Return the open operations, oldest first, as (process, description with age)."""
-        now_ns = self._now_ns() - self._history_origin_ns
-        started = list(self._started.values())
-        ages = sorted(((now_ns - (op.time or 0), op) for op in started), key=lambda pair: -pair[0])
-        return [
-            (op.process, f"{sanitize(process_name(op.process), 20)} {_call_text(op)} {format_duration(max(0, age_ns))}")
-            for age_ns, op in ages
-        ]
-
-    def _slow_row(self) -> Text:
+    def _draw_open_operations(self) -> Text:
         oldest = ", ".join(text for _, text in self.under_way()[:UNDER_WAY_MAX])
-        return Text(f"waiting: {oldest}" if oldest else "nothing under way", "dim", no_wrap=True, overflow="ellipsis")
+        if not oldest:
+            return _one_line("nothing under way", "dim")
+        return _one_line(f"waiting: {oldest}", "dim")
 
-    def _fault_rows(self, width: int) -> list[Text]:
-        """Draw the nodes with their current faults, and a timeline of each recent fault, active ones first."""
-        now_ns = self._now_ns() - self._history_origin_ns
-        windows = list(self._windows.values())
-        nodes = self._node_rows({node: one.kind for one in windows if one.stop_ns is None for node in one.nodes})
-        if not self._plan.nemesis and not self._plan.faults and not windows:
-            return nodes
-        recent = [fault for fault in windows if fault.stop_ns is None or fault.stop_ns > now_ns - _STRIP_S * SECOND_NS]
-        recent.sort(key=lambda fault: (fault.stop_ns is not None, -fault.start_ns))
-        cells = min(_STRIP_S, width // 2)
-        rows = [self._window_row(window, now_ns, cells, width - cells - 1) for window in recent[:_FAULTS_SHOWN]]
-        if len(recent) > len(rows):
-            rows[-1] = Text(f"and {len(recent) - len(rows) + 1} more", "dim")
-        if not rows:
-            rows = [Text("no fault in the last minute", "dim", no_wrap=True, overflow="ellipsis")]
-        return [*nodes, *rows, *[Text()] * (_FAULTS_SHOWN - len(rows))]
-
-    def _node_rows(self, faults: dict[str, str]) -> list[Text]:
-        """A row for each node, with its fault and its last log line. Many nodes share one row, without their logs."""
-        rows = {node: Text(f"{node} ", no_wrap=True, overflow="ellipsis") for node in self._plan.node_names()}
+    def _draw_nodes(self) -> list[Text]:
+        """Draw a row for each node, with its fault and its last log line. Many nodes share one row, without logs."""
+        active = [window for window in self._windows.values() if window.stop_ns is None]
+        fault_kinds = {node: window.kind for window in active for node in window.nodes}
+        rows = {node: _one_line(f"{node} ") for node in self._plan.node_names()}
         for node, row in rows.items():
-            row.append(faults.get(node, "up"), "yellow" if node in faults else "dim")
+            if node in fault_kinds:
+                row.append(fault_kinds[node], "yellow")
+            else:
+                row.append("up", "dim")
         if len(rows) > _NODE_ROWS_MAX:
-            return [Text("   ", no_wrap=True, overflow="ellipsis").join(rows.values())]
+            return [_one_line("   ").join(rows.values())]
         for node, row in rows.items():
-            row.append(" " * max(1, 15 - len(row)) + self._log_lines.get(node, ""), "dim")
+            padding = " " * max(1, _LOG_COLUMN - len(row))
+            row.append(padding + self._log_lines.get(node, ""), "dim")
         return list(rows.values())
 
-    def _window_row(self, window: _FaultWindow, now_ns: int, cells: int, room: int) -> Text:
+    def _draw_faults(self, width: int) -> list[Text]:
+        """Draw a timeline of each recent fault, active ones first; nothing in a run without faults."""
+        windows = list(self._windows.values())
+        if not self._plan.nemesis and not self._plan.faults and not windows:
+            return []
+        now_ns = self._history_now_ns
+        since_ns = now_ns - _STRIP_S * SECOND_NS
+        recent = [window for window in windows if window.stop_ns is None or window.stop_ns > since_ns]
+        recent.sort(key=lambda window: (window.stop_ns is not None, -window.start_ns))
+        rows = [self._draw_fault(window, now_ns, width) for window in recent[:_FAULT_ROWS]]
+        if len(recent) > _FAULT_ROWS:
+            rows[-1] = Text(f"and {len(recent) - _FAULT_ROWS + 1} more", "dim")
+        if not rows:
+            rows = [_one_line("no fault in the last minute", "dim")]
+        return _pad(rows, _FAULT_ROWS)
+
+    def _draw_fault(self, window: _FaultWindow, now_ns: int, width: int) -> Text:
         """Draw a fault's name and its timeline over the last minute. The present is on the right."""
+        cells = min(_STRIP_S, width // 2)
         cell_ns = _STRIP_S * SECOND_NS / cells
-        first = max(0, cells - 1 - int((now_ns - window.start_ns) / cell_ns))
-        last = cells if window.stop_ns is None else max(first + 1, cells - int((now_ns - window.stop_ns) / cell_ns))
-        full, empty = ("▒", "╌") if self._unicode else ("#", ".")
-        text = Text(set_cell_size(window.text, room) + " ", "yellow" if window.stop_ns is None else "dim", no_wrap=True)
-        return text.append(empty * first, "dim").append(full * (last - first)).append(empty * (cells - last), "dim")
+        start = max(0, cells - 1 - int((now_ns - window.start_ns) / cell_ns))
+        if window.stop_ns is None:
+            stop = cells
+            style = "yellow"
+        else:
+            stop = max(start + 1, cells - int((now_ns - window.stop_ns) / cell_ns))
+            style = "dim"
+        full = "▒" if self._unicode else "#"
+        empty = "╌" if self._unicode else "."
+        row = Text(set_cell_size(window.text, width - cells - 1) + " ", style, no_wrap=True)
+        row.append(empty * start, "dim")
+        row.append(full * (stop - start))
+        row.append(empty * (cells - stop), "dim")
+        return row
 
 
-def _call_text(op: Op) -> str:
+def _one_line(text: str = "", style: str = "") -> Text:
+    """Return a text that is cut off instead of wrapped, so that the panel keeps its height."""
+    return Text(text, style, no_wrap=True, overflow="ellipsis")
+
+
+def _pad(rows: list[Text], height: int) -> list[Text]:
+    return rows + [Text()] * (height - len(rows))
+
+
+def _format_call(op: Op) -> str:
     """Format an operation briefly: "write k8"."""
     return sanitize(op.f if op.key is None else f"{op.f} {op.key}", 24)
 
 
-def title_text(plan: Plan) -> str:
-    """What is about to run, in one line."""
+def format_title(plan: Plan) -> str:
+    """Say in one line what is about to run."""
     faults = f"faults {', '.join(plan.nemesis)}" if plan.nemesis else "no faults"
     if plan.upgrade_options:
         faults += ", and a rolling upgrade"

@@ -1,4 +1,4 @@
-"""How stale reads were at each node and during each fault, as a small table under the verdict on staleness.
+"""Formats how stale the reads were at each node and during each fault, as a table under the verdict on staleness.
 
     stale reads       of  share  versions  ms p99  ms max
     node n1     12   300  4.0 %         3     4.1     9.0
@@ -22,36 +22,47 @@ _HEAD: Final = ("stale reads", "", "of", "share", "versions", "ms p99", "ms max"
 
 
 def format_staleness_table(verdict: Verdict) -> list[str]:
-    """The table; [] for other verdicts, and where nothing was read anywhere."""
-    parts = [part for part in verdict.parts if part.counts.get("reads") and {"k_max", "stale_reads"} <= {*part.counts}]
+    """Return the lines of the table; [] for the verdict of another checker, or if nothing was read."""
+    parts = [part for part in verdict.parts if _measures_staleness(part)]
     if not parts:
         return []
-    worst = sorted(parts, key=lambda part: part.counts["stale_reads"] / part.counts["reads"], reverse=True)
-    kept = [part for part in parts if part in worst[:LINES_MAX]][:LINES_MAX]
-    rows = [_HEAD, *map(_format_cells, kept)]
+    stalest = sorted(parts, key=_stale_share, reverse=True)[:LINES_MAX]
+    shown = [part for part in parts if part in stalest][:LINES_MAX]
+    rows = [_HEAD, *map(_format_cells, shown)]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     lines = [_align_row(row, widths) for row in rows]
-    return [*lines, f"and {len(parts) - len(kept)} less stale, in the JSON"] if len(parts) > len(kept) else lines
+    if len(parts) > len(shown):
+        lines.append(f"and {len(parts) - len(shown)} less stale, in the JSON")
+    return lines
+
+
+def _measures_staleness(part: Verdict) -> bool:
+    return bool(part.counts.get("reads")) and "k_max" in part.counts and "stale_reads" in part.counts
+
+
+def _stale_share(part: Verdict) -> float:
+    return part.counts["stale_reads"] / part.counts["reads"]
 
 
 def _format_cells(part: Verdict) -> tuple[str, ...]:
     counts = part.counts
-    measures = part.measures
-    times = [f"{measures[name]:.1f}" if name in measures else "" for name in ("delta_ms_p99", "delta_ms_max")]
     return (
         sanitize(part.title, _NAME_MAX),
         f"{counts['stale_reads']:,}",
         f"{counts['reads']:,}",
-        f"{counts['stale_reads'] / counts['reads']:.1%}".replace("%", " %"),
-        f"{counts['k_max'] - 1:,}",
-        *times,
+        f"{100 * _stale_share(part):.1f} %",
+        f"{counts['k_max'] - 1:,}",  # k is 1 for a read of the latest version
+        _format_measure(part, "delta_ms_p99"),
+        _format_measure(part, "delta_ms_max"),
     )
+
+
+def _format_measure(part: Verdict, name: str) -> str:
+    return f"{part.measures[name]:.1f}" if name in part.measures else ""
 
 
 def _align_row(row: Sequence[str], widths: Sequence[int]) -> str:
     """Align the name to the left and the numbers to the right."""
-    cells = [
-        cell.ljust(width) if not index else cell.rjust(width)
-        for index, (cell, width) in enumerate(zip(row, widths, strict=True))
-    ]
-    return "  ".join(cells).rstrip()
+    name = row[0].ljust(widths[0])
+    numbers = [cell.rjust(width) for cell, width in zip(row[1:], widths[1:], strict=True)]
+    return "  ".join([name, *numbers]).rstrip()

@@ -14,7 +14,12 @@ from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.strength import list_untested
-from splitbrain.reports.terminal.coverage import figures_of, list_coverage_lines, list_coverage_rows, summarize_coverage
+from splitbrain.reports.terminal.coverage import (
+    format_figures,
+    list_coverage_lines,
+    list_coverage_rows,
+    summarize_coverage,
+)
 from splitbrain.reports.terminal.report import print_verdict
 
 HITS = {("kill", "leader", "steady"): 3, ("kill", "follower", "recovering"): 1}
@@ -43,8 +48,8 @@ def test_gaps_are_named_by_role_and_a_role_that_was_never_hit_stands_alone() -> 
 
 
 def test_figures_that_are_not_known_are_dashes() -> None:
-    assert figures_of(FAULT) == ("0.50 s", "1.25 s", "2.00 s", "40 %")
-    assert figures_of(FaultProof("kill-2", "kill")) == ("–", "–", "–", "–")
+    assert format_figures(FAULT) == ("0.50 s", "1.25 s", "2.00 s", "40 %")
+    assert format_figures(FaultProof("kill-2", "kill")) == ("–", "–", "–", "–")
 
 
 def test_every_report_shows_coverage_gaps_and_figures() -> None:

@@ -10,7 +10,14 @@ from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.history.levels import BY_NAME
 from splitbrain.harness.history.verdict import Verdict
 from splitbrain.reports.html.drawings import draw_levels
-from splitbrain.reports.levels import ISOLATION, OBJECTS, LatticeLevel, find_level_states, find_undecided, levels_for
+from splitbrain.reports.levels import (
+    ISOLATION,
+    OBJECTS,
+    LatticeLevel,
+    choose_lattice,
+    find_level_states,
+    find_undecided,
+)
 from tests.support.made_runs import about
 
 
@@ -67,9 +74,9 @@ def test_transactions_are_judged_by_the_level_that_was_asked_for() -> None:
 def test_boxes_of_the_picture_do_not_overlap(levels: tuple[LatticeLevel, ...]) -> None:
     assert len({(level.column, level.row) for level in levels}) == len(levels)
     verdicts = [about("transactions" if levels is ISOLATION else "linearizability", "valid")]
-    assert levels_for(verdicts) is levels
+    assert choose_lattice(verdicts) is levels
     assert draw_levels(levels, find_level_states(verdicts)).count("<rect") == len(levels)
 
 
 def test_a_queue_has_no_such_levels() -> None:
-    assert levels_for([about("queue", "valid")]) == ()
+    assert choose_lattice([about("queue", "valid")]) == ()

@@ -10,8 +10,8 @@ from splitbrain.reports.terminal.bugs import (
     BugsReport,
     BugWitness,
     CorrectRow,
-    bug_lines,
-    correct_lines,
+    format_bug,
+    format_correct_store,
     render_bugs_markdown,
 )
 
@@ -46,22 +46,22 @@ def test_a_small_sample_has_its_whole_range_for_an_interval(sample, median):
 
 
 def test_a_found_bug_is_listed_with_median_interval_checker_and_witness():
-    first, second = bug_lines(row())
+    first, second = format_bug(row())
     assert "no-fencing" in first and "4/4 found" in first and "1 (1–3)" in first
     assert "linearizability on register" in first
     assert second.strip() == WITNESS.sentence
 
 
 def test_searches_that_were_given_up_count_as_longer_than_the_limit():
-    first = next(bug_lines(row(runs=(2,), given_up=3)))
+    first = next(format_bug(row(runs=(2,), given_up=3)))
     assert "1/4 found" in first and ">9 (2–>9)" in first
 
 
 def test_a_missed_bug_is_listed_and_fails_the_command():
     missed = row(runs=(), given_up=4, checkers={}, witness=None)
-    assert "NOT FOUND in 4 searches of 9 runs" in next(bug_lines(missed))
+    assert "NOT FOUND in 4 searches of 9 runs" in next(format_bug(missed))
     assert report(row(), missed).exit_code == 1
-    assert list(correct_lines(report(row(), missed)))[-1] == "1 of 2 planted bugs found; not found: no-fencing"
+    assert list(format_correct_store(report(row(), missed)))[-1] == "1 of 2 planted bugs found; not found: no-fencing"
 
 
 def test_all_found_and_no_alarm_is_a_success_with_its_bound():
@@ -69,7 +69,7 @@ def test_all_found_and_no_alarm_is_a_success_with_its_bound():
     result = report(row(), correct=(clean,))
     assert (result.exit_code, result.clean, result.alarms) == (0, 2000, 0)
     assert "0 violations of the correct store in 2,000 clean runs: the true rate is below 0.15 %" in "\n".join(
-        correct_lines(result)
+        format_correct_store(result)
     ).replace("0.15%", "0.15 %")
 
 
@@ -77,7 +77,7 @@ def test_a_violation_of_the_correct_store_fails_the_command_and_shows_how_to_rep
     alarm = CorrectRow(setting="s", workload="register", outcomes={"valid": 5, "violation": 1}, alarms=(WITNESS,))
     result = report(row(), correct=(alarm,))
     assert result.exit_code == 1
-    text = "\n".join(correct_lines(result))
+    text = "\n".join(format_correct_store(result))
     assert WITNESS.sentence in text and WITNESS.repeat in text
 
 
