@@ -87,14 +87,16 @@ class TabScreen(Screen[None]):
     """A screen around one tab. Subclasses set `tab`, and fill the other parts in `redraw`."""
 
     DEFAULT_CSS = """
-    Frame #title, Frame #tabs, Frame #status, Frame #keys { height: 1; text-wrap: nowrap; text-overflow: ellipsis }
-    Frame #title { background: $foreground; color: $background; text-style: bold }
-    Frame #picture { text-wrap: nowrap; text-overflow: clip }
-    Frame #body { height: 1fr; border-top: solid $foreground 30% }
-    Frame Lines { height: 1fr; width: 1fr; text-wrap: nowrap }
-    Frame #details { height: 5; padding: 0 1; border-top: solid $foreground 30% }
-    Frame.wide #body { layout: horizontal }
-    Frame.wide #details { height: 1fr; width: 35%; border-top: none; border-left: solid $foreground 30% }
+    TabScreen #title, TabScreen #tabs, TabScreen #status, TabScreen #keys {
+        height: 1; text-wrap: nowrap; text-overflow: ellipsis
+    }
+    TabScreen #title { background: $foreground; color: $background; text-style: bold }
+    TabScreen #picture { text-wrap: nowrap; text-overflow: clip }
+    TabScreen #body { height: 1fr; border-top: solid $foreground 30% }
+    TabScreen Lines { height: 1fr; width: 1fr; text-wrap: nowrap }
+    TabScreen #details { height: 5; padding: 0 1; border-top: solid $foreground 30% }
+    TabScreen.wide #body { layout: horizontal }
+    TabScreen.wide #details { height: 1fr; width: 35%; border-top: none; border-left: solid $foreground 30% }
     """
     BINDINGS: ClassVar[list[BindingType]] = [
         bind("down,j,full_stop", "move(1)", "next line", key_display="↓ j ."),
