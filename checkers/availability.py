@@ -35,22 +35,30 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 import numpy as np
-from numpy.typing import NDArray
 
 from splitbrain.checkers.datatypes.calls import calls_of
 from splitbrain.checkers.finding import finding
 from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.statistics import OUTAGE_S, asked_ns, unserved_ns
+from splitbrain.checkers.statistics import (
+    OUTAGE_S,
+    Times,
+    find_busy_periods,
+    find_unserved_periods,
+    measure_lengths_s,
+    measure_unavailability,
+)
 from splitbrain.checkers.wording import format_count
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.op import NOT_WELL
-from splitbrain.harness.history.operations import OK, Operations
-from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Answer, Verdict
+from splitbrain.harness.history.operations import NEVER, OK, Operations
+from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
 LISTED_MAX: Final = 1000
+"""The certificate lists at most this many outages, and this many faults."""
 ANOMALIES_MAX: Final = 100
 DIP_S: Final = 1.0
+"""The throughput during a fault is compared with at least this many seconds before it."""
 TIMELY: Final = "timely-recovery"
 """The guarantee that a slow recovery breaks."""
 
@@ -104,206 +112,249 @@ class Availability:
 
     @property
     def info(self) -> CheckerInfo:
-        """Without a bound, it only measures."""
-        if (self.ok_share_min, self.recovery_s_max, self.unavailable_s_max) == (None, None, None):
+        """Without a limit, it only measures."""
+        if self._count_limits() == 0:
             return dataclasses.replace(_INFO, role="measure", guarantees=())
         return _INFO
 
-    def check(self, history: History, budget: Budget) -> Verdict:
-        operations = history.operations
-        windows = fault_windows(history.fault_events)
-        if not len(operations):
-            reason = "there are no client operations"
-            return Verdict(self.info.name, "unknown", "No client sent an operation.", reason=reason)
-        measures = _shares(operations, windows)
-        stretches = unserved_ns(operations, history)
-        lengths = (stretches[:, 1] - stretches[:, 0]) / 1e9
-        long = lengths >= OUTAGE_S
-        if len(lengths):
-            measures["unavailable_s_max"] = float(lengths.max())
-            measures["unavailable_s_total"] = math.fsum(lengths[long].tolist())
-        faults = fault_measures(history, windows)
-        for name in ("failover_s", "recovery_s"):
-            known = sorted(fault[name] for fault in faults if fault[name] is not None)
-            if known:
-                measures |= {f"{name}_p50": known[(len(known) - 1) // 2], f"{name}_max": known[-1]}
-        outages = (stretches[long] / 1e9).tolist()
-        anomalies = [
-            *self._check_success_share(history, operations, measures),
-            *self._check_outages(stretches),
-            *self._check_recoveries(windows, faults, asked_ns(operations, history), _not_ready_ns(history)),
-        ]
-        bounds = [self.ok_share_min, self.recovery_s_max, self.unavailable_s_max]
-        counts = {
-            "bounds": sum(bound is not None for bound in bounds),
-            "faults": len(windows),
-            "outages": len(outages),
-            "anomalies": len(anomalies),
-        }
-        certificate = {"outages_s": outages[:LISTED_MAX], "faults": faults[:LISTED_MAX]}
-        answer: Answer = "invalid" if anomalies else "valid"
-        text = _summary(measures, len(windows))
-        shown = tuple(anomalies[:ANOMALIES_MAX])
-        return Verdict(self.info.name, answer, text, shown, counts, measures, certificate=certificate)
+    def _count_limits(self) -> int:
+        return sum(limit is not None for limit in (self.ok_share_min, self.recovery_s_max, self.unavailable_s_max))
 
-    def _check_success_share(
-        self, history: History, operations: Operations, measures: dict[str, float]
-    ) -> list[Anomaly]:
-        share = measures["ok_share"]
+    def check(self, history: History, budget: Budget) -> Verdict:
+        if not len(history.operations):
+            return Verdict(
+                checker=self.info.name,
+                answer="unknown",
+                summary="No client sent an operation.",
+                reason="there are no client operations",
+            )
+        windows = fault_windows(history.fault_events)
+        unserved = find_unserved_periods(history)
+        lengths_s = measure_lengths_s(unserved)
+        outages_s = (unserved[lengths_s >= OUTAGE_S] / 1e9).tolist()
+        per_fault = fault_measures(history, windows)
+
+        measures = _measure_success_shares(history.operations, windows)
+        if len(lengths_s):
+            measures |= measure_unavailability(lengths_s)
+        for name in ("failover_s", "recovery_s"):
+            times_s = sorted(fault[name] for fault in per_fault if fault[name] is not None)
+            if times_s:
+                measures[f"{name}_p50"] = times_s[(len(times_s) - 1) // 2]
+                measures[f"{name}_max"] = times_s[-1]
+
+        anomalies = [
+            *self._check_success_share(history, measures["ok_share"]),
+            *self._check_outages(unserved),
+            *self._check_recoveries(history, windows, per_fault),
+        ]
+        return Verdict(
+            checker=self.info.name,
+            answer="invalid" if anomalies else "valid",
+            summary=_summarize(measures, len(windows)),
+            anomalies=tuple(anomalies[:ANOMALIES_MAX]),
+            counts={
+                "bounds": self._count_limits(),
+                "faults": len(windows),
+                "outages": len(outages_s),
+                "anomalies": len(anomalies),
+            },
+            measures=measures,
+            certificate={"outages_s": outages_s[:LISTED_MAX], "faults": per_fault[:LISTED_MAX]},
+        )
+
+    def _check_success_share(self, history: History, share: float) -> list[Anomaly]:
         if self.ok_share_min is None or share >= self.ok_share_min:
             return []
         culprit = next(call for call in calls_of(history) if not call.ok)
-        promised = f"{100 * self.ok_share_min:g} % were promised"
-        sentence = f"{100 * share:.1f} % of {len(operations):,} operations succeeded; {promised}."
+        sentence = (
+            f"{100 * share:.1f} % of {len(history.operations):,} operations succeeded; "
+            f"{100 * self.ok_share_min:g} % were promised."
+        )
         return [finding("unavailable", "availability:share", [], culprit, sentence, least=self.ok_share_min)]
 
-    def _check_outages(self, stretches: NDArray[np.int64]) -> list[Anomaly]:
+    def _check_outages(self, unserved: Times) -> list[Anomaly]:
         limit_s = self.unavailable_s_max
-        if limit_s is None or not len(stretches):
+        if limit_s is None or not len(unserved):
             return []
-        start, end = stretches[np.argmax(stretches[:, 1] - stretches[:, 0])].tolist()
-        if (end - start) / 1e9 <= limit_s:
+        longest = np.argmax(measure_lengths_s(unserved))
+        start_ns, end_ns = unserved[longest].tolist()
+        length_s = (end_ns - start_ns) / 1e9
+        if length_s <= limit_s:
             return []
         sentence = (
-            f"From {start / 1e9:.2f} s on nothing succeeded for {(end - start) / 1e9:.2f} s, although clients asked; "
+            f"From {start_ns / 1e9:.2f} s on nothing succeeded for {length_s:.2f} s, although clients asked; "
             f"at most {limit_s:g} s were promised."
         )
-        certificate = {"start_ns": start, "stop_ns": end, "most_s": limit_s}
-        return [_anomaly("long-outage", "availability", sentence, "outage", certificate)]
+        anomaly = Anomaly(
+            name="long-outage",
+            guarantee="availability",
+            sentence=sentence,
+            rule="availability:outage",
+            certificate={"start_ns": start_ns, "stop_ns": end_ns, "most_s": limit_s},
+        )
+        return [anomaly]
 
     def _check_recoveries(
-        self,
-        windows: Sequence[FaultWindow],
-        faults: Sequence[dict[str, Any]],
-        busy: Sequence[tuple[int, int]],
-        not_ready_ns: int,
+        self, history: History, windows: Sequence[FaultWindow], per_fault: Sequence[dict[str, Any]]
     ) -> list[Anomaly]:
         limit_s = self.recovery_s_max
         if limit_s is None:
             return []
+        busy_periods = find_busy_periods(history)
+        gave_up_ns = _find_give_up_ns(history)
         anomalies = []
-        for window, fault in zip(windows, faults, strict=False):
-            next_fault_ns = _next_fault_ns(window, windows)
+        for window, measured in zip(windows, per_fault, strict=False):
+            next_fault_ns = _find_next_fault_ns(window, windows)
             if window.stop_ns is None or next_fault_ns is None:
                 continue
-            busy_s = _busy_s(busy, window.stop_ns, min(next_fault_ns, busy[-1][1]))
-            if fault["recovery_s"] is None:
-                busy_s = max(busy_s, (not_ready_ns - window.stop_ns) / 1e9)
-            if busy_s <= limit_s or (fault["recovery_s"] or math.inf) <= limit_s:
+            recovery_s = measured["recovery_s"]
+            if recovery_s and recovery_s <= limit_s:
                 continue
-            served = fault["recovery_s"] is not None
-            when = f"only {fault['recovery_s']:.2f} s later" if served else f"never, in {busy_s:.2f} s"
+
+            # A slow recovery counts only if the system had more than the limit to show that it serves.
+            chance_s = _measure_busy_s(busy_periods, window.stop_ns, next_fault_ns)
+            if recovery_s is None:
+                chance_s = max(chance_s, (gave_up_ns - window.stop_ns) / 1e9)
+            if chance_s <= limit_s:
+                continue
+
+            when = f"never, in {chance_s:.2f} s" if recovery_s is None else f"only {recovery_s:.2f} s later"
             sentence = (
                 f"After {window.id} was lifted, the first operation was served {when}; "
                 f"at most {limit_s:g} s were promised."
             )
-            certificate = {"fault": window.id, "most_s": limit_s}
-            anomalies.append(_anomaly("slow-recovery", TIMELY, sentence, "recovery", certificate))
+            anomaly = Anomaly(
+                name="slow-recovery",
+                guarantee=TIMELY,
+                sentence=sentence,
+                rule="availability:recovery",
+                certificate={"fault": window.id, "most_s": limit_s},
+            )
+            anomalies.append(anomaly)
         return anomalies
 
 
-def _not_ready_ns(history: History) -> int:
-    """When the run gave up waiting for the system to recover; -1 if it recovered in time."""
-    return next((op.time or -1 for op in history.fault_events if op.f == NOT_WELL), -1)
+def _find_give_up_ns(history: History) -> int:
+    """Find when the run gave up waiting for the system to recover; -1 if it recovered in time."""
+    for op in history.fault_events:
+        if op.f == NOT_WELL:
+            return op.time or -1
+    return -1
 
 
-def _anomaly(name: str, guarantee: str, sentence: str, rule: str, certificate: dict[str, Any]) -> Anomaly:
-    return Anomaly(name, guarantee, sentence, rule=f"availability:{rule}", certificate=certificate)
-
-
-def _shares(operations: Operations, windows: Sequence[FaultWindow]) -> dict[str, float]:
-    ok = operations.status == OK
-    measures = {"ok_share": float(np.count_nonzero(ok)) / len(operations)}
-    inside = np.zeros(len(operations), dtype=bool)
-    last = np.iinfo(np.int64).max
+def _measure_success_shares(operations: Operations, windows: Sequence[FaultWindow]) -> dict[str, float]:
+    succeeded = operations.status == OK
+    measures = {"ok_share": int(np.count_nonzero(succeeded)) / len(operations)}
+    in_fault = np.zeros(len(operations), dtype=bool)
     for window in windows:
-        stop = last if window.stop_index is None else window.stop_index
-        inside |= (operations.invoke <= stop) & (operations.response >= window.start_index)
-    if inside.any():
-        measures["ok_share_in_faults"] = float(np.count_nonzero(ok & inside)) / int(np.count_nonzero(inside))
+        stop_index = NEVER if window.stop_index is None else window.stop_index
+        in_fault |= (operations.invoke <= stop_index) & (operations.response >= window.start_index)
+    if in_fault.any():
+        measures["ok_share_in_faults"] = int(np.count_nonzero(succeeded & in_fault)) / int(np.count_nonzero(in_fault))
     return measures
 
 
 def fault_measures(history: History, windows: Sequence[FaultWindow]) -> list[dict[str, Any]]:
-    """Every fault with its times, in seconds, and its dip."""
-    operations = history.operations
-    spans = unserved_ns(operations, history)
-    if not len(spans) or not windows:
+    """Measure each fault as the module docstring describes. Returns [] if the history has no times."""
+    unserved = find_unserved_periods(history)
+    if not len(unserved) or not windows:
         return []
-    served = (operations.status == OK) & (operations.invoke_ns >= 0) & (operations.response_ns >= 0)
-    begun = operations.invoke_ns[served]
-    ended = operations.response_ns[served]
-    successes = np.sort(ended)
-    order = np.argsort(begun, kind="stable")
-    begun = begun[order]
-    soonest = np.minimum.accumulate(ended[order][::-1])[::-1]
+    busy_periods = find_busy_periods(history)
 
-    busy = asked_ns(operations, history)
+    # int64, shape (successes,). For successes that ran 1–9, 2–4 and 5–6:
+    #   starts_ns          [1, 2, 5]
+    #   earliest_ends_ns   [4, 4, 6]    the first end among those that start here or later
+    #   sorted_ends_ns     [4, 6, 9]
+    operations = history.operations
+    succeeded = (operations.status == OK) & (operations.invoke_ns >= 0) & (operations.response_ns >= 0)
+    by_start = np.argsort(operations.invoke_ns[succeeded], kind="stable")
+    starts_ns = operations.invoke_ns[succeeded][by_start]
+    ends_ns = operations.response_ns[succeeded][by_start]
+    earliest_ends_ns = np.minimum.accumulate(ends_ns[::-1])[::-1]
+    sorted_ends_ns = np.sort(ends_ns)
 
-    def after(moment: int | None) -> float | None:
-        if moment is None:
+    def measure_s_to_success(moment_ns: int) -> float | None:
+        first_after = int(np.searchsorted(starts_ns, moment_ns))
+        if first_after == len(starts_ns):
             return None
-        index = int(np.searchsorted(begun, moment))
-        return _busy_s(busy, moment, int(soonest[index])) if index < len(begun) else None
+        return _measure_busy_s(busy_periods, moment_ns, int(earliest_ends_ns[first_after]))
 
-    return [
-        {
+    per_fault = []
+    for window in windows:
+        if window.stop_ns is None:
+            end_ns = history.last_ns
+            stop_s = None
+            recovery_s = None
+        else:
+            end_ns = window.stop_ns
+            stop_s = window.stop_ns / 1e9
+            recovery_s = measure_s_to_success(window.stop_ns)
+        measured = {
             "fault": window.id,
             "kind": window.kind,
             "start_s": window.start_ns / 1e9,
-            "stop_s": None if window.stop_ns is None else window.stop_ns / 1e9,
-            "failover_s": after(window.start_ns),
-            "recovery_s": after(window.stop_ns),
-            "unavailable_s": _longest_outage_s(spans, window),
-            "dip": _dip(successes, window.start_ns, history.last_ns if window.stop_ns is None else window.stop_ns),
+            "stop_s": stop_s,
+            "failover_s": measure_s_to_success(window.start_ns),
+            "recovery_s": recovery_s,
+            "unavailable_s": _measure_longest_outage_s(unserved, window),
+            "dip": _measure_dip(sorted_ends_ns, window.start_ns, end_ns),
         }
-        for window in windows
-    ]
+        per_fault.append(measured)
+    return per_fault
 
 
-def _next_fault_ns(window: FaultWindow, windows: Sequence[FaultWindow]) -> float | None:
-    """When the next fault began after this one was lifted; None if it was not lifted or another was still active."""
+def _find_next_fault_ns(window: FaultWindow, windows: Sequence[FaultWindow]) -> float | None:
+    """Find when the next fault began after this one was lifted, or infinity.
+
+    Returns None if it was not lifted, or another fault was still active then.
+    """
     lifted_ns = window.stop_ns
     if lifted_ns is None:
         return None
-    others = [
-        other for other in windows if other is not window and (other.stop_ns is None or other.stop_ns > lifted_ns)
-    ]
-    if any(other.start_ns <= lifted_ns for other in others):
-        return None
-    return min((other.start_ns for other in others), default=math.inf)
+    next_start_ns = math.inf
+    for other in windows:
+        was_over = other.stop_ns is not None and other.stop_ns <= lifted_ns
+        if not was_over:
+            next_start_ns = min(next_start_ns, other.start_ns)
+    return next_start_ns if next_start_ns > lifted_ns else None
 
 
-def _busy_s(busy: Sequence[tuple[int, int]], start_ns: int, stop_ns: float) -> float:
-    """For how many seconds clients were sending operations between two moments."""
-    return sum(max(0, min(stop_ns, end) - max(start_ns, start)) for start, end in busy) / 1e9
+def _measure_busy_s(busy_periods: Sequence[tuple[int, int]], start_ns: int, stop_ns: float) -> float:
+    """Measure for how many seconds clients were sending operations between two moments."""
+    overlaps_ns = [min(stop_ns, end) - max(start_ns, start) for start, end in busy_periods]
+    return sum(overlap_ns for overlap_ns in overlaps_ns if overlap_ns > 0) / 1e9
 
 
-def _longest_outage_s(spans: NDArray[np.int64], window: FaultWindow) -> float:
-    """The full length of the longest period without a success that overlaps a fault."""
-    overlap = spans[:, 1] > window.start_ns
+def _measure_longest_outage_s(unserved: Times, window: FaultWindow) -> float:
+    """Measure the full length of the longest period without a success that overlaps a fault."""
+    starts_ns, ends_ns = unserved.T
+    overlaps = ends_ns > window.start_ns
     if window.stop_ns is not None:
-        overlap &= spans[:, 0] < window.stop_ns
-    lengths = (spans[:, 1] - spans[:, 0])[overlap]
-    return int(lengths.max()) / 1e9 if len(lengths) else 0.0
+        overlaps &= starts_ns < window.stop_ns
+    if not overlaps.any():
+        return 0.0
+    return float(measure_lengths_s(unserved[overlaps]).max())
 
 
-def _dip(successes: Any, start_ns: int, stop_ns: int) -> float | None:
-    """The relative drop in throughput between two moments; see the module docstring."""
-    before_ns = min(start_ns, max(stop_ns - start_ns, round(DIP_S * 1e9)))
-    edges = [start_ns - before_ns, start_ns, stop_ns]
-    first, middle, last = (int(index) for index in np.searchsorted(successes, edges))
-    if middle == first or stop_ns <= start_ns:
+def _measure_dip(successes_ns: Times, start_ns: int, stop_ns: int) -> float | None:
+    """Measure the relative drop in throughput between two moments. `successes_ns` is ascending."""
+    fault_ns = stop_ns - start_ns
+    baseline_ns = max(fault_ns, round(DIP_S * 1e9))
+    baseline_ns = min(baseline_ns, start_ns)  # it cannot reach back beyond the start of the run
+    edges_ns = [start_ns - baseline_ns, start_ns, stop_ns]
+    successes_before, successes_during = np.diff(np.searchsorted(successes_ns, edges_ns)).tolist()
+    if successes_before == 0 or fault_ns <= 0:
         return None
-    before = (middle - first) / before_ns
-    during = (last - middle) / (stop_ns - start_ns)
-    return max(0.0, 1 - during / before)
+    rate_before: float = successes_before / baseline_ns
+    rate_during: float = successes_during / fault_ns
+    return max(0.0, 1 - rate_during / rate_before)
 
 
-def _summary(measures: dict[str, float], faults: int) -> str:
+def _summarize(measures: dict[str, float], fault_count: int) -> str:
     text = f"{100 * measures['ok_share']:.1f} % of operations succeeded"
     if "ok_share_in_faults" in measures:
-        text += f", {100 * measures['ok_share_in_faults']:.1f} % during the {format_count(faults, 'fault')}"
+        text += f", {100 * measures['ok_share_in_faults']:.1f} % during the {format_count(fault_count, 'fault')}"
     if "unavailable_s_max" in measures:
         text += f". Longest outage: {measures['unavailable_s_max']:.2f} s"
     if "recovery_s_max" in measures:

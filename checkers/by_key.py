@@ -14,7 +14,6 @@ Limits: sending a part to its worker costs about a microsecond per event. A sing
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, Future, as_completed
 from dataclasses import dataclass
@@ -35,6 +34,7 @@ PARTS: Final = 16
 """The maximum number of parts into which a history is divided."""
 ANOMALIES_MAX: Final = 100
 KEYS_NAMED_MAX: Final = 3
+"""A reason names at most this many undecided keys."""
 
 
 class EventSubset(Sequence[Op]):
@@ -54,7 +54,9 @@ class EventSubset(Sequence[Op]):
     def __getitem__(self, index: int | slice) -> Op | list[Op]:
         if isinstance(index, slice):
             return [self._events[i] for i in range(*index.indices(self._length)) if i in self._events]
-        return self._events[index if index >= 0 else index + self._length]
+        if index < 0:
+            index += self._length
+        return self._events[index]
 
     def __iter__(self) -> Iterator[Op]:
         return iter(self._events.values())
@@ -88,10 +90,7 @@ def check_by_key(history: History, checker: Keyed, budget: Budget, executor: Exe
     """Run a checker on parts of a history in parallel. The verdict is as if it had checked the whole.
 
     Args:
-        history: The history to check.
-        checker: A checker of a guarantee that holds for each key by itself.
         budget: The time for all parts together.
-        executor: Runs the parts.
 
     Returns:
         The merged verdict: invalid if any part is, with the counts added up and the greatest of each measure.
@@ -102,10 +101,10 @@ def check_by_key(history: History, checker: Keyed, budget: Budget, executor: Exe
     futures = [executor.submit(checked, part, checker, Budget(budget.left_s())) for part in parts]
     for done, _ in enumerate(as_completed(futures), 1):
         budget.report(f"{done} of {len(parts)} parts are done")
-    return merged(checker, [_verdict_of(future, checker.info) for future in futures])
+    return merged(checker, [_get_verdict(future, checker.info) for future in futures])
 
 
-def _verdict_of(future: Future[Verdict], info: CheckerInfo) -> Verdict:
+def _get_verdict(future: Future[Verdict], info: CheckerInfo) -> Verdict:
     """Return the verdict from an executor, even if the executor itself fails."""
     try:
         return future.result()
@@ -115,35 +114,41 @@ def _verdict_of(future: Future[Verdict], info: CheckerInfo) -> Verdict:
 
 def divided(history: History, parts: int) -> list[History]:
     """Split a history into at most `parts` parts of similar size. Each key is in one part, and faults are in all."""
-    operations = history.operations
-    order = np.argsort(operations.key, kind="stable")
-    keys = np.split(order, np.flatnonzero(np.diff(operations.key[order])) + 1) if len(order) else []
-    loads = [(0, number, list[int]()) for number in range(min(parts, len(keys)))]
-    for rows in sorted(keys, key=len, reverse=True):
-        load, number, members = heapq.heappop(loads)
-        heapq.heappush(loads, (load + len(rows), number, [*members, *rows.tolist()]))
-    faults = [op for op in history.events if not op.is_client()]
-    return [_part(history, rows, faults) for _, _, rows in sorted(loads, key=lambda load: load[1])]
+    keys = history.operations.key
+    if not len(keys):
+        return []
+    # Sort the rows by key, and cut where the key changes: the keys [7, 5, 7] give the groups [1] and [0, 2].
+    rows_by_key = np.argsort(keys, kind="stable")
+    cuts = np.flatnonzero(np.diff(keys[rows_by_key])) + 1
+    groups = np.split(rows_by_key, cuts)
+
+    # Give each group, the largest first, to the part that has the fewest rows so far.
+    rows_of_parts: list[list[int]] = [[] for _ in range(min(parts, len(groups)))]
+    for group in sorted(groups, key=len, reverse=True):
+        smallest = min(rows_of_parts, key=len)
+        smallest.extend(group.tolist())
+    fault_events = [op for op in history.events if not op.is_client()]
+    return [_build_part(history, rows, fault_events) for rows in rows_of_parts]
 
 
-def _part(history: History, rows: Iterable[int], faults: Iterable[Op]) -> History:
+def _build_part(history: History, rows: Iterable[int], fault_events: Iterable[Op]) -> History:
     operations = history.operations
     events = history.events
-    members = {op.index: op for op in faults}
+    selected = {op.index: op for op in fault_events}
     for row in rows:
         for index in (int(operations.invoke[row]), int(operations.completion[row])):
             if index >= 0:
-                members[index] = events[index]
-    return History(history.header, EventSubset(members, len(events)), history.truncated)
+                selected[index] = events[index]
+    return History(history.header, EventSubset(selected, len(events)), history.truncated)
 
 
 def merged(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
     """Merge the verdicts on the parts into one."""
-    anomalies = sorted(
-        (anomaly for verdict in verdicts for anomaly in verdict.anomalies), key=lambda a: (len(a.ops), a.ops)
-    )
     answer = worst(verdict.answer for verdict in verdicts)
-    decisive = next((verdict for verdict in verdicts if verdict.answer == answer), None)
+    anomalies = [anomaly for verdict in verdicts for anomaly in verdict.anomalies]
+    anomalies.sort(key=lambda anomaly: (len(anomaly.ops), anomaly.ops))  # the smallest witness first
+    undecided_keys = [key for verdict in verdicts for key in verdict.undecided_keys]
+
     counts: dict[str, int] = {}
     measures: dict[str, float] = {}
     for verdict in verdicts:
@@ -151,11 +156,19 @@ def merged(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
             counts[name] = counts.get(name, 0) + count
         for name, measure in verdict.measures.items():
             measures[name] = max(measure, measures.get(name, measure))
-    keys = [key for verdict in verdicts for key in verdict.certificate.get("keys", ())]
-    certificate = {**decisive.certificate, "keys": keys} if decisive and answer == "valid" and keys else {}
-    crashed = next((verdict for verdict in verdicts if not verdict.counts), None)
-    summary = crashed.summary if crashed and answer == crashed.answer else checker.summary(counts)
-    undecided_keys = [key for verdict in verdicts for key in verdict.undecided_keys]
+
+    certificate = {}
+    entries = [entry for verdict in verdicts for entry in verdict.certificate.get("keys", ())]
+    if answer == "valid" and entries:
+        certificate = {**verdicts[0].certificate, "keys": entries}
+
+    # A part without counts is one on which the checker failed.
+    failure = next((verdict for verdict in verdicts if not verdict.counts), None)
+    if failure is not None and failure.answer == answer:
+        summary = failure.summary
+    else:
+        summary = checker.summary(counts)
+
     verdict = Verdict(
         checker=checker.info.name,
         answer=answer,
@@ -172,12 +185,17 @@ def merged(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
 
 def _merge_reasons(verdicts: Sequence[Verdict], undecided_keys: Sequence[Any], counts: Mapping[str, int]) -> str:
     """Say which keys are undecided in all parts together, with one part's reason for it. Append all other reasons."""
-    reasons = [verdict.reason for verdict in verdicts if verdict.reason and not verdict.undecided_keys]
+    reasons = []
     if undecided_keys:
-        named = [format_key(key) for key in undecided_keys[:KEYS_NAMED_MAX]]
-        unnamed = counts["keys"] - counts["keys_decided"] - len(named)
-        more = f" and {unnamed} more" if unnamed else ""
+        named_keys = undecided_keys[:KEYS_NAMED_MAX]
+        names = ", ".join(map(format_key, named_keys))
+        unnamed_count = counts["keys"] - counts["keys_decided"] - len(named_keys)
+        if unnamed_count:
+            names += f" and {unnamed_count} more"
         example = next(verdict.reason for verdict in verdicts if verdict.undecided_keys)
-        decided = f"{counts['keys_decided']} of {counts['keys']} keys were decided; not {', '.join(named)}{more}."
-        reasons.insert(0, f"{decided} One of the processes says: {example}")
+        reasons.append(
+            f"{counts['keys_decided']} of {counts['keys']} keys were decided; not {names}. "
+            f"One of the processes says: {example}"
+        )
+    reasons += [verdict.reason for verdict in verdicts if verdict.reason and not verdict.undecided_keys]
     return " ".join(dict.fromkeys(reasons))

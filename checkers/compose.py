@@ -28,21 +28,18 @@ from splitbrain.harness.history.verdict import Verdict
 
 
 def check_all(history: History, checkers: Sequence[Checker], budget: Budget) -> list[Verdict]:
-    """Run all checkers, and return their verdicts in the same order.
-
-    Args:
-        budget: The time for all of them together.
-    """
-    # Those that may never end come last, or they would leave no time in which the others could find a violation.
-    places = sorted(range(len(checkers)), key=lambda place: not ends_by_itself(checkers[place], history.header))
+    """Run all checkers within one budget, and return their verdicts in the same order."""
+    # Those that may never end run last, or they would leave no time in which the others could find a violation.
+    may_not_end = [not ends_by_itself(checker, history.header) for checker in checkers]
+    run_order = sorted(range(len(checkers)), key=lambda index: may_not_end[index])
     verdicts: dict[int, Verdict] = {}
-    for number, place in enumerate(places, 1):
-        name = checkers[place].info.name
+    for number, index in enumerate(run_order, 1):
+        name = checkers[index].info.name
         if budget.on_checker is not None:
             budget.on_checker(name)
         budget.report(f"{name} ({number} of {len(checkers)} checkers)")
-        verdicts[place] = checked(history, checkers[place], budget)
-    return [verdicts[place] for place in range(len(checkers))]
+        verdicts[index] = checked(history, checkers[index], budget)
+    return [verdicts[index] for index in range(len(checkers))]
 
 
 def checked(history: History, checker: Checker, budget: Budget) -> Verdict:

@@ -1,7 +1,7 @@
-"""Whether a history tested anything: what it tried to read was read, and what it tried to write was written.
+"""Decides whether a history tested anything: if it tried to read, a read must succeed, and likewise for writes.
 
-A store that forgets everything leaves a history without a successful read, and one that stores nothing leaves a history
-without a successful write. This is all that a history from elsewhere needs. Our own runs need more (`evidence.py`).
+Without this, a store that fails every read or every write would pass every checker. A history from elsewhere needs no
+more than this. Our own runs do; see `evidence`.
 
 Limits: only the functions of the built-in models are known to read or to write.
 """
@@ -27,13 +27,13 @@ from splitbrain.harness.history.verdict import Verdict
 STATUSES: Final = {"ok": OK, "fail": FAIL, "info": INFO}
 MISMATCH: Final = "mismatch"
 ERRORS_QUOTED: Final = 3
-ERROR_MAX: Final = 100
+ERROR_LENGTH_MAX: Final = 100
 FIX_ERRORS: Final = "Remove the cause of the errors."
 
 
 @dataclass
 class Activity:
-    """What the operations of a history tried and achieved. It takes them one by one, so it also serves a stream.
+    """What the operations of a history tried and achieved. It takes them one by one, so a stream can use it too.
 
     Attributes:
         initial: The state of an object before its first operation.
@@ -57,42 +57,51 @@ class Activity:
 
     @classmethod
     def before(cls, header: Header) -> Activity:
-        """The activity before the first operation of a history."""
-        is_zero = header.model in ("counter", "counter-bounds", "eventual-counter") and header.initial is None
-        return cls(initial=0 if is_zero else header.initial, starts_full=header.model == "bank")
+        """Create the activity before the first operation of a history."""
+        initial = header.initial
+        if initial is None and header.model in ("counter", "counter-bounds", "eventual-counter"):
+            initial = 0
+        return cls(initial=initial, starts_full=header.model == "bank")
 
     @classmethod
     def of(cls, history: History) -> Activity:
-        """The activity of a history. It stops at the first successful read and write."""
+        """Collect the activity of a history. It stops early once a read and a write have succeeded."""
         operations = history.operations
         activity = cls.before(history.header)
         functions = {operations.fs[code] for code in operations.function_codes()}
         may_read = not functions.isdisjoint({*READS, "txn"})
         may_write = not functions.isdisjoint({*WRITES, "txn"})
         for row in range(len(operations)):
-            if (activity.has_read or not may_read) and (activity.has_written or not may_write):
+            awaits_read = may_read and not activity.has_read
+            awaits_write = may_write and not activity.has_written
+            if not awaits_read and not awaits_write:
                 break
-            f = operations.fs[operations.f[row]]
-            argument = operations.values[operations.argument[row]]
-            activity.take(f, int(operations.status[row]), argument, operations.values[operations.result[row]])
+            activity.take(
+                f=operations.fs[operations.f[row]],
+                status=int(operations.status[row]),
+                argument=operations.values[operations.argument[row]],
+                result=operations.values[operations.result[row]],
+            )
         activity.operations = len(operations)
         activity.successes = int(np.count_nonzero(operations.status == OK))
         return activity
 
     def take(self, f: str, status: int, argument: Any, result: Any) -> None:
         """Note an operation that has ended as OK, FAIL or INFO."""
-        self.operations += 1
-        self.successes += status == OK
-        is_read = f in READS
-        is_write = f in WRITES
         if f == "txn":
-            words = [step[0] for step in list_steps(argument)]
-            is_read = any(word in READING_STEPS for word in words)
-            is_write = any(word not in READING_STEPS for word in words)
+            step_functions = [step[0] for step in list_steps(argument)]
+            is_read = any(function in READING_STEPS for function in step_functions)
+            is_write = any(function not in READING_STEPS for function in step_functions)
+        else:
+            is_read = f in READS
+            is_write = f in WRITES
+        self.operations += 1
         self.reads += is_read
         self.writes += is_write
         if status != OK:
             return
+
+        self.successes += 1
         if is_read and self.starts_full and not self.has_read:
             self.initial = result
         self.has_read |= is_read or f == "cas"  # a compare-and-set that succeeds has seen the old value
@@ -100,11 +109,17 @@ class Activity:
         if f == "contains":
             self.has_seen_data |= result is True
         elif is_read and not self.has_seen_data:
-            values = [step[-1] for step in list_steps(result)] if f in ("txn", "poll") else [result]
-            self.has_seen_data = any(value not in (None, self.initial, [], {}, "") for value in values)
+            self.has_seen_data = self._shows_data(f, result)
+
+    def _shows_data(self, f: str, result: Any) -> bool:
+        """Whether a read returned anything but an empty or initial value."""
+        values = [result]
+        if f in ("txn", "poll"):
+            values = [step[-1] for step in list_steps(result)]
+        return any(value not in (None, self.initial, [], {}, "") for value in values)
 
     def find_gaps(self) -> Iterator[Gap]:
-        """Why the history proves nothing."""
+        """Yield the reason why the history proves nothing, if there is one."""
         if not self.operations:
             yield Gap("The history has no operation.", "Let the clients run for longer.")
         elif not self.successes:
@@ -116,7 +131,7 @@ class Activity:
 
 
 def count_errors(history: History) -> Counter[str]:
-    """How often the operations ended with each error."""
+    """Count how often the operations ended with each error."""
     operations = history.operations
     ended_badly = (operations.status != OK) & (operations.completion >= 0)
     if operations.error is None:
@@ -127,14 +142,15 @@ def count_errors(history: History) -> Counter[str]:
 
 
 def find_commonest(errors: Counter[str]) -> tuple[ErrorCount, ...]:
-    """The three commonest errors. The mismatch of a compare-and-set is not counted."""
+    """Find the ERRORS_QUOTED commonest errors. The mismatch of a compare-and-set is not counted."""
     shortened = Counter[str]()
     for error, count in errors.items():
         if error.startswith(MALFORMED):  # each quotes its own request
             shortened[MALFORMED.rstrip(": ")] += count
         elif error != MISMATCH:
-            shortened[" ".join(error.split())[:ERROR_MAX]] += count
-    return tuple(ErrorCount(error, count) for error, count in shortened.most_common(ERRORS_QUOTED))
+            one_line = " ".join(error.split())
+            shortened[one_line[:ERROR_LENGTH_MAX]] += count
+    return tuple(ErrorCount(error=error, count=count) for error, count in shortened.most_common(ERRORS_QUOTED))
 
 
 def write_reason(gaps: Sequence[Gap], errors: Sequence[ErrorCount]) -> str:
@@ -147,7 +163,7 @@ def write_reason(gaps: Sequence[Gap], errors: Sequence[ErrorCount]) -> str:
 
 
 class Coverage:
-    """Whether a history read and wrote anything."""
+    """Checks the test instead of the system: whether a history read and wrote anything."""
 
     info = CheckerInfo(
         name="coverage",
@@ -158,9 +174,15 @@ class Coverage:
     )
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge the test, not the system."""
         activity = Activity.of(history)
-        if gaps := list(activity.find_gaps()):
-            reason = write_reason(gaps, find_commonest(count_errors(history)))
-            return Verdict(self.info.name, "unknown", "This history proves nothing.", reason=reason)
-        return Verdict(self.info.name, "valid", f"{format_count(activity.successes, 'operation')} succeeded.")
+        gaps = list(activity.find_gaps())
+        if gaps:
+            errors = find_commonest(count_errors(history))
+            return Verdict(
+                checker=self.info.name,
+                answer="unknown",
+                summary="This history proves nothing.",
+                reason=write_reason(gaps, errors),
+            )
+        summary = f"{format_count(activity.successes, 'operation')} succeeded."
+        return Verdict(checker=self.info.name, answer="valid", summary=summary)

@@ -1,4 +1,4 @@
-"""Durability: no acknowledged write is lost for good.
+"""Checks durability: no acknowledged write is lost for good. It compares each key's writes with its final reads.
 
 An acknowledged write is lost if every final read of its key returns a value that certainly came before it. Two things
 show which value came first:
@@ -36,12 +36,14 @@ begun or ended. A read that names no node is taken for one of the leader. But wh
 acknowledgement shows no leader. That is assumed if, outside faults, the acknowledging node changed at least ten times,
 and at every fifth write or more.
 
+The check takes O(n log n). `missed_writes` implements the search for missed writes.
+
 Limits: a system that is still catching up after the quiet period looks like one that lost writes.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
@@ -60,6 +62,10 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 ANOMALIES_MAX: Final = 100
 KEYS_NAMED_MAX: Final = 5
+
+# The values of `KeyAccess.reads`.
+_READ: Final = True
+_WRITE: Final = False
 
 
 class LostWrite(NamedTuple):
@@ -84,26 +90,31 @@ class Durability:
     verify = staticmethod(verify_durability)
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge every key that has an acknowledged write."""
-        accesses = _accesses_by_key(history)
-        if not accesses:
-            why_not = "no operation is a read, a write or a cas."
-            return Verdict(self.info.name, "unknown", "Nothing was written or read.", reason=why_not)
-        keys = {code: own for code, own in accesses.items() if any(map(_is_acknowledged, own))}
-        if not keys:
-            return Verdict(self.info.name, "unknown", "Nothing was written.", reason="no write was acknowledged.")
-        start, why_not = final_round(history)
-        judge = _LossFinder(history, self.info.name, keys, start)
-        if why_not:
+        name = self.info.name
+        accesses_by_key = _parse_accesses(history)
+        if not accesses_by_key:
+            reason = "no operation is a read, a write or a cas."
+            return Verdict(checker=name, answer="unknown", summary="Nothing was written or read.", reason=reason)
+        written_keys = {
+            code: accesses for code, accesses in accesses_by_key.items() if any(map(_is_acknowledged, accesses))
+        }
+        if not written_keys:
+            reason = "no write was acknowledged."
+            return Verdict(checker=name, answer="unknown", summary="Nothing was written.", reason=reason)
+
+        start, why_none = _find_final_reads(history)
+        finder = _LossFinder(history=history, name=name, keys=written_keys, start=start)
+        if why_none:
             summary = "There is no final read of what was written."
-            return Verdict(self.info.name, "unknown", summary, counts=judge.count(), reason=why_not)
-        return judge.verdict(budget)
+            return Verdict(checker=name, answer="unknown", summary=summary, counts=finder.count(), reason=why_none)
+        return finder.judge(budget)
 
 
 class _KeyHistory:
     """The accesses of one key, and the order in which its values were written.
 
-    A rank is a version, or else an event index. A value came before a write if its rank is lower.
+    A value came before a write if its rank is lower. If the key's versions can be trusted, they are the ranks.
+    Otherwise a write has the rank (0, its invocation), and a value (0, the event by which it was certainly written).
     """
 
     def __init__(self, accesses: Sequence[KeyAccess], initial: Token) -> None:
@@ -114,37 +125,43 @@ class _KeyHistory:
         self.is_versioned = _are_versions_consistent(accesses) and _versions_follow_real_time(accesses, self.written_by)
 
     def rank_write(self, write: KeyAccess) -> Rank:
-        return _version(write) if self.is_versioned else (0, write.invoke)
+        if self.is_versioned:
+            return _get_version(write)
+        return (0, write.invoke)
 
     def rank_read(self, read: KeyAccess) -> Rank:
-        return _version(read) if self.is_versioned else (0, self.written_by.get(read.token, NEVER))
+        if self.is_versioned:
+            return _get_version(read)
+        return (0, self.written_by.get(read.token, NEVER))
 
     def list_sightings(self) -> list[Sighting]:
-        """What reads returned, and what successful compare-and-sets replaced."""
-        versions: dict[Token, Version] = {}
-        for access in self.accesses:
-            if self.is_versioned and access.status == OK:
-                versions[access.token] = max(versions.get(access.token, _version(access)), _version(access))
+        """List what reads returned, and what successful compare-and-sets replaced."""
+        newest_version_of: dict[Token, Version] = {}
+        if self.is_versioned:
+            for access in self.accesses:
+                if access.status == OK:
+                    version = _get_version(access)
+                    newest_version_of[access.token] = max(version, newest_version_of.get(access.token, version))
         sightings = []
         for access in self.accesses:
             if access.reads:
                 sightings.append(Sighting(access, access.token, self.rank_read(access)))
             for token in access.before:
                 if self.is_versioned:
-                    rank = versions.get(token, (NEVER, NEVER))
+                    rank = newest_version_of.get(token, (NEVER, NEVER))
                 else:
                     rank = (0, self.written_by.get(token, NEVER))
                 sightings.append(Sighting(access, token, rank))
         return sightings
 
-    def find_verified(self, finals: Sequence[KeyAccess]) -> list[KeyAccess]:
-        """The acknowledged writes that one of these reads certainly returned."""
+    def find_verified(self, final_reads: Sequence[KeyAccess]) -> list[KeyAccess]:
+        """Find the acknowledged writes that one of these reads certainly returned."""
         if self.is_versioned:
-            versions = {read.version for read in finals}
+            versions = {read.version for read in final_reads}
             return [write for write in self.writes if write.version in versions]
-        writers = Counter(access.token for access in self.accesses if not access.reads and access.status != FAIL)
-        returned = {read.token for read in finals} - {self.initial}
-        return [write for write in self.writes if write.token in returned and writers[write.token] == 1]
+        write_counts = Counter(access.token for access in self.accesses if not access.reads and access.status != FAIL)
+        returned = {read.token for read in final_reads} - {self.initial}
+        return [write for write in self.writes if write.token in returned and write_counts[write.token] == 1]
 
 
 @dataclass
@@ -152,9 +169,11 @@ class _LossFinder:
     """Judges the keys of one history, whose final reads are invoked from event `start` on.
 
     Attributes:
+        name: The name of the checker.
         keys: By code, the accesses of each key that has an acknowledged write.
+        certificate: One entry for each decided key.
         undecided: The keys without a successful final read, apart from those that the time was too short for.
-        unread: The acknowledged writes of all keys without a successful final read.
+        unread: The number of acknowledged writes of all keys without a successful final read.
     """
 
     history: History
@@ -168,31 +187,31 @@ class _LossFinder:
     missed: list[MissedWrite] = field(default_factory=list)
     certificate: list[dict[str, Any]] = field(default_factory=list)
 
-    def verdict(self, budget: Budget) -> Verdict:
+    def judge(self, budget: Budget) -> Verdict:
         operations = self.history.operations
         initial = token_of(self.history.header.initial)
-        is_cut = any(op.f == READS_CUT for op in self.history.fault_events)
-        asked = set(operations.key[operations.invoke >= self.start].tolist())
+        were_reads_cut_short = any(op.f == READS_CUT for op in self.history.fault_events)
+        keys_tried_at_end = set(operations.key[operations.invoke >= self.start].tolist())
         search = MissedWrites(self.history, self.start)
-        for number, (code, accesses) in enumerate(self.keys.items()):
+        for done_count, (code, accesses) in enumerate(self.keys.items()):
             if budget.spent():
-                return self._conclude(f"the time ran out after {number} of {len(self.keys)} keys")
+                return self._build_verdict(timeout=f"the time ran out after {done_count} of {len(self.keys)} keys")
             key = _KeyHistory(accesses, initial)
-            finals = [access for access in accesses if access.reads and access.invoke >= self.start]
+            final_reads = [access for access in accesses if access.reads and access.invoke >= self.start]
             lost: set[int] = set()
-            if finals:
-                lost = self._judge_key(operations.keys[code], key, finals)
+            if final_reads:
+                lost = self._judge_key(operations.keys[code], key, final_reads)
             else:
                 self.unread += len(key.writes)
-                if code in asked or not is_cut:
+                if code in keys_tried_at_end or not were_reads_cut_short:
                     self.undecided.append(operations.keys[code])
-            kept = [(write, key.rank_write(write)) for write in key.writes if write.invoke not in lost]
-            search.add_key(kept, key.list_sightings())
+            other_writes = [(write, key.rank_write(write)) for write in key.writes if write.invoke not in lost]
+            search.add_key(other_writes, key.list_sightings())
         self.missed = search.list_missed()
-        return self._conclude("")
+        return self._build_verdict()
 
     def count(self) -> dict[str, int]:
-        writes = sum(map(_is_acknowledged, (access for accesses in self.keys.values() for access in accesses)))
+        writes = sum(_is_acknowledged(access) for accesses in self.keys.values() for access in accesses)
         return {
             "anomalies": len(self.lost),
             "keys": len(self.keys),
@@ -205,91 +224,128 @@ class _LossFinder:
             "unread_writes": self.unread,
         }
 
-    def _judge_key(self, name: Any, key: _KeyHistory, finals: Sequence[KeyAccess]) -> set[int]:
+    def _judge_key(self, name: Any, key: _KeyHistory, final_reads: Sequence[KeyAccess]) -> set[int]:
         """Count the verified and the lost writes of a key. Returns the invocations of the lost ones."""
-        final = max(finals, key=key.rank_read)
+        newest_read = max(final_reads, key=key.rank_read)
         by = "versions" if key.is_versioned else "real-time"
-        self.certificate.append({"key": name, "by": by, "final": final.invoke})
-        self.verified += len(key.find_verified(finals))
-        lost = [write for write in key.writes if key.rank_write(write) > key.rank_read(final)]
-        self.lost += [LostWrite(write, by, final) for write in lost]
+        self.certificate.append({"key": name, "by": by, "final": newest_read.invoke})
+        self.verified += len(key.find_verified(final_reads))
+        newest_rank = key.rank_read(newest_read)
+        lost = [write for write in key.writes if key.rank_write(write) > newest_rank]
+        self.lost += [LostWrite(write=write, by=by, final=newest_read) for write in lost]
         return {write.invoke for write in lost}
 
-    def _conclude(self, timeout: str) -> Verdict:
+    def _build_verdict(self, timeout: str = "") -> Verdict:
         counts = self.count()
-        writes = counts["acknowledged_writes"]
         if self.lost:
-            at_least = "At least " if counts["lost_is_lower_bound"] else ""
-            summary = f"{at_least}{len(self.lost):,} of {writes:,} acknowledged writes were lost"
-            summary += f"; {self.verified:,} {'was' if self.verified == 1 else 'were'} verified."
-            lost = sorted(self.lost, key=lambda loss: loss.write.invoke)[:ANOMALIES_MAX]
-            anomalies = tuple(_explain(self.history.operations, loss) for loss in lost)
-            invocations = sorted(loss.write.invoke for loss in self.lost)
-            return Verdict(self.name, "invalid", summary, anomalies, counts, certificate={"lost": invocations})
+            return self._report_losses(counts)
         if self.missed:
-            reason = _explain_missed(self.history.operations, self.missed)
-            return Verdict(self.name, "unknown", "Durability is not shown.", counts=counts, reason=reason)
+            summary = "Durability is not shown."
+            reason = _describe_missed(self.history.operations, self.missed)
+            return Verdict(checker=self.name, answer="unknown", summary=summary, counts=counts, reason=reason)
         if timeout or self.undecided or (self.unread and not self.verified):
+            summary = "Not every key could be decided."
             reason = timeout or self._describe_undecided()
             reason += f"; keys decided, with nothing lost: {len(self.certificate)} of {counts['keys']}."
-            return Verdict(self.name, "unknown", "Not every key could be decided.", counts=counts, reason=reason)
-        summary = f"No loss found; {self.verified:,} of {writes:,} writes were verified."
+            return Verdict(checker=self.name, answer="unknown", summary=summary, counts=counts, reason=reason)
+        summary = f"No loss found; {self.verified:,} of {counts['acknowledged_writes']:,} writes were verified."
         if self.unread:
             summary += f" The time was too short to read back {self.unread:,}."
-        return Verdict(self.name, "valid", summary, counts=counts, certificate={"keys": self.certificate})
+        certificate = {"keys": self.certificate}
+        return Verdict(checker=self.name, answer="valid", summary=summary, counts=counts, certificate=certificate)
+
+    def _report_losses(self, counts: dict[str, int]) -> Verdict:
+        verb = "was" if self.verified == 1 else "were"
+        summary = (
+            f"{len(self.lost):,} of {counts['acknowledged_writes']:,} acknowledged writes were lost; "
+            f"{self.verified:,} {verb} verified."
+        )
+        if counts["lost_is_lower_bound"]:
+            summary = f"At least {summary}"
+        losses = sorted(self.lost, key=lambda loss: loss.write.invoke)
+        return Verdict(
+            checker=self.name,
+            answer="invalid",
+            summary=summary,
+            anomalies=tuple(_describe_loss(self.history.operations, loss) for loss in losses[:ANOMALIES_MAX]),
+            counts=counts,
+            certificate={"lost": [loss.write.invoke for loss in losses]},
+        )
 
     def _describe_undecided(self) -> str:
         if not self.undecided:
             return "the time for the final reads ran out before any write was verified"
-        examples = ", ".join(map(format_key, self.undecided[:KEYS_NAMED_MAX]))
-        more = f" and {len(self.undecided) - KEYS_NAMED_MAX} more" if len(self.undecided) > KEYS_NAMED_MAX else ""
-        return f"no final read of {examples}{more} succeeded"
+        names = ", ".join(map(format_key, self.undecided[:KEYS_NAMED_MAX]))
+        if len(self.undecided) > KEYS_NAMED_MAX:
+            names += f" and {len(self.undecided) - KEYS_NAMED_MAX} more"
+        return f"no final read of {names} succeeded"
 
 
-def _accesses_by_key(history: History) -> dict[int, list[KeyAccess]]:
-    """Parse reads, writes and compare-and-sets. A failed compare-and-set that returned the current value is a read."""
-    o = history.operations
-    keys = defaultdict[int, list[KeyAccess]](list)
-    values = list(o.values)
-    columns = (o.key, o.f, o.status, o.argument, o.result, o.invoke, o.response, o.generation, o.log_index)
+def _parse_accesses(history: History) -> dict[int, list[KeyAccess]]:
+    """Group reads, writes and compare-and-sets by the code of their key."""
+    operations = history.operations
+    values = list(operations.values)
+    columns = (
+        operations.key,
+        operations.f,
+        operations.status,
+        operations.argument,
+        operations.result,
+        operations.invoke,
+        operations.response,
+        operations.generation,
+        operations.log_index,
+    )
     rows = zip(*(column.tolist() for column in columns), strict=True)
-    for row, (key, f, status, argument, result, invoke, response, generation, index) in enumerate(
-        with_checkpoints(rows)
-    ):
-        f = o.fs[f]
-        argument = values[argument]
-        result = values[result]
-        common = row, invoke, response, (generation, index) if generation >= 0 else None
+    accesses = defaultdict[int, list[KeyAccess]](list)
+    # This loop runs once per operation, so it builds its records by position.
+    for row, fields in enumerate(with_checkpoints(rows)):
+        key, f_code, status, argument_code, result_code, invoke, response, generation, log_index = fields
+        f = operations.fs[f_code]
+        argument = values[argument_code]
+        result = values[result_code]
+        version = (generation, log_index) if generation >= 0 else None
         if f == "read" and status == OK:
-            keys[key].append(KeyAccess(*common, True, OK, result, token_of(result)))
+            accesses[key].append(KeyAccess(row, invoke, response, version, _READ, OK, result, token_of(result)))
         elif f == "write":
-            keys[key].append(KeyAccess(*common, False, status, argument, token_of(argument)))
+            token = token_of(argument)
+            accesses[key].append(KeyAccess(row, invoke, response, version, _WRITE, status, argument, token))
         elif f == "cas" and isinstance(argument, list) and len(argument) == 2:
+            # A failed compare-and-set may return [expected, new, current value]. Then it is also a read.
             if status == FAIL and isinstance(result, list) and len(result) == 3 and history.returns_state(row):
-                keys[key].append(KeyAccess(*common, True, OK, result[2], token_of(result[2])))
-            before = (token_of(argument[0]),) if status == OK else ()
-            keys[key].append(KeyAccess(*common, False, status, argument[1], token_of(argument[1]), before))
-    return keys
+                current = result[2]
+                accesses[key].append(KeyAccess(row, invoke, response, version, _READ, OK, current, token_of(current)))
+            expected, new = argument
+            before = (token_of(expected),) if status == OK else ()
+            accesses[key].append(KeyAccess(row, invoke, response, version, _WRITE, status, new, token_of(new), before))
+    return accesses
 
 
-def final_round(history: History) -> tuple[int, str]:
+def _find_final_reads(history: History) -> tuple[int, str]:
     """Return (the event from which on reads are final, ""), or (0, why there are no final reads)."""
     if history.truncated:
         return 0, "the history was cut off, so its final reads are not all there."
     unlifted = [window.id for window in fault_windows(history.fault_events) if window.stop_index is None]
     if unlifted:
         return 0, f"the fault {unlifted[0]} was never lifted, so no read is final."
+
     operations = history.operations
-    others = operations.f != (operations.fs.index("read") if "read" in operations.fs else -1)
-    last_write = max(int(events[others].max(initial=-1)) for events in (operations.invoke, operations.completion))
+    read_code = operations.fs.index("read") if "read" in operations.fs else -1
+    may_write = operations.f != read_code
+    write_events = (operations.invoke[may_write], operations.completion[may_write])
+    last_write = max(int(events.max(initial=-1)) for events in write_events)
     fault_events = [op for op in history.fault_events if op.f != READS_CUT]
-    start = 1 + max([last_write, *(op.index for op in fault_events)])
-    if any(op.f == FINAL_READS and op.index + 1 == start for op in fault_events):
+    last_fault_event = max((op.index for op in fault_events), default=-1)
+    start = max(last_write, last_fault_event) + 1
+
+    is_marked = any(op.f == FINAL_READS and op.index + 1 == start for op in fault_events)
+    if is_marked:
         return start, ""
-    written = set(operations.key[others & (operations.status == OK)].tolist())
-    read_at_end = set(operations.key[operations.invoke >= start].tolist())
-    if missing := len(written - read_at_end):
-        return 0, f"{missing} of {len(written)} keys were never read after the last write and the last fault."
+    written_keys = set(operations.key[may_write & (operations.status == OK)].tolist())
+    unread_keys = written_keys - set(operations.key[operations.invoke >= start].tolist())
+    if unread_keys:
+        share = f"{len(unread_keys)} of {len(written_keys)}"
+        return 0, f"{share} keys were never read after the last write and the last fault."
     return start, ""
 
 
@@ -306,12 +362,14 @@ def _are_versions_consistent(accesses: Sequence[KeyAccess]) -> bool:
     pairs = {(access.version, access.token) for access in accesses if access.status == OK}
     versions = {version for version, _ in pairs}
     writes = [access for access in accesses if not access.reads and access.status != FAIL]
-    written = [write.version for write in writes if write.version is not None]
-    if None in versions or len(versions) < len(pairs) or len(set(written)) < len(written):
+    written_versions = [write.version for write in writes if write.version is not None]
+    is_shared_by_values = len(versions) < len(pairs)
+    is_shared_by_writes = len(set(written_versions)) < len(written_versions)
+    if None in versions or is_shared_by_values or is_shared_by_writes:
         return False
     write_counts = Counter(write.token for write in writes)
     version_counts = Counter(token for _, token in pairs)
-    return all(count == 1 or write_counts[token] != 1 for token, count in version_counts.items())
+    return all(count == 1 for token, count in version_counts.items() if write_counts[token] == 1)
 
 
 def _find_write_deadlines(accesses: Sequence[KeyAccess], initial: Token) -> dict[Token, int]:
@@ -327,7 +385,8 @@ def _find_write_deadlines(accesses: Sequence[KeyAccess], initial: Token) -> dict
     written_by = {token: max(write.response for write in writes) for token, writes in writers.items()}
     written_by.setdefault(initial, -1)
     for access in accesses:
-        for token in (access.token,) if access.reads else access.before:
+        seen_tokens = (access.token,) if access.reads else access.before
+        for token in seen_tokens:
             candidates = writers.get(token, ())
             if len(candidates) == 1 and token != initial and candidates[0].invoke < access.response:
                 written_by[token] = min(written_by[token], access.response)
@@ -336,86 +395,99 @@ def _find_write_deadlines(accesses: Sequence[KeyAccess], initial: Token) -> dict
 
 def _versions_follow_real_time(accesses: Sequence[KeyAccess], written_by: dict[Token, int]) -> bool:
     """Whether versions grow along real time: what had certainly been written before a write was invoked is older."""
-    shown = sorted(_shown_versions(accesses, written_by))
-    newest = (-1, -1)
-    index = 0
-    for invoke, version in sorted(_written_versions(accesses)):
-        while index < len(shown) and shown[index][0] < invoke:
-            newest = max(newest, shown[index][1])
-            index += 1
+    proofs = deque(sorted(_list_proven_versions(accesses, written_by)))
+    newest = (-1, -1)  # the highest version that was proven before the current write began
+    for invoke, version in sorted(_list_written_versions(accesses)):
+        while proofs and proofs[0][0] < invoke:
+            _, proven_version = proofs.popleft()
+            newest = max(newest, proven_version)
         if newest >= version:
             return False
     return True
 
 
-def _shown_versions(accesses: Sequence[KeyAccess], written_by: dict[Token, int]) -> Iterator[tuple[int, Version]]:
+def _list_proven_versions(accesses: Sequence[KeyAccess], written_by: dict[Token, int]) -> Iterator[tuple[int, Version]]:
     """Yield (event, version) for versions that had certainly been written by that event.
 
     A compare-and-set also proves the value that it replaced, if that value had only one version.
     """
-    versions: dict[Token, set[Version]] = {}
+    versions_of: dict[Token, set[Version]] = {}
     for access in accesses:
         if access.status == OK:
-            versions.setdefault(access.token, set()).add(_version(access))
-            yield access.response, _version(access)
+            version = _get_version(access)
+            versions_of.setdefault(access.token, set()).add(version)
+            yield access.response, version
     for access in accesses:
         for token in access.before:
-            if len(known := versions.get(token, ())) == 1:
-                yield written_by.get(token, NEVER), *known
+            versions = versions_of.get(token, set())
+            if len(versions) == 1:
+                [version] = versions
+                yield written_by.get(token, NEVER), version
 
 
-def _written_versions(accesses: Sequence[KeyAccess]) -> Iterator[tuple[int, Version]]:
-    """List the invocation and version of every write, including indeterminate ones whose version a read returned."""
-    indeterminate: dict[Token, int] = {}
+def _list_written_versions(accesses: Sequence[KeyAccess]) -> Iterator[tuple[int, Version]]:
+    """Yield (invocation, version) of every write, including indeterminate ones whose version a read returned."""
+    indeterminate_starts: dict[Token, int] = {}
     acknowledged: set[Version] = set()
     for access in accesses:
         if _is_acknowledged(access):
-            acknowledged.add(_version(access))
-            yield access.invoke, _version(access)
+            acknowledged.add(_get_version(access))
+            yield access.invoke, _get_version(access)
         elif not access.reads and access.status == INFO:
-            indeterminate.setdefault(access.token, access.invoke)
+            indeterminate_starts.setdefault(access.token, access.invoke)
     for access in accesses:
-        if access.reads and access.token in indeterminate and access.version not in acknowledged:
-            yield indeterminate[access.token], _version(access)
+        if access.reads and access.token in indeterminate_starts and access.version not in acknowledged:
+            yield indeterminate_starts[access.token], _get_version(access)
 
 
-def _version(access: KeyAccess) -> Version:
+def _get_version(access: KeyAccess) -> Version:
     assert access.version is not None
     return access.version
 
 
-def _explain(operations: Operations, loss: LostWrite) -> Anomaly:
-    write, by, final = loss
+def _describe_loss(operations: Operations, loss: LostWrite) -> Anomaly:
+    write = loss.write
+    final = loss.final
     key = operations.keys[operations.key[write.row]]
     process = operations.names[operations.process[write.row]]
     time_ns = int(operations.response_ns[write.row])
-    at = f" at {time_ns / 1e9:.3f} s" if time_ns >= 0 else ""
+    at_time = f" at {time_ns / 1e9:.3f} s" if time_ns >= 0 else ""
     node = operations.names[operations.node[final.row]]
-    source = "" if node is None else f" from {node}"
+    from_node = "" if node is None else f" from {node}"
     sentence = (
-        f"p{process}'s write of {format_plain(write.value)}{_describe_version(write)} to {format_key(key)} was "
-        f"acknowledged{at}, then lost. All later reads return older values, at best "
-        f"{format_plain(final.value)}{_describe_version(final)}{source}."
+        f"p{process}'s write of {_format_versioned(write)} to {format_key(key)} was acknowledged{at_time}, then lost. "
+        f"All later reads return older values, at best {_format_versioned(final)}{from_node}."
     )
-    ops = (write.invoke, final.invoke)
-    certificate = {"write": write.invoke, "final": final.invoke, "by": by}
-    return Anomaly("lost-write", "durability", sentence, key, ops, final.invoke, "", "lost-write", certificate)
+    return Anomaly(
+        name="lost-write",
+        guarantee="durability",
+        sentence=sentence,
+        key=key,
+        ops=(write.invoke, final.invoke),
+        culprit=final.invoke,
+        rule="lost-write",
+        certificate={"write": write.invoke, "final": final.invoke, "by": loss.by},
+    )
 
 
-def _explain_missed(operations: Operations, missed: Sequence[MissedWrite]) -> str:
-    write, sighting = missed[0]
+def _describe_missed(operations: Operations, missed: Sequence[MissedWrite]) -> str:
+    write, read = missed[0]
     key = operations.keys[operations.key[write.row]]
-    process = operations.names[operations.process[write.row]]
-    reader = operations.names[operations.process[sighting.row]]
-    node = operations.names[operations.node[sighting.row]]
-    source = "" if node is None else f" at {node}"
-    count = "1 acknowledged write was" if len(missed) == 1 else f"{len(missed):,} acknowledged writes were"
+    writer = operations.names[operations.process[write.row]]
+    reader = operations.names[operations.process[read.row]]
+    node = operations.names[operations.node[read.row]]
+    at_node = "" if node is None else f" at {node}"
+    subject = "1 acknowledged write was" if len(missed) == 1 else f"{len(missed):,} acknowledged writes were"
     return (
-        f"{count} missed, never seen again and then overwritten, which may hide a loss. For example, p{process} wrote "
+        f"{subject} missed, never seen again and then overwritten, which may hide a loss. For example, p{writer} wrote "
         f"{format_plain(write.value)} to {format_key(key)} (event {write.invoke}), and p{reader} later found an older "
-        f"value{source} (event {sighting.invoke}). Keys that are written only once settle this: --write-once 1."
+        f"value{at_node} (event {read.invoke}). Keys that are written only once settle this: --write-once 1."
     )
 
 
-def _describe_version(access: KeyAccess) -> str:
-    return f" (version {format_version(access.version)})" if access.version else ""
+def _format_versioned(access: KeyAccess) -> str:
+    """Format a value with its version, if it has one: "17 (version 1.9)"."""
+    text = format_plain(access.value)
+    if access.version:
+        text += f" (version {format_version(access.version)})"
+    return text

@@ -22,8 +22,8 @@ from splitbrain.harness.history.verdict import Verdict, as_unknown
 
 ORDERS_MAX: Final = 200
 EVENTS_MAX: Final = 400_000
-"""Every order is tried if there are at most ORDERS_MAX, with at most so many events in all."""
-_STATEFUL_PROCESSES: Final = ("fenced-lock", "kafka", "lock", "watch")
+"""Every order is tried if there are at most ORDERS_MAX, with at most this many events in all."""
+_MODELS_WITH_STATEFUL_PROCESSES: Final = ("fenced-lock", "kafka", "lock", "watch")
 _ADVICE: Final = "The times are too coarse. Give each event an index."
 _LOOSENED: Final = "Operations that end and begin at the same time were taken to overlap. A name like p0+1 means p0."
 
@@ -41,23 +41,29 @@ def judge_with_ties(history: History, judge: Callable[[History], Result], budget
     if history.header.order != "time" or result.outcome not in ("violation", "inconclusive"):
         return history, result
     ties = Ties(history)
-    is_exhaustive = not ties.has_more_orders_than(min(ORDERS_MAX, EVENTS_MAX // max(1, len(history.events))))
+    orders_max = min(ORDERS_MAX, EVENTS_MAX // max(1, len(history.events)))
+    can_try_all = not ties.has_more_orders_than(orders_max)
     model = history.header.model
-    if not is_exhaustive and model in MODELS and model not in _STATEFUL_PROCESSES:
+    if not can_try_all and model in MODELS and model not in _MODELS_WITH_STATEFUL_PROCESSES:
         loosened = ties.loosen()
-        proof = judge(loosened)
-        if proof.outcome == "violation":
-            return loosened, replace(proof, notes=(*proof.notes, _LOOSENED))
+        loosened_result = judge(loosened)
+        if loosened_result.outcome == "violation":
+            return loosened, replace(loosened_result, notes=(*loosened_result.notes, _LOOSENED))
 
-    is_proven = is_exhaustive
-    for other in ties.list_orders() if is_exhaustive else [ties.reverse()]:
+    # Look for a valid order. If there are too many to try them all, the reverse order is the best guess.
+    other_orders = ties.list_orders() if can_try_all else [ties.reverse()]
+    is_proven = can_try_all
+    for other in other_orders:
         if budget.spent():
             return history, _withdraw(result)
         other_result = judge(other)
         if other_result.outcome == "valid":
             return other, other_result
-        is_proven &= other_result.outcome == "violation"
-    return history, result if is_proven else _withdraw(result)
+        if other_result.outcome != "violation":
+            is_proven = False
+    if is_proven:
+        return history, result
+    return history, _withdraw(result)
 
 
 def _withdraw(result: Result) -> Result:

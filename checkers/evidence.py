@@ -1,10 +1,12 @@
-"""The evidence that each claim about a run needs, compared with what was recorded.
+"""Decides whether a run tested anything, by comparing what it recorded with the evidence that a test needs.
 
     claims = weigh_claims(RecordedRun(history, plan, servers))
 
-`NEEDS` lists the evidence by claim. Each need yields a `Gap` for whatever it does not find, and a claim with a gap is
-not shown. "The guarantees held" needs all of these claims: one gap makes the run untested, whatever the checkers say.
-A tolerated gap does not: reports list it under "limits", as something that a valid run did not test.
+"The guarantees held" means something only if other claims are true as well: that clients were served, that the faults
+took effect, that the cluster recovered. `NEEDS`, at the end of this file, lists the functions that check each claim.
+Each yields a `Gap` for the evidence that it does not find. Those named `_need_…` can yield gaps that make the run
+untested, unless a checker found a violation. Those named `_note_…` yield only tolerated gaps, which reports list under
+"limits", as something that a valid run did not test.
 
     kill n1 n2 n3 at 0.1 s … start them at 20 s, final reads succeed        untested: unavailable for 19.9 of 20 s
 
@@ -62,9 +64,12 @@ TIMEOUT: Final = re.compile("timeout|timed out", re.IGNORECASE)
 ADVICE_MILDER_FAULTS: Final = "Try a shorter --duration, a longer --interval, or another --target."
 ADVICE_LONGER_FAULTS: Final = "Raise --duration, and check that the servers use what the fault breaks."
 ADVICE_RERUN: Final = "Run it again and let it finish."
+ADVICE_LOOK_OR_WAIT: Final = "Look at the servers' logs, or raise --quiet-period."
+UNKNOWN_NODE: Final = 0
+"""The code in `Operations.node` of an operation whose client does not say which node answered."""
 
 Rows = npt.NDArray[np.bool_]
-"""A selection of operations."""
+"""A mask of shape (operations,), such as [True, False, True] for the first and the third operation."""
 
 
 @dataclass(frozen=True)
@@ -91,7 +96,14 @@ class RecordedRun:
 
     @property
     def exits(self) -> Sequence[ServerExit]:
-        return () if self.servers is None else self.servers.exits or ()
+        if self.servers is None:
+            return ()
+        return self.servers.exits or ()
+
+    @property
+    def only_leader_answers(self) -> bool:
+        """Whether the system declares that followers never answer clients."""
+        return self.servers is not None and self.servers.only_leader_answers
 
     @cached_property
     def faults(self) -> list[FaultWindow]:
@@ -105,7 +117,9 @@ class RecordedRun:
     def final(self) -> Rows:
         """The final reads."""
         marker = self.find_marker(FINAL_READS)
-        return self.operations.invoke > (NEVER if marker is None else marker)
+        if marker is None:
+            return np.zeros(len(self.operations), dtype=bool)
+        return self.operations.invoke > marker
 
     @cached_property
     def final_answers(self) -> FinalAnswers:
@@ -114,12 +128,12 @@ class RecordedRun:
     @cached_property
     def need_a_server(self) -> Rows:
         """The operations that cannot succeed without a server."""
-        local = [code for code, f in enumerate(self.operations.fs) if f in CONSUMING]
-        return ~np.isin(self.operations.f, local)
+        consumer_codes = [code for code, f in enumerate(self.operations.fs) if f in CONSUMING]
+        return ~np.isin(self.operations.f, consumer_codes)
 
     @cached_property
     def served(self) -> Rows:
-        """The operations that show that the cluster served."""
+        """The operations that succeeded and needed a server."""
         served: Rows = (self.operations.status == OK) & self.need_a_server
         return served
 
@@ -127,23 +141,23 @@ class RecordedRun:
     def during_faults(self) -> int:
         """How many operations ran while a fault may have been active."""
         operations = self.operations
-        end = len(self.history.events)
-        last = np.where(operations.completion < 0, end, operations.completion)
-        during = np.zeros(len(operations), dtype=bool)
+        history_end = len(self.history.events)
+        ends = np.where(operations.completion < 0, history_end, operations.completion)
+        overlaps = np.zeros(len(operations), dtype=bool)
         for fault in self.faults:
-            stop = end if fault.stop_index is None else fault.stop_index
-            during |= (operations.invoke <= stop) & (last >= fault.start_index)
-        return int(np.count_nonzero(during))
+            overlaps |= (operations.invoke <= _get_stop_index(fault)) & (ends >= fault.start_index)
+        return int(np.count_nonzero(overlaps))
 
     @cached_property
     def changes_of_leader(self) -> int | None:
         """A lower bound, from what the system said of itself; None if it never named a leader."""
-        asked = () if self.servers is None else self.servers.leaders
-        seen = max(len(asked), self.count_leaders("status", "log"))
-        if not seen:
+        polled_leaders = () if self.servers is None else self.servers.leaders
+        leader_count = max(len(polled_leaders), self.count_leaders("status", "log"))
+        if not leader_count:
             return None
         generations = self.operations.generation[self.served]
-        return max(seen, len(np.unique(generations[generations > 0]))) - 1
+        generation_count = len(np.unique(generations[generations > 0]))
+        return max(leader_count, generation_count) - 1
 
     @cached_property
     def errors(self) -> Counter[str]:
@@ -160,26 +174,26 @@ class RecordedRun:
         return sum(value.get("known_by") in sources for value in values)
 
     def find_marker(self, f: str) -> int | None:
-        """The index of the controller's event `f`, or None."""
+        """Find the index of the controller's event `f`, such as FINAL_READS."""
         return next((op.index for op in self.history.fault_events if op.f == f), None)
 
     def select_node(self, node: str) -> Rows:
-        """The operations that this node answered or refused."""
+        """Select the operations that this node answered or refused."""
         codes = [code for code in np.unique(self.operations.node).tolist() if self.operations.names[code] == node]
         return np.isin(self.operations.node, codes)
 
-    def find_answering(self, rows: Rows) -> list[str]:
-        """The nodes that answered one of these operations with a success."""
-        codes = np.unique(self.operations.node[rows & self.served]).tolist()
-        return sorted(str(self.operations.names[code]) for code in codes if code)
-
     @cached_property
     def answering(self) -> list[str]:
-        """The nodes that ever answered."""
-        return self.find_answering(self.served)
+        """The nodes that ever answered with a success."""
+        codes = np.unique(self.operations.node[self.served]).tolist()
+        return sorted(str(self.operations.names[code]) for code in codes if code != UNKNOWN_NODE)
 
 
 Need = Callable[[RecordedRun], Iterator[Gap]]
+
+
+def _get_stop_index(fault: FaultWindow) -> int:
+    return NEVER if fault.stop_index is None else fault.stop_index
 
 
 # ── the clients worked ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -187,7 +201,8 @@ Need = Callable[[RecordedRun], Iterator[Gap]]
 
 def _need_every_kind_of_operation(run: RecordedRun) -> Iterator[Gap]:
     operations = run.operations
-    if gaps := list(Activity.of(run.history).find_gaps()):
+    gaps = list(Activity.of(run.history).find_gaps())
+    if gaps:
         yield from gaps
         return
     functions = {operations.fs[code]: code for code in operations.function_codes()}
@@ -202,91 +217,110 @@ def _need_every_kind_of_operation(run: RecordedRun) -> Iterator[Gap]:
 
 
 def _need_enough_successes(run: RecordedRun) -> Iterator[Gap]:
+    if run.is_scenario or not np.any(run.operations.status == OK):
+        return  # if nothing succeeded at all, `_need_every_kind_of_operation` says so
     main = ~run.final
     successes = int(np.count_nonzero(run.served & main))
-    if run.is_scenario or successes >= SUCCESSES_MIN or not np.any(run.operations.status == OK):
+    if successes >= SUCCESSES_MIN:
         return
     tried = int(np.count_nonzero(main & run.need_a_server))
     share = f"{successes} of {tried:,} operations" if successes < tried else format_count(successes, "operation")
     detail = f"Only {share} succeeded before the final reads; a run needs {SUCCESSES_MIN}."
     if np.any(main & ~run.need_a_server):
         detail += " Consumer operations are not counted."
-    yield Gap(detail, FIX_ERRORS if tried >= 2 * SUCCESSES_MIN else "Raise --time-limit or --rate.")
+    has_tried_enough = tried >= 2 * SUCCESSES_MIN
+    advice = FIX_ERRORS if has_tried_enough else "Raise --time-limit or --rate."
+    yield Gap(detail, advice)
 
 
 def _need_fitting_answers(run: RecordedRun) -> Iterator[Gap]:
     """A client that garbles answers may hide any anomaly."""
-    if count := run.malformed_answers.total():
-        what = "1 answer did not fit its request" if count == 1 else f"{count:,} answers did not fit their requests"
-        first = next(iter(run.malformed_answers)).removeprefix(MALFORMED)
-        yield Gap(f"Client error: {what}. The first: {first}.", "Fix the client.")
+    count = run.malformed_answers.total()
+    if not count:
+        return
+    problem = "1 answer did not fit its request" if count == 1 else f"{count:,} answers did not fit their requests"
+    first = next(iter(run.malformed_answers)).removeprefix(MALFORMED)
+    yield Gap(f"Client error: {problem}. The first: {first}.", "Fix the client.")
 
 
 def _need_service(run: RecordedRun) -> Iterator[Gap]:
+    """A cluster that was down for most of the main phase had no chance to break a guarantee."""
     operations = run.operations
     main = (operations.invoke_ns >= 0) & ~run.final
     if run.is_scenario or not np.any(main) or not np.any(run.served):
         return
+    invokes_ns = operations.invoke_ns[main]
     responses_ns = operations.response_ns[main]
-    begin_ns = int(operations.invoke_ns[main].min())
+
     # The main phase ends with its last answer, but at the time limit if answers come later than that.
+    begin_ns = int(invokes_ns.min())
     last_answer_ns = min(responses_ns.max(), run.plan.time_limit_s * 1e9)
-    end_ns = int(max(operations.invoke_ns[main].max(), last_answer_ns))
-    served_ns = np.sort(responses_ns[run.served[main] & (responses_ns >= 0)])
-    pauses_s = np.diff(np.concatenate([[begin_ns], served_ns, [end_ns]])) / 1e9
-    idle_s = _measure_idle_s(operations.invoke_ns[main], responses_ns, np.concatenate([[begin_ns], served_ns]))
-    outages_s = pauses_s - idle_s  # a workload may rest between bursts, which is no outage
-    down_s = float(outages_s[outages_s >= OUTAGE_S].sum())
+    end_ns = int(max(invokes_ns.max(), last_answer_ns))
     length_s = (end_ns - begin_ns) / 1e9
-    whole = f"of the {length_s:.1f} s before the final reads"
+
+    # The successes cut the phase into pauses. From 0 to 10 s, successes at 1 s and 7 s give pauses_s = [1, 6, 3].
+    successes_ns = np.sort(responses_ns[run.served[main] & (responses_ns >= 0)])
+    pause_starts_ns = np.concatenate([[begin_ns], successes_ns])
+    pauses_s = np.diff(pause_starts_ns, append=end_ns) / 1e9
+    # A workload may rest between bursts, which is no outage.
+    outages_s = pauses_s - _measure_idle_s(invokes_ns, responses_ns, pause_starts_ns)
+    down_s = float(outages_s[outages_s >= OUTAGE_S].sum())
+
+    of_the_phase = f"of the {length_s:.1f} s before the final reads"
     advice = ADVICE_MILDER_FAULTS if run.faults else FIX_ERRORS
-    if pauses_s[-1] >= max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s):
-        yield Gap(f"No operation succeeded in the last {pauses_s[-1]:.1f} {whole}.", advice)
+    last_pause_s = pauses_s[-1]
+    if last_pause_s >= max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s):
+        yield Gap(f"No operation succeeded in the last {last_pause_s:.1f} {of_the_phase}.", advice)
     elif down_s > DOWN_SHARE_MAX * length_s:
-        yield Gap(f"The cluster was unavailable for {down_s:.1f} {whole}.", advice)
+        yield Gap(f"The cluster was unavailable for {down_s:.1f} {of_the_phase}.", advice)
     yield from _find_outage_of_a_majority(run, end_ns)
 
 
 def _measure_idle_s(
     invokes_ns: npt.NDArray[np.int64], responses_ns: npt.NDArray[np.int64], moments_ns: npt.NDArray[np.int64]
 ) -> npt.NDArray[np.float64]:
-    """For each moment, the seconds until a client next waits for the cluster; 0 if one does, or none will.
+    """For each moment, measure the seconds until a client next waits for the cluster; 0 if one does, or none will.
 
     Args:
-        invokes_ns: When each operation began.
-        responses_ns: When each ended; -1 if it never did.
-        moments_ns: The moments to measure from.
+        invokes_ns, responses_ns: Shape (operations,). The response is -1 if the operation never ended.
+        moments_ns: Shape (moments,), like the result.
     """
     invokes_ns = np.sort(invokes_ns)
-    begun = np.searchsorted(invokes_ns, moments_ns, side="right")
-    ended = np.searchsorted(np.sort(responses_ns[responses_ns >= 0]), moments_ns, side="right")
-    is_idle = (begun == ended) & (begun < len(invokes_ns))
+    responses_ns = np.sort(responses_ns[responses_ns >= 0])
+    begun_counts = np.searchsorted(invokes_ns, moments_ns, side="right")
+    ended_counts = np.searchsorted(responses_ns, moments_ns, side="right")
+    is_idle = (begun_counts == ended_counts) & (begun_counts < len(invokes_ns))
+    next_invokes_ns = invokes_ns[begun_counts[is_idle]]
     idle_s = np.zeros(len(moments_ns))
-    idle_s[is_idle] = (invokes_ns[begun[is_idle]] - moments_ns[is_idle]) / 1e9
+    idle_s[is_idle] = (next_invokes_ns - moments_ns[is_idle]) / 1e9
     return idle_s
 
 
 def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Gap]:
-    mild = [fault for fault in run.faults if _leaves_a_majority(fault, run)]
-    mild_s = sum(min(end_ns, fault.stop_ns or end_ns) - fault.start_ns for fault in mild) / 1e9
-    if mild_s >= PATIENCE_S and not any(_has_served_during(fault, run) for fault in mild):
+    """A replicated system should serve during at least one of the faults that spare a majority."""
+    mild_faults = [fault for fault in run.faults if _spares_a_majority(fault, run)]
+    mild_ns = 0
+    for fault in mild_faults:
+        stop_ns = min(fault.stop_ns or end_ns, end_ns)
+        mild_ns += stop_ns - fault.start_ns
+    mild_s = mild_ns / 1e9
+    if mild_s >= PATIENCE_S and not any(_has_served_during(fault, run) for fault in mild_faults):
         detail = f"No operation succeeded in {mild_s:.1f} s of faults that left a majority of the nodes alone."
         yield Gap(detail, "If the system needs long to replace a leader, raise --duration.")
 
 
-def _leaves_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
+def _spares_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
     """Whether most nodes were neither hit by this fault nor by another one at the same time, and see one another."""
-    stop = NEVER if fault.stop_index is None else fault.stop_index
-    active = [other for other in run.faults if other.overlaps(fault.start_index, stop)]
-    hit = {node for other in active for node in other.nodes}
-    in_blocks = any(len(other.sides) > 2 for other in active)
-    return 2 * len(hit) < run.plan.nodes and not in_blocks
+    simultaneous = [other for other in run.faults if other.overlaps(fault.start_index, _get_stop_index(fault))]
+    hit_nodes = {node for other in simultaneous for node in other.nodes}
+    has_many_sides = any(len(other.sides) > 2 for other in simultaneous)
+    return 2 * len(hit_nodes) < run.plan.nodes and not has_many_sides
 
 
 def _has_served_during(fault: FaultWindow, run: RecordedRun) -> bool:
     operations = run.operations
-    stop = NEVER if fault.stop_index is None else fault.stop_index
-    return bool(np.any(run.served & (operations.invoke > fault.start_index) & (operations.completion < stop)))
+    within_fault = (operations.invoke > fault.start_index) & (operations.completion < _get_stop_index(fault))
+    return bool(np.any(run.served & within_fault))
 
 
 def _describe_operations(run: RecordedRun) -> str:
@@ -297,8 +331,8 @@ def _describe_operations(run: RecordedRun) -> str:
 # ── the faults took effect ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _find_idle_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[Gap]:
-    """Those of these kinds of faults that had no effect. It is fine if one cut was never met, but not all."""
+def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[Gap]:
+    """Report the kinds of faults that never had an effect. One fault that reached the servers is enough for a kind."""
     for kind in kinds:
         same_kind = [fault for fault in run.faults if fault.kind == kind]
         missed = [fault for fault in same_kind if fault.reached is False]
@@ -314,7 +348,7 @@ def _find_idle_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[Gap]:
 
 
 def _may_leave_out_kinds(run: RecordedRun) -> bool:
-    """Episodes are drawn from the kinds that may happen. One fault that took effect makes them a test."""
+    """Episodes draw their faults at random, so not every kind must occur. One fault that took effect is enough."""
     plan = run.plan
     has_episodes = bool(plan.episodes) or any(fault.episode for fault in plan.faults or ())
     return has_episodes and any(fault.had_effect for fault in run.faults)
@@ -325,31 +359,41 @@ def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[Gap]:
         return
     plan = run.plan
     # A fault with a trigger is not required where there are others, since the trigger may never fire.
-    timed = {fault.kind for fault in plan.faults or () if fault.is_timed}
-    yield from _find_idle_kinds(run, sorted(timed) or plan.nemesis)
+    timed_kinds = sorted({fault.kind for fault in plan.faults or () if fault.is_timed})
+    yield from _find_ineffective_kinds(run, timed_kinds or plan.nemesis)
 
 
 def _need_proven_faults(run: RecordedRun) -> Iterator[Gap]:
+    """A few faults may lack evidence, if they were lifted and another fault of their kind has evidence."""
     faults = [fault for fault in run.faults if not fault.hit_nothing]
     proven_kinds = {fault.kind for fault in faults if fault.injected_proven}
-    uninjected = [fault for fault in faults if not fault.injected_proven]
-    unlifted = [] if run.is_scenario else [fault for fault in faults if not fault.lifted_proven]
-    for verb, unproven in (("took effect", uninjected), ("was lifted", unlifted)):
-        is_rare = len(unproven) <= UNPROVEN_SHARE_MAX * len(faults) and not run.is_scenario
-        is_harmless = all(fault.kind in proven_kinds and fault.stop_index is not None for fault in unproven)
-        if unproven and not (is_rare and is_harmless):
-            detail = f"There is no evidence that {_name_first(unproven)} {verb}."
-            yield Gap(detail, 'See "Faults" in report.html.')
+    unproven_by_event = {"took effect": [fault for fault in faults if not fault.injected_proven]}
+    if not run.is_scenario:
+        unproven_by_event["was lifted"] = [fault for fault in faults if not fault.lifted_proven]
+    for event, unproven in unproven_by_event.items():
+        if not unproven:
+            continue
+        are_few = len(unproven) <= UNPROVEN_SHARE_MAX * len(faults)
+        are_harmless = all(fault.kind in proven_kinds and fault.stop_index is not None for fault in unproven)
+        if are_few and are_harmless and not run.is_scenario:
+            continue
+        names = unproven[0].id
+        if len(unproven) > 1:
+            names += f" and {len(unproven) - 1} more"
+        yield Gap(f"There is no evidence that {names} {event}.", 'See "Faults" in report.html.')
 
 
 def _need_unrefuted_faults(run: RecordedRun) -> Iterator[Gap]:
     refutations = [fault.refutation for fault in run.faults if fault.refutation]
-    if refutations:
-        more = f" The same holds for {format_count(len(refutations) - 1, 'more fault')}." if refutations[1:] else ""
-        yield Gap(f"{refutations[0]}{more}", "Check that the client names the node that really answered.")
+    if not refutations:
+        return
+    detail = refutations[0]
+    if len(refutations) > 1:
+        detail += f" The same holds for {format_count(len(refutations) - 1, 'more fault')}."
+    yield Gap(detail, "Check that the client names the node that really answered.")
 
 
-def _need_a_packet_to_meet_a_fault(run: RecordedRun) -> Iterator[Gap]:
+def _need_affected_traffic(run: RecordedRun) -> Iterator[Gap]:
     """A short fault may drop no packet. If none of the faults dropped one, the run tested nothing."""
     faults = run.faults
     if any(fault.kind not in NETWORK or fault.reached for fault in faults):
@@ -377,36 +421,48 @@ def _describe_faults(run: RecordedRun) -> str:
     return f"{faults} took effect; {during} ran during faults."
 
 
-def _note_skipped_faults(run: RecordedRun) -> Iterator[Gap]:
+def _note_ineffective_kinds(run: RecordedRun) -> Iterator[Gap]:
+    """Covers only the kinds that were injected. Reports list those that never were (`reports/strength.py`)."""
     if _may_leave_out_kinds(run):
-        # The reports list the kinds that never happened (`reports/strength.py`).
-        for gap in _find_idle_kinds(run, sorted({fault.kind for fault in run.faults})):
+        injected_kinds = sorted({fault.kind for fault in run.faults})
+        for gap in _find_ineffective_kinds(run, injected_kinds):
             yield Gap(gap.detail, is_tolerated=True)
-    starts = [op for op in run.history.fault_events if op.f.startswith("start-")]
-    injected = {fault.start_index for fault in run.faults}
-    # More episodes are drawn than fit into a run. Their faults count as planned once they are tried.
-    listed = {index: fault for index, fault in enumerate(run.plan.faults or ()) if not fault.episode}
-    kinds = {index: fault.kind for index, fault in listed.items()}
-    done = set()
-    for op in starts:
-        if op.type == "invoke" and isinstance(op.value, dict) and isinstance(op.value.get("planned"), int):
-            kinds[op.value["planned"]] = op.f.removeprefix("start-")
-            if op.index in injected:
-                done.add(op.value["planned"])
-    left_out = Counter(kind for index, kind in kinds.items() if index not in done)
-    if not left_out:
+
+
+def _note_skipped_faults(run: RecordedRun) -> Iterator[Gap]:
+    start_events = [op for op in run.history.fault_events if op.f.startswith("start-")]
+    successful_starts = {fault.start_index for fault in run.faults}
+
+    # Faults are identified by their position in the plan. More episodes are drawn than fit into a run, so the faults of
+    # an episode count as planned only once they are tried.
+    listed = {position: fault for position, fault in enumerate(run.plan.faults or ()) if not fault.episode}
+    planned_kinds = {position: fault.kind for position, fault in listed.items()}
+    injected = set()
+    for op in start_events:
+        position = op.value.get("planned") if isinstance(op.value, dict) else None
+        if op.type == "invoke" and isinstance(position, int):
+            planned_kinds[position] = op.f.removeprefix("start-")
+            if op.index in successful_starts:
+                injected.add(position)
+    skipped = Counter(kind for position, kind in planned_kinds.items() if position not in injected)
+    if not skipped:
         return
-    reasons = [op.error.partition(": ")[2] or op.error for op in starts if op.type == "fail" and op.error]
-    for index, fault in listed.items():
-        if index not in done and fault.after is not None:
+
+    reasons = []
+    for op in start_events:
+        if op.type == "fail" and op.error:
+            _, _, explanation = op.error.partition(": ")  # as in "no-target: the cluster has no leader"
+            reasons.append(explanation or op.error)
+    for position, fault in listed.items():
+        if position not in injected and fault.after is not None:
             reasons.append(f"its trigger never fired: {fault.after.describe()}")
-    named = ", ".join(format_count(count, name_fault(kind)) for kind, count in left_out.items())
-    why = f" ({Counter(reasons).most_common(1)[0][0]})" if reasons else ""
-    yield Gap(f"{format_count(left_out.total(), 'planned fault')} did not run: {named}{why}.", is_tolerated=True)
 
-
-def _name_first(faults: Sequence[FaultWindow]) -> str:
-    return faults[0].id if len(faults) == 1 else f"{faults[0].id} and {len(faults) - 1} more"
+    kinds = ", ".join(format_count(count, name_fault(kind)) for kind, count in skipped.items())
+    detail = f"{format_count(skipped.total(), 'planned fault')} did not run: {kinds}"
+    if reasons:
+        [(commonest_reason, _)] = Counter(reasons).most_common(1)
+        detail += f" ({commonest_reason})"
+    yield Gap(f"{detail}.", is_tolerated=True)
 
 
 # ── several nodes answered, and the leader changed ───────────────────────────────────────────────────────────────────
@@ -423,7 +479,7 @@ def _need_several_nodes(run: RecordedRun) -> Iterator[Gap]:
     detail = f"Only {run.answering[0]} of the {plan.nodes} nodes ever answered."
     if not plan.nemesis or run.is_scenario:
         yield Gap(detail, is_tolerated=True)
-    elif run.servers is not None and run.servers.only_leader_answers:
+    elif run.only_leader_answers:
         yield Gap(detail, is_tolerated=True, caveat="no change of leader was tested")
     else:
         declaration = "--only-leader-answers true" if plan.system == "own" else "`only_leader_answers = True`"
@@ -445,6 +501,7 @@ def _describe_nodes(run: RecordedRun) -> str:
 
 
 def _count_inferred_changes(run: RecordedRun) -> int:
+    """Count the changes of leader that the harness inferred, as opposed to those that the system reported."""
     return max(0, run.count_leaders("traffic", "answers") - 1)
 
 
@@ -461,19 +518,21 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
 
 def _describe_leaders(run: RecordedRun) -> str:
     sentences = []
+    inferred = _count_inferred_changes(run)
     if run.changes_of_leader:
         sentences.append(f"The leader changed at least {format_times(run.changes_of_leader)}.")
-    elif inferred := _count_inferred_changes(run):
+    elif inferred:
         sentences.append(f"The leader probably changed {format_times(inferred)}.")
     if run.find_marker(LEADER_SEEN) is not None:
         sentences.append(learn_profile(run.history.events).describe())
     return " ".join(sentences)
 
 
-# ── sessions hopped ──────────────────────────────────────────────────────────────────────────────────────────────────
+# ── sessions moved between nodes ─────────────────────────────────────────────────────────────────────────────────────
 
 
 def _must_hop(run: RecordedRun) -> bool:
+    """Session guarantees are tested only by *hops*: reads that go to another node than the session used before."""
     return run.plan.workload == "session" and run.plan.nodes > 1 and not run.is_scenario
 
 
@@ -496,27 +555,28 @@ def _describe_hops(run: RecordedRun) -> str:
 
 
 def _count_hops(operations: Operations) -> tuple[int, int]:
-    """Count the reads that follow the session's write on another node, and those that follow its read on another.
-
-    Where a system does not say which node answered, every read counts as a hop.
-    """
+    """Count the reads that follow the session's write on another node, and those that follow its read on another."""
     after_write = 0
     after_read = 0
-    seen: dict[tuple[int, int, bool], int] = {}
+    last_write_node: dict[tuple[int, int], int] = {}  # by (session, key)
+    last_read_node: dict[tuple[int, int], int] = {}
+    succeeded = operations.status == OK
     columns = (operations.session, operations.key, operations.f, operations.node)
-    for row in np.flatnonzero(operations.status == OK).tolist():
-        session, key, f, node = (int(column[row]) for column in columns)
-        reads = operations.fs[f] == "read"
-        if reads:
-            after_write += _is_hop(seen.get((session, key, False)), node)
-            after_read += _is_hop(seen.get((session, key, True)), node)
-        seen[session, key, reads] = node
+    for session, key, f, node in zip(*(column[succeeded].tolist() for column in columns), strict=True):
+        if operations.fs[f] == "read":
+            after_write += _is_hop(last_write_node.get((session, key)), node)
+            after_read += _is_hop(last_read_node.get((session, key)), node)
+            last_read_node[session, key] = node
+        else:
+            last_write_node[session, key] = node
     return after_write, after_read
 
 
-def _is_hop(before: int | None, node: int) -> bool:
-    """Whether there was an earlier operation on another node. Code 0 means that the node is unknown."""
-    return before is not None and (before != node or node == 0)
+def _is_hop(previous_node: int | None, node: int) -> bool:
+    """Where a system does not say which node answered, every read after an earlier operation counts as a hop."""
+    if previous_node is None:
+        return False
+    return node != previous_node or node == UNKNOWN_NODE
 
 
 # ── every node was upgraded ──────────────────────────────────────────────────────────────────────────────────────────
@@ -553,7 +613,7 @@ def _need_service_with_mixed_versions(run: RecordedRun) -> Iterator[Gap]:
 
 def _have_nodes_served_side_by_side(run: RecordedRun, until_ns: int) -> bool:
     """If only a leader answers, the answers cannot show whether the versions understand each other."""
-    if run.servers is not None and run.servers.only_leader_answers:
+    if run.only_leader_answers:
         return False
     rows = run.served & (run.operations.response_ns < until_ns)
     successes = [run.history.events[index] for index in run.operations.completion[rows].tolist()]
@@ -561,24 +621,32 @@ def _have_nodes_served_side_by_side(run: RecordedRun, until_ns: int) -> bool:
 
 
 def _find_versions_apart(run: RecordedRun) -> Iterator[Gap]:
-    """Versions that cannot talk still serve, on the side that has the leader. So both must serve in one mix."""
+    """Versions that cannot talk to each other still serve, on the side that has the leader.
+
+    So there must be one stage of the upgrade, between the starts of two nodes, in which both versions serve.
+    """
     operations = run.operations
-    replaced = sorted((each.started_ns, each.node) for each in run.upgrades.values() if each.started_ns is not None)
+    starts = [(upgrade.started_ns, upgrade.node) for upgrade in run.upgrades.values() if upgrade.started_ns is not None]
+    has_node = operations.node != UNKNOWN_NODE
     at_new_version = np.zeros(len(operations), dtype=bool)
-    shut_out = ""
-    for (begin_ns, node), (end_ns, _) in pairwise(replaced):
+    shut_out_version = ""
+    for (begin_ns, node), (end_ns, _) in pairwise(sorted(starts)):
         at_new_version |= run.select_node(node)
-        in_mix = (operations.invoke_ns > begin_ns) & (operations.invoke_ns < end_ns) & (operations.node != 0)
-        sides = {"new": in_mix & at_new_version, "old": in_mix & ~at_new_version}
-        idle = [version for version, rows in sides.items() if not np.any(run.served & rows)]
-        if not idle:
+        in_stage = has_node & (operations.invoke_ns > begin_ns) & (operations.invoke_ns < end_ns)
+        sent_to = {"new": in_stage & at_new_version, "old": in_stage & ~at_new_version}
+        idle_versions = [version for version, rows in sent_to.items() if not np.any(run.served & rows)]
+        if not idle_versions:
             return
-        if len(idle) == 1 and np.count_nonzero(sides[idle[0]] & _select_undisturbed(run, node)) >= REFUSALS_MIN:
-            shut_out = idle[0]
+        if len(idle_versions) == 1:
+            [version] = idle_versions
+            refusals = np.count_nonzero(sent_to[version] & _select_undisturbed(run, node))
+            if refusals >= REFUSALS_MIN:
+                shut_out_version = version
+
     detail = "The old and the new version never served side by side"
-    if shut_out:
+    if shut_out_version:
         advice = "Look at the logs: the versions may not understand each other."
-        yield Gap(f"{detail}: without any fault, the nodes of the {shut_out} version served nothing.", advice)
+        yield Gap(f"{detail}: without any fault, the nodes of the {shut_out_version} version served nothing.", advice)
     else:
         yield Gap(f"{detail}.", is_tolerated=True, caveat="the versions were not seen to work together")
 
@@ -594,7 +662,8 @@ def _select_undisturbed(run: RecordedRun, node: str) -> Rows:
         if upgrade.stopping_ns is not None and upgrade.stopping_ns > back_ns:
             rows &= invoke_ns < upgrade.stopping_ns
     for fault in run.faults:
-        rows &= (invoke_ns < fault.start_ns) | (invoke_ns > (fault.stop_ns or math.inf))
+        stop_ns = fault.stop_ns or math.inf
+        rows &= (invoke_ns < fault.start_ns) | (invoke_ns > stop_ns)
     return rows
 
 
@@ -615,46 +684,51 @@ def _need_the_whole_history(run: RecordedRun) -> Iterator[Gap]:
     elif servers is None or servers.events is None:
         yield Gap("Nothing shows that the run reached its end.", ADVICE_RERUN)
     elif recorded < servers.events:
-        yield Gap(
-            f"The history has only {recorded:,} of the {servers.events:,} events that were recorded.", ADVICE_RERUN
-        )
+        detail = f"The history has only {recorded:,} of the {servers.events:,} events that were recorded."
+        yield Gap(detail, ADVICE_RERUN)
 
 
 def _need_final_reads(run: RecordedRun) -> Iterator[Gap]:
+    """A final read may be tried several times, and one success is enough."""
     operations = run.operations
-    answered: dict[tuple[int, int, int], bool] = {}
+    tried = set()
+    answered = set()
     for row in np.flatnonzero(run.final).tolist():
         if operations.fs[operations.f[row]] in FINAL_READ_FUNCTIONS:
-            request = int(operations.f[row]), int(operations.key[row]), int(operations.argument[row])
-            answered[request] = answered.get(request, False) or bool(operations.status[row] == OK)
-    failed = sum(not answer for answer in answered.values())
-    advice = "Look at the servers' logs, or raise --quiet-period."
-    if failed and failed == len(answered):
-        yield Gap(f"None of the {failed:,} final reads succeeded.", advice)
-    elif failed:
-        yield Gap(f"{failed:,} of {len(answered):,} final reads never succeeded.", advice)
+            request = (int(operations.f[row]), int(operations.key[row]), int(operations.argument[row]))
+            tried.add(request)
+            if operations.status[row] == OK:
+                answered.add(request)
+    failed_count = len(tried - answered)
+    if tried and not answered:
+        yield Gap(f"None of the {failed_count:,} final reads succeeded.", ADVICE_LOOK_OR_WAIT)
+    elif failed_count:
+        yield Gap(f"{failed_count:,} of {len(tried):,} final reads never succeeded.", ADVICE_LOOK_OR_WAIT)
 
 
 def _need_a_healthy_cluster(run: RecordedRun) -> Iterator[Gap]:
-    advice = "Look at the servers' logs, or raise --quiet-period."
     late = () if run.servers is None else run.servers.late
     excused = [node for node in run.plan.node_names() if may_stay_down(node, run.faults) or node in late]
-    lapsed = find_lapsed(run.history.events, run.final_answers) if run.final_answers.serving else []
-    if silent := [node for node in _find_silent_nodes(run) if node not in excused]:
-        yield Gap(f"{', '.join(silent)} answered none of the final reads, not even with an error.", advice)
-    elif gone := [node for node in lapsed if node not in excused]:
-        yield Gap(f"{', '.join(gone)} served reads before the faults, but none of the final reads.", advice)
+    silent = [node for node in _find_silent_nodes(run) if node not in excused]
+    lapsed = []
+    if run.final_answers.serving:
+        lapsed = [node for node in find_lapsed(run.history.events, run.final_answers) if node not in excused]
+
+    if silent:
+        yield Gap(f"{', '.join(silent)} answered none of the final reads, not even with an error.", ADVICE_LOOK_OR_WAIT)
+    elif lapsed:
+        detail = f"{', '.join(lapsed)} served reads before the faults, but none of the final reads."
+        yield Gap(detail, ADVICE_LOOK_OR_WAIT)
     elif late:
         yield Gap(f"{', '.join(late)} served again only after the final reads.", is_tolerated=True)
-    elif run.find_marker(NOT_WELL) is None:
-        return
-    elif np.any(run.served & run.final):
-        yield Gap("The cluster served again, but did not report itself healthy.", is_tolerated=True)
-    else:
-        yield Gap("The cluster did not recover.", advice)
+    elif run.find_marker(NOT_WELL) is not None:
+        if np.any(run.served & run.final):
+            yield Gap("The cluster served again, but did not report itself healthy.", is_tolerated=True)
+        else:
+            yield Gap("The cluster did not recover.", ADVICE_LOOK_OR_WAIT)
 
 
-def _need_every_part_at_work(run: RecordedRun) -> Iterator[Gap]:
+def _need_no_stalled_part(run: RecordedRun) -> Iterator[Gap]:
     if run.servers is None or not run.servers.stalled:
         return
     detail = f"The cluster served at the end, but {run.servers.stalled}."
@@ -664,23 +738,23 @@ def _need_every_part_at_work(run: RecordedRun) -> Iterator[Gap]:
 
 
 def _find_silent_nodes(run: RecordedRun) -> list[str]:
-    """The nodes that were asked several times in the final reads, and let every request time out."""
+    """Find the nodes that were asked several times in the final reads, and let every request time out."""
     operations = run.operations
     events = run.history.events
     timeouts = Counter[str]()
-    heard = set()
+    responsive = set()
     for row in np.flatnonzero(run.final & (operations.completion >= 0)).tolist():
-        asked = events[int(operations.invoke[row])].node
+        node = events[int(operations.invoke[row])].node
         error = events[int(operations.completion[row])].error or ""
-        if asked is None:
+        if node is None:
             continue
         # A read that timed out may be reported as `fail` or as `info`. A poll may fail because nothing happened.
         may_be_unanswered = operations.status[row] == INFO or operations.fs[operations.f[row]] in HARMLESS_READS
         if may_be_unanswered and TIMEOUT.search(error):
-            timeouts[asked] += 1
+            timeouts[node] += 1
         else:
-            heard.add(asked)
-    return sorted(node for node, count in timeouts.items() if count > 1 and node not in heard)
+            responsive.add(node)
+    return sorted(node for node, count in timeouts.items() if count > 1 and node not in responsive)
 
 
 def _describe_recovery(run: RecordedRun) -> str:
@@ -702,16 +776,15 @@ def _need_watched_servers(run: RecordedRun) -> Iterator[Gap]:
     if servers.exits is None:
         yield Gap("Exits of servers cannot be seen in this environment.", is_tolerated=True)
         return
-    lost = {server_exit.node for server_exit in servers.exits if server_exit.code is None}
-    if lost:
-        yield Gap(f"The process that watched the server of {', '.join(sorted(lost))} was killed.", ADVICE_RERUN)
+    unwatched = sorted({server_exit.node for server_exit in servers.exits if server_exit.code is None})
+    if unwatched:
+        yield Gap(f"The process that watched the server of {', '.join(unwatched)} was killed.", ADVICE_RERUN)
     exited = {server_exit.node for server_exit in servers.exits if server_exit.back_s is None}
-    unknown = [node for node in run.plan.node_names() if servers.states.get(node) != RUNNING]
-    unexplained = [node for node in unknown if node not in exited and not may_stay_down(node, run.faults)]
+    unconfirmed = [node for node in run.plan.node_names() if servers.states.get(node) != RUNNING]
+    unexplained = [node for node in unconfirmed if node not in exited and not may_stay_down(node, run.faults)]
     if unexplained:
-        yield Gap(
-            f"The server of {', '.join(unexplained)} could not be confirmed to be running at the end.", ADVICE_RERUN
-        )
+        detail = f"The server of {', '.join(unexplained)} could not be confirmed to be running at the end."
+        yield Gap(detail, ADVICE_RERUN)
 
 
 def _need_every_log(run: RecordedRun) -> Iterator[Gap]:
@@ -724,7 +797,7 @@ def _describe_exits(run: RecordedRun) -> str:
         return "No server exited unasked."
     excuses = [find_excuse(server_exit, run.faults) for server_exit in run.exits]
     if not all(excuses):
-        return ""  # that is a violation
+        return ""  # an exit without an excuse is a violation, which `exits` reports
     first = describe_exit_status(run.exits[0])
     if len(excuses) == 1:
         return f"One server exited {excuses[0]}, which is allowed. {first}"
@@ -748,15 +821,15 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
         _need_every_kind_of_fault,
         _need_proven_faults,
         _need_unrefuted_faults,
-        _need_a_packet_to_meet_a_fault,
+        _need_affected_traffic,
         _need_operations_during_faults,
     ),
-    "plan": (_note_untested_promises, _note_skipped_faults),
+    "plan": (_note_untested_promises, _note_ineffective_kinds, _note_skipped_faults),
     "leader": (_note_an_unchanged_leader,),
     "nodes": (_need_several_nodes,),
     "sessions": (_need_hops,),
     "upgrade": (_need_every_node_upgraded, _need_service_with_mixed_versions),
-    "recovery": (_need_the_whole_history, _need_final_reads, _need_a_healthy_cluster, _need_every_part_at_work),
+    "recovery": (_need_the_whole_history, _need_final_reads, _need_a_healthy_cluster, _need_no_stalled_part),
     "servers": (_need_watched_servers, _need_every_log),
 }
 
@@ -774,12 +847,14 @@ _DESCRIPTIONS: Final[Mapping[str, Callable[[RecordedRun], str]]] = {
 
 
 def weigh_claims(run: RecordedRun) -> tuple[Claim, ...]:
-    """Every claim that is shown, in words, and every claim that is not, with what it lacks."""
+    """List the claims of a run: each with a sentence if it is shown, and otherwise with its gaps."""
     claims = []
     for name, needs in NEEDS.items():
         gaps = tuple(gap for need in needs for gap in need(run))
         if gaps:
-            claims.append(Claim(name, gaps=gaps))
-        elif name in _DESCRIPTIONS and (shown := _DESCRIPTIONS[name](run)):
-            claims.append(Claim(name, shown=shown))
+            claims.append(Claim(name=name, gaps=gaps))
+        elif name in _DESCRIPTIONS:
+            sentence = _DESCRIPTIONS[name](run)
+            if sentence:
+                claims.append(Claim(name=name, shown=sentence))
     return tuple(claims)

@@ -34,7 +34,7 @@ GUARANTEE: Final = "stability"
 AFTER_UPGRADE: Final = "After the upgrade, "
 ANOMALIES_MAX: Final = 100
 QUOTE_MAX: Final = 270
-"""The reason is at the end of a log. With a longer quote, the terminal report would cut it off."""
+"""How many characters to quote from the end of a log. The terminal report would cut off the end of a longer quote."""
 
 EXITED: Final = AnomalyKind(
     name="server-exit",
@@ -58,35 +58,45 @@ INFO: Final = CheckerInfo(name="servers", guarantees=(GUARANTEE,), kinds=(EXITED
 def check_servers(
     servers: Servers, faults: Sequence[FaultWindow], upgrades: Iterable[NodeUpgrade] = ()
 ) -> Verdict | None:
-    """A violation for the servers that failed without an excuse; None if none did."""
-    upgraded_s = {each.node: each.stopping_ns / 1e9 for each in upgrades if each.stopping_ns is not None}
+    """Return a violation for the servers that failed without an excuse, or None if none did."""
+    upgraded_at_s = {upgrade.node: upgrade.stopping_ns / 1e9 for upgrade in upgrades if upgrade.stopping_ns is not None}
     anomalies = []
     for server_exit in servers.exits or ():
-        if server_exit.code is not None and not find_excuse(server_exit, faults):
-            sentence = describe_exit(server_exit)
-            if server_exit.started_s > upgraded_s.get(server_exit.node, math.inf):
-                sentence = f"{AFTER_UPGRADE}{sentence}"
-            anomalies.append(Anomaly(EXITED.name, GUARANTEE, sentence, server_exit.node))
-    accused = {anomaly.key for anomaly in anomalies}
-    for node, state in servers.states.items():
-        if node in accused or may_stay_down(node, faults):
+        if server_exit.code is None or find_excuse(server_exit, faults):
             continue
-        if sentence := _describe_absence(node, state, servers):
-            if node in upgraded_s:
-                sentence = f"{AFTER_UPGRADE}{sentence}"
-            anomalies.append(Anomaly(NOT_BACK.name, GUARANTEE, sentence, node))
+        sentence = describe_exit(server_exit)
+        if server_exit.started_s > upgraded_at_s.get(server_exit.node, math.inf):
+            sentence = f"{AFTER_UPGRADE}{sentence}"
+        anomalies.append(Anomaly(name=EXITED.name, guarantee=GUARANTEE, sentence=sentence, key=server_exit.node))
+
+    reported_nodes = {anomaly.key for anomaly in anomalies}
+    for node, state in servers.states.items():
+        if node in reported_nodes or may_stay_down(node, faults):
+            continue
+        sentence = _describe_absence(node, state, servers)
+        if not sentence:
+            continue
+        if node in upgraded_at_s:
+            sentence = f"{AFTER_UPGRADE}{sentence}"
+        anomalies.append(Anomaly(name=NOT_BACK.name, guarantee=GUARANTEE, sentence=sentence, key=node))
+
     if not anomalies:
         return None
     nodes = sorted({anomaly.key for anomaly in anomalies})
-    summary = f"{format_count(len(nodes), 'server')} failed: {', '.join(nodes)}."
-    verdict = Verdict(INFO.name, "invalid", summary, tuple(anomalies[:ANOMALIES_MAX]), {"anomalies": len(anomalies)})
+    verdict = Verdict(
+        checker=INFO.name,
+        answer="invalid",
+        summary=f"{format_count(len(nodes), 'server')} failed: {', '.join(nodes)}.",
+        anomalies=tuple(anomalies[:ANOMALIES_MAX]),
+        counts={"anomalies": len(anomalies)},
+    )
     return with_facts(verdict, INFO)
 
 
 def find_excuse(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> str:
-    """Why a server was right to exit, as in "after disk-full-2 began"; "" if it was not."""
+    """Say why a server was right to exit, as in "after disk-full-2 began"; "" if it was not."""
     for fault in faults:
-        if server_exit.node in fault.nodes and _explains(fault, server_exit):
+        if server_exit.node in fault.nodes and _is_possible_cause(fault, server_exit):
             return f"after {fault.id} began"
     if server_exit.has_bad_disk:
         return "after its disk had failed"
@@ -103,8 +113,11 @@ def may_stay_down(node: str, faults: Sequence[FaultWindow]) -> bool:
 
 
 def find_excused_logs(servers: Servers | None, faults: Sequence[FaultWindow]) -> frozenset[str]:
-    """The logs that may report an allowed crash: "n1" for all of a node, "n1/manager.log" for one program's."""
-    logs = {node for fault in faults if fault.kind in PERMANENT_DAMAGE | TEMPORARY_DAMAGE for node in fault.nodes}
+    """Find the logs that may report an allowed crash: "n1" for all of a node, "n1/manager.log" for one program's."""
+    logs: set[str] = set()
+    for fault in faults:
+        if fault.kind in PERMANENT_DAMAGE | TEMPORARY_DAMAGE:
+            logs.update(fault.nodes)
     if servers is not None:
         for server_exit in servers.exits or ():
             if server_exit.has_bad_disk:
@@ -115,13 +128,15 @@ def find_excused_logs(servers: Servers | None, faults: Sequence[FaultWindow]) ->
 
 
 def describe_exit(server_exit: ServerExit) -> str:
-    """Sentences with the exit status and the last lines of the log."""
-    return f"{describe_exit_status(server_exit)} Last lines: {_shorten(server_exit.last_lines)}"
+    """Describe the exit status, and quote the last lines of the log."""
+    return f"{describe_exit_status(server_exit)} Last lines: {_keep_tail(server_exit.last_lines)}"
 
 
 def describe_exit_status(server_exit: ServerExit) -> str:
-    """A sentence that says which program exited, when, and with which status."""
-    status = f"code {server_exit.code}, out of memory," if server_exit.out_of_memory else f"code {server_exit.code}"
+    """Say which program exited, when, and with which status."""
+    status = f"code {server_exit.code}"
+    if server_exit.out_of_memory:
+        status += ", out of memory,"
     when = f"at {server_exit.noticed_s:.1f} s"
     if server_exit.started_s > 0:
         when += f", {server_exit.noticed_s - server_exit.started_s:.1f} s after it was started again"
@@ -129,7 +144,7 @@ def describe_exit_status(server_exit: ServerExit) -> str:
     return f"{server_exit.node}: {program} exited with {status} {when}."
 
 
-def _explains(fault: FaultWindow, server_exit: ServerExit) -> bool:
+def _is_possible_cause(fault: FaultWindow, server_exit: ServerExit) -> bool:
     if fault.kind not in PERMANENT_DAMAGE | TEMPORARY_DAMAGE or server_exit.noticed_s < fault.start_ns / 1e9:
         return False
     if fault.kind in PERMANENT_DAMAGE or fault.stop_ns is None:
@@ -144,7 +159,7 @@ def _describe_absence(node: str, state: str, servers: Servers) -> str:
     """Say that a server does not serve at the end, if that is its own doing."""
     if state in (NOT_LISTENING, NOT_SERVING):
         symptom = "accepts no connections" if state == NOT_LISTENING else "no longer serves reads"
-        lines = _shorten(servers.last_lines.get(node, "unknown"))
+        lines = _keep_tail(servers.last_lines.get(node, "unknown"))
         return f"{node}: the server runs, but {symptom} although every fault is over. Last lines: {lines}"
     for server_exit in servers.exits or ():
         was_given_up = server_exit.is_normal and server_exit.back_s is None
@@ -153,6 +168,5 @@ def _describe_absence(node: str, state: str, servers: Servers) -> str:
     return ""
 
 
-def _shorten(lines: str) -> str:
-    """Keep the last `QUOTE_MAX` characters."""
+def _keep_tail(lines: str) -> str:
     return lines if len(lines) <= QUOTE_MAX else f"…{lines[-QUOTE_MAX:]}"

@@ -1,4 +1,7 @@
-"""Completes verdicts with what is known about their checkers, so that nobody has to ask a checker later."""
+"""Copies a checker's `CheckerInfo` into its verdict, so that the judge and the reports need only the verdict.
+
+It also builds the verdicts of checkers that did not finish.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,8 @@ from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict, flat
 
 def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
     """Add to a verdict what the judge and the reports need to know about its checker."""
-    known = {kind.name: kind for kind in (*COMMON_KINDS, *info.kinds, *verdict.kinds)}
-    found = dict.fromkeys(anomaly.name for part in flat([verdict]) for anomaly in part.anomalies)
+    kinds_by_name = {kind.name: kind for kind in (*COMMON_KINDS, *info.kinds, *verdict.kinds)}
+    anomaly_names = dict.fromkeys(anomaly.name for part in flat([verdict]) for anomaly in part.anomalies)
     return msgspec.structs.replace(
         verdict,
         checker=info.name,
@@ -23,7 +26,7 @@ def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
         guarantees=verdict.guarantees or _answer_each_guarantee(verdict, info.judged),
         title=verdict.title or info.title,
         per_key=info.per_key,
-        kinds=tuple(known[name] for name in found if name in known),
+        kinds=tuple(kinds_by_name[name] for name in anomaly_names if name in kinds_by_name),
     )
 
 
@@ -37,22 +40,32 @@ def _answer_each_guarantee(verdict: Verdict, guarantees: Sequence[str]) -> dict[
 
 def undecided(info: CheckerInfo, reason: str) -> Verdict:
     """Build the verdict of a checker that gave none."""
-    return with_facts(Verdict(info.name, "unknown", f"{info.name} could not be judged.", reason=reason), info)
+    verdict = Verdict(checker=info.name, answer="unknown", summary=f"{info.name} could not be judged.", reason=reason)
+    return with_facts(verdict, info)
 
 
 def with_proven(verdict: Verdict, info: CheckerInfo, anomalies: Sequence[Anomaly]) -> Verdict:
-    """The verdict of a checker that did not finish: a violation if it had proven these anomalies by then."""
+    """Turn the verdict of a checker that did not finish into a violation, if it had proven anomalies by then."""
     if not anomalies:
         return verdict
-    summary = "The checker did not finish, so there may be more anomalies."
-    return with_facts(Verdict(info.name, "invalid", summary, tuple(anomalies), reason=verdict.reason), info)
+    violation = Verdict(
+        checker=info.name,
+        answer="invalid",
+        summary="The checker did not finish, so there may be more anomalies.",
+        anomalies=tuple(anomalies),
+        reason=verdict.reason,
+    )
+    return with_facts(violation, info)
 
 
 def failed(info: CheckerInfo, error: Exception) -> Verdict:
-    """Build the verdict of a checker that failed, or whose process failed."""
-    reason = " ".join(str(error).split())
+    """Build the verdict of a checker that raised an error, or whose process failed."""
     if isinstance(error, RecursionError):
-        reason = "a value of the history is nested too deeply to be compared."
-    elif not isinstance(error, HistoryError):
-        reason = f"the checker failed with {type(error).__name__}{': ' + reason if reason else ''}."
-    return undecided(info, reason)
+        return undecided(info, "a value of the history is nested too deeply to be compared.")
+    message = " ".join(str(error).split())
+    if isinstance(error, HistoryError):
+        return undecided(info, message)
+    reason = f"the checker failed with {type(error).__name__}"
+    if message:
+        reason += f": {message}"
+    return undecided(info, f"{reason}.")

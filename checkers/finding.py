@@ -1,4 +1,4 @@
-"""Builds the anomalies and verdicts of checkers for simple invariants."""
+"""Builds anomalies and verdicts for the checkers of simple invariants, such as unique IDs."""
 
 from __future__ import annotations
 
@@ -14,21 +14,26 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 def finding(
     name: str, rule: str, ops: Iterable[Call | None], culprit: Call, sentence: str, **certificate: Any
 ) -> Anomaly:
-    """Build an anomaly from its calls. It counts even if the checker's time runs out afterwards.
+    """Build an anomaly from its calls, and record it, so that it counts even if the checker's time runs out.
 
     Args:
-        name: The name of the anomaly.
-        rule: The rule for the verifier. The part before a colon is the guarantee.
-        ops: The calls that show it; None is ignored.
-        culprit: The call that reveals it.
-        sentence: Explains it to a user.
-        **certificate: What the rule needs.
+        rule: The rule for the verifier, such as "set-final:lost". The part before a colon is the guarantee.
+        ops: The calls that show it, apart from the culprit. None is skipped.
+        **certificate: The JSON data that the verifier needs for this rule.
     """
-    indices = tuple(sorted({call.invoke for call in (*ops, culprit) if call is not None}))
-    guarantee = rule.partition(":")[0]
-    return record_proven(
-        Anomaly(name, guarantee, sentence, culprit.key, indices, culprit.invoke, "", rule, certificate)
+    invocations = {call.invoke for call in (*ops, culprit) if call is not None}
+    guarantee, _, _ = rule.partition(":")
+    anomaly = Anomaly(
+        name=name,
+        guarantee=guarantee,
+        sentence=sentence,
+        key=culprit.key,
+        ops=tuple(sorted(invocations)),
+        culprit=culprit.invoke,
+        rule=rule,
+        certificate=certificate,
     )
+    return record_proven(anomaly)
 
 
 def verdict_of(
@@ -43,20 +48,26 @@ def verdict_of(
     """Build the verdict of a checker: invalid if there are anomalies, else unknown if something is undecided.
 
     Args:
-        checker: The name of the checker.
-        anomalies: Everything that is wrong.
-        counts: Numbers for the verdict.
         summary: The summary of a valid verdict.
         undecided: Why the checker could not decide, or "".
         wrong: The summary of an invalid verdict; by default, the number of anomalies of each name.
-        certificate: The certificate of a valid verdict.
+        **certificate: The certificate of a valid verdict.
     """
     counts = {"anomalies": len(anomalies), **counts}
     if anomalies:
-        by_name = Counter(anomaly.name for anomaly in anomalies)
-        damage = [f"{number:,} × {name.replace('-', ' ')}" for name, number in by_name.items()]
-        wrong = wrong or f"Found: {', '.join(damage)}."
-        return Verdict(checker, "invalid", wrong, first_anomalies(list(anomalies)), counts)
+        return Verdict(
+            checker=checker,
+            answer="invalid",
+            summary=wrong or _count_by_name(anomalies),
+            anomalies=first_anomalies(list(anomalies)),
+            counts=counts,
+        )
     if undecided:
-        return Verdict(checker, "unknown", "Undecided.", counts=counts, reason=undecided)
-    return Verdict(checker, "valid", summary, counts=counts, certificate=certificate)
+        return Verdict(checker=checker, answer="unknown", summary="Undecided.", counts=counts, reason=undecided)
+    return Verdict(checker=checker, answer="valid", summary=summary, counts=counts, certificate=certificate)
+
+
+def _count_by_name(anomalies: Sequence[Anomaly]) -> str:
+    counts = Counter(anomaly.name for anomaly in anomalies)
+    phrases = [f"{count:,} × {name.replace('-', ' ')}" for name, count in counts.items()]
+    return f"Found: {', '.join(phrases)}."

@@ -25,7 +25,9 @@ def token_of(value: Any) -> Token:
     kind = type(value)
     if kind is str or kind is int or value is None:
         return value
-    return canonical(thawed(value) if kind in _FROZEN else value)
+    if kind in _FROZEN_TYPES:
+        value = thawed(value)
+    return canonical(value)
 
 
 class Truth(int):
@@ -70,7 +72,8 @@ class Fields(tuple[Any, ...]):
         return not self == other
 
 
-_FROZEN = frozenset({Truth, Decimal, Fields, tuple})
+_FROZEN_TYPES = frozenset({Truth, Decimal, Fields, tuple})
+_BOOLEAN_TYPES = (bool, Truth)
 
 
 def frozen(value: Any) -> Any:
@@ -81,8 +84,7 @@ def frozen(value: Any) -> Any:
     if kind is list or kind is tuple:
         return tuple(map(frozen, value))
     if kind is dict:
-        names = sorted(value)
-        return Fields(zip(names, map(frozen, map(value.__getitem__, names)), strict=True))
+        return Fields([(name, frozen(value[name])) for name in sorted(value)])
     if kind is bool:
         return Truth(value)
     return Decimal(value) if kind is float else value
@@ -90,13 +92,16 @@ def frozen(value: Any) -> Any:
 
 def denies(value: Any) -> bool:
     """Whether a value, frozen or not, is false; null and 0 are not."""
-    return type(value) in (bool, Truth) and not value
+    return type(value) in _BOOLEAN_TYPES and not value
 
 
 def changed(element: Any, answer: Any) -> bool | None:
     """Whether an add or remove of an element says that it changed the set; None if its answer says nothing."""
-    truths = (bool, Truth)
-    return bool(answer) if type(answer) in truths and (type(element) not in truths or element != answer) else None
+    if type(answer) not in _BOOLEAN_TYPES:
+        return None
+    if type(element) in _BOOLEAN_TYPES and element == answer:
+        return None  # the answer may only echo the element
+    return bool(answer)
 
 
 def thawed(value: Any) -> Any:

@@ -1,14 +1,17 @@
-"""Turns a history into a result: runs every checker and decides the outcome.
+"""Turns a history into a result: runs every checker, and combines their verdicts into one outcome.
 
-A violation counts even if little else worked. A run that proves nothing is untested, not valid. A checker that ran out
-of budget makes the run inconclusive.
+The first of these that applies is the outcome:
+
+    violation      a checker found one; that counts even if little else worked
+    untested       the run proves nothing, such as when no fault took effect (see `evidence` and `coverage`)
+    inconclusive   a checker could not decide, usually because its budget ran out
+    valid          at least one guarantee was checked, and all held
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from itertools import zip_longest
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
@@ -38,28 +41,37 @@ from splitbrain.harness.history.servers import Servers
 from splitbrain.harness.history.verdict import Outcome, Verdict, flat
 from splitbrain.harness.plan import Plan, Thresholds
 
-NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
-_IN_WORDS: Final = {
+_EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
+_GUARANTEES_IN_WORDS: Final = {
     "eventual": "eventual consistency",
     "read-your-writes": "read-your-writes",
     "sequential": "sequential consistency",
 }
+"""How a headline names these guarantees. In the names of all others, hyphens become spaces."""
 KINDS_NAMED_MAX: Final = 4
 """The most kinds of faults that a headline names."""
 
 
+class _Decision(NamedTuple):
+    """An outcome, with its headline as a clause without a full stop."""
+
+    outcome: Outcome
+    clause: str
+    reason: str = ""
+
+
 def judge_history(history: History, checkers: Sequence[Checker], budget: Budget, title: str) -> Result:
-    """Judge a foreign history. Without a plan, it is unknown what it was meant to test.
+    """Judge a history from elsewhere. Without a plan, it is unknown what it was meant to test.
 
     Args:
-        history: The history to judge.
-        checkers: The checkers of its guarantees.
         budget: The time for all checkers together.
         title: The title of the result, such as the name of the file.
     """
     verdicts = check_all(history, [*checkers, Statistics()], budget)
     verdicts = [without_explained(history, verdict) for verdict in verdicts]
-    return _result(history, verdicts, title, assess_faults(history))
+    coverage = Coverage().check(history, Budget())
+    decision = _decide_outcome(verdicts, why_untested=coverage.reason)
+    return _build_result(history, verdicts, decision, title, assess_faults(history))
 
 
 def judge_run(
@@ -71,33 +83,23 @@ def judge_run(
     *,
     servers: Servers | None,
     unchecked: Sequence[str] = (),
-    untested_promises: Mapping[str, str] = NOTHING,
+    untested_promises: Mapping[str, str] = _EMPTY,
     unread_logs: Sequence[str] = (),
     scripted: bool = False,
 ) -> Result:
     """Judge one of our runs, including whether it tested anything.
 
     Args:
-        history: what the run recorded.
-        plan: what was run.
-        checkers: the checkers of the guarantees.
-        budget: the time for all checkers together.
-        repeat: the command that repeats the run.
-        servers: what the harness saw of the servers; None if that is missing.
-        unchecked: guarantees that the workload is usually judged by, and this run is not.
-        untested_promises: declared promises that no checker judges, each with the options that would test it.
-        unread_logs: nodes whose log could not be read.
-        scripted: whether a scenario supplied the main phase.
+        budget: The time for all checkers together.
+        repeat: The command that repeats the run.
+        servers: What the harness saw of the servers; None if that is missing.
+        unchecked: Guarantees that the workload is usually judged by, and this run is not.
+        untested_promises: Declared promises that no checker judges, each with the options that would test it.
+        unread_logs: The nodes whose log could not be read.
+        scripted: Whether a scenario supplied the main phase.
     """
-    bounds = plan.thresholds
-    if plan.nemesis or bounds != Thresholds():
-        availability = Availability(
-            ok_share_min=bounds.success_share_min,
-            recovery_s_max=bounds.recovery_s_max,
-            unavailable_s_max=bounds.unavailable_s_max,
-        )
-        checkers = [*checkers, availability]
-    verdicts = check_all(history, [*checkers, Statistics()], budget)
+    # Judge the system: its guarantees, and whether its servers stayed up.
+    verdicts = check_all(history, [*checkers, *_choose_extra_checkers(plan)], budget)
     run = RecordedRun(
         history=history,
         plan=plan,
@@ -106,64 +108,25 @@ def judge_run(
         is_scenario=scripted,
         untested_promises=untested_promises,
     )
-    if servers is not None and (failed := check_servers(servers, run.faults, run.upgrades.values())) is not None:
-        verdicts.append(failed)
+    if servers is not None:
+        server_failures = check_servers(servers, run.faults, run.upgrades.values())
+        if server_failures is not None:
+            verdicts.append(server_failures)
+
+    # Judge the test: did the run show what it was meant to show?
     claims = weigh_claims(run)
     errors = find_commonest(run.errors)
     verdicts.append(_sum_up_claims(claims, errors, run))
 
-    title = f"{short_name(plan.system)} / {plan.workload} on {plan.on}"
-    result = _result(history, verdicts, title, run.faults, plan)
-    sentences = [result.headline]
-    if result.outcome == "valid":
-        sentences += [f"{gap.caveat.capitalize()}." for claim in claims for gap in claim.gaps if gap.caveat]
-    if unchecked:
-        sentences.append(f"{_format_guarantees(unchecked)} {'was' if len(unchecked) < 2 else 'were'} not checked.")
+    decision = _decide_outcome(verdicts)
     return msgspec.structs.replace(
-        result,
-        headline=" ".join(sentences),
+        _build_result(history, verdicts, decision, _format_title(plan), run.faults, planned_kinds=plan.nemesis),
+        headline=_write_run_headline(decision, run.faults, claims, unchecked),
+        plan=msgspec.to_builtins(plan.masked()),
         repeat=repeat,
         claims=claims,
-        errors=errors if result.outcome == "untested" else (),
+        errors=errors if decision.outcome == "untested" else (),
     )
-
-
-def _sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], run: RecordedRun) -> Verdict:
-    """The verdict on the test itself. "valid" means that it was meaningful, and says nothing about the system."""
-    name = Coverage.info.name
-    counts = {
-        "faults": len(run.faults),
-        "faults_proven": sum(fault.proven for fault in run.faults),
-        "operations_during_faults": run.during_faults,
-        "changes_of_leader": run.changes_of_leader or 0,
-        "malformed_answers": run.malformed_answers.total(),
-        "nodes_that_answered": len(run.answering),
-    }
-    gaps = [gap for claim in claims for gap in claim.gaps if not gap.is_tolerated]
-    if gaps:
-        reason = write_reason(gaps, errors)
-        summary = " ".join(gap.detail for gap in gaps)
-        return Verdict(name, "unknown", summary, counts=counts, reason=reason, role="coverage")
-    summary = " ".join(claim.shown for claim in claims if claim.shown)
-    return Verdict(name, "valid", summary, counts=counts, role="coverage")
-
-
-def _write_run_headline(decision: _Decision, faults: Sequence[FaultWindow]) -> str:
-    """Write the headline of a run, with the kinds of faults under which the outcome was reached."""
-    if not faults:
-        return f"{decision.clause}. No faults were injected."
-    if decision.outcome not in ("valid", "violation"):
-        return f"{decision.clause}."
-    if decision.outcome == "valid":
-        faults = [fault for fault in faults if fault.had_effect]
-    if not faults:
-        return f"{decision.clause}. No fault took effect."
-    kinds = Counter(fault.kind for fault in faults)
-    if len(kinds) <= KINDS_NAMED_MAX:
-        under = join_words([format_count(count, name_fault(kind)) for kind, count in kinds.items()])
-    else:
-        under = f"{len(faults)} faults of {len(kinds)} kinds"
-    return f"{decision.clause} under {under}."
 
 
 def stream_result(
@@ -179,109 +142,264 @@ def stream_result(
     """Build the result of a history that was judged event by event.
 
     Args:
-        verdicts: What the streaming checkers said.
-        title: The title of the result.
-        counts: The operations by outcome.
         faults: The events of the nemesis.
-        activity: What the operations tried and achieved.
         duration_ns: The time of the last event.
         truncated: Why the history is incomplete, or "".
     """
     gaps = list(activity.find_gaps())
-    lack = write_reason(gaps, find_commonest(activity.errors)) if gaps else ""
-    outcome, clause, reason = _decide_outcome(verdicts, lack)
-    result = Result(
-        outcome, f"{clause}.", encodable(title), counts, tuple(verdicts), reason=reason, duration_ns=duration_ns
-    )
-    return msgspec.structs.replace(result, faults=_proofs(fault_windows(faults)), truncated=truncated)
-
-
-def failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Result:
-    """Build the result of a run that recorded nothing to judge.
-
-    Args:
-        plan: What was run.
-        outcome: What kind of failure it was.
-        reason: Explains it to a user.
-        repeat: The command that repeats the run.
-    """
-    title = f"{short_name(plan.system)} / {plan.workload} on {plan.on}"
-    headline = "The run failed before it recorded anything."
-    data = msgspec.to_builtins(plan.masked())
-    return Result(outcome, headline, title, Counts(0, 0, 0, 0), (), reason=reason, plan=data, repeat=repeat)
-
-
-def _result(
-    history: History, verdicts: Sequence[Verdict], title: str, windows: Sequence[FaultWindow], plan: Plan | None = None
-) -> Result:
-    counts = count(history.operations)
-    lack = "" if plan else Coverage().check(history, Budget()).reason  # the claims of a run include this
-    decision = _decide_outcome(verdicts, lack)
-    interrupted, ended = _ended_early(history)
+    why_untested = write_reason(gaps, find_commonest(activity.errors)) if gaps else ""
+    decision = _decide_outcome(verdicts, why_untested)
     return Result(
         outcome=decision.outcome,
-        headline=_write_run_headline(decision, windows) if plan else f"{decision.clause}.",
+        headline=f"{decision.clause}.",
         title=encodable(title),
         counts=counts,
         verdicts=tuple(verdicts),
         reason=decision.reason,
-        plan=msgspec.to_builtins(plan.masked()) if plan else {},
-        duration_ns=max((op.time or 0 for op in history.events[-1:]), default=0),
-        faults=_proofs(windows, fault_measures(history, windows)),
-        coverage=_coverage(windows, plan.nemesis if plan else ()),
-        truncated=history.truncated or " ".join(filter(None, (ended, *_describe_final_reads(history)))),
+        duration_ns=duration_ns,
+        faults=_list_fault_proofs(fault_windows(faults)),
+        truncated=truncated,
+    )
+
+
+def failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Result:
+    """Build the result of a run that recorded nothing to judge. `repeat` is the command that repeats it."""
+    return Result(
+        outcome=outcome,
+        headline="The run failed before it recorded anything.",
+        title=_format_title(plan),
+        counts=Counts(operations=0, ok=0, fail=0, info=0),
+        verdicts=(),
+        reason=reason,
+        plan=msgspec.to_builtins(plan.masked()),
+        repeat=repeat,
+    )
+
+
+# ── the outcome ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _choose_extra_checkers(plan: Plan) -> list[Checker]:
+    """Every run gets statistics. Availability matters only if there are faults, or limits to check."""
+    thresholds = plan.thresholds
+    if not plan.nemesis and thresholds == Thresholds():
+        return [Statistics()]
+    availability = Availability(
+        ok_share_min=thresholds.success_share_min,
+        recovery_s_max=thresholds.recovery_s_max,
+        unavailable_s_max=thresholds.unavailable_s_max,
+    )
+    return [availability, Statistics()]
+
+
+def _sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], run: RecordedRun) -> Verdict:
+    """Build the verdict on the test itself. "valid" means that it was meaningful, and says nothing about the system."""
+    name = Coverage.info.name
+    counts = {
+        "faults": len(run.faults),
+        "faults_proven": sum(fault.proven for fault in run.faults),
+        "operations_during_faults": run.during_faults,
+        "changes_of_leader": run.changes_of_leader or 0,
+        "malformed_answers": run.malformed_answers.total(),
+        "nodes_that_answered": len(run.answering),
+    }
+    gaps = [gap for claim in claims for gap in claim.gaps if not gap.is_tolerated]
+    if gaps:
+        reason = write_reason(gaps, errors)
+        summary = " ".join(gap.detail for gap in gaps)
+        return Verdict(checker=name, answer="unknown", summary=summary, counts=counts, reason=reason, role="coverage")
+    summary = " ".join(claim.shown for claim in claims if claim.shown)
+    return Verdict(checker=name, answer="valid", summary=summary, counts=counts, role="coverage")
+
+
+def _decide_outcome(verdicts: Sequence[Verdict], why_untested: str = "") -> _Decision:
+    """Combine the verdicts. `why_untested` says why a history without claims proves nothing, or is ""."""
+    invalid = [verdict for verdict in verdicts if verdict.answer == "invalid"]
+    if invalid:
+        return _Decision(outcome="violation", clause=_describe_broken_guarantees(invalid))
+
+    for verdict in verdicts:
+        if verdict.role == "coverage" and verdict.answer == "unknown":
+            reason = verdict.reason or verdict.summary
+            return _Decision(outcome="untested", clause="This run proves nothing", reason=reason)
+    if why_untested:
+        return _Decision(outcome="untested", clause="This history proves nothing", reason=why_untested)
+
+    undecided = [verdict for verdict in verdicts if verdict.answer == "unknown" and verdict.role != "advisory"]
+    if undecided:
+        names = _format_guarantees([verdict.checker for verdict in undecided])
+        reason = " ".join(f"{verdict.checker}: {verdict.reason or verdict.summary}" for verdict in undecided)
+        return _Decision(outcome="inconclusive", clause=f"{names} could not be decided", reason=reason)
+
+    confirmed = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict)]
+    if not confirmed:
+        reason = "The checkers that ran only measure."
+        return _Decision(outcome="untested", clause="No guarantee was checked", reason=reason)
+    return _Decision(outcome="valid", clause=f"{_format_guarantees(confirmed)} held")
+
+
+def _list_confirmed_guarantees(verdict: Verdict) -> list[str]:
+    if verdict.answer != "valid" or verdict.role not in ("guarantee", "advisory") or not verdict.guarantees:
+        return []
+    return [verdict.title] if verdict.title else list(verdict.guarantees)
+
+
+# ── the other fields of a result ─────────────────────────────────────────────────────────────────────────────────────
+
+
+def _build_result(
+    history: History,
+    verdicts: Sequence[Verdict],
+    decision: _Decision,
+    title: str,
+    faults: Sequence[FaultWindow],
+    planned_kinds: Sequence[str] = (),
+) -> Result:
+    """Fill in the fields that runs and histories from elsewhere share."""
+    interrupted, early_end = _find_early_end(history)
+    caveats = _describe_final_reads(history)
+    if early_end:
+        caveats.insert(0, early_end)
+    return Result(
+        outcome=decision.outcome,
+        headline=f"{decision.clause}.",
+        title=encodable(title),
+        counts=count_outcomes(history.operations),
+        verdicts=tuple(verdicts),
+        reason=decision.reason,
+        duration_ns=_get_last_event_ns(history),
+        faults=_list_fault_proofs(faults, fault_measures(history, faults)),
+        coverage=_count_fault_hits(faults, planned_kinds),
+        truncated=history.truncated or " ".join(caveats),
         interrupted=interrupted,
     )
 
 
-def _coverage(windows: Sequence[FaultWindow], planned: Sequence[str]) -> tuple[FaultHits, ...]:
-    """Count how often each planned or injected kind of fault hit in each possible circumstance."""
-    if not any(window.phase for window in windows):
-        return ()
-    hits = count_hits(windows)
-    kinds = {window.kind for window in windows} | set(planned)
-    return tuple(FaultHits(*circumstance, hits[circumstance]) for circumstance in list_circumstances(kinds))
-
-
-def _proofs(windows: Sequence[FaultWindow], measures: Sequence[dict[str, Any]] = ()) -> tuple[FaultProof, ...]:
-    return tuple(
-        FaultProof(
-            window.id,
-            window.kind,
-            tuple(window.nodes),
-            window.detail,
-            window.start_ns,
-            window.stop_ns,
-            window.proven,
-            tuple(window.evidence),
-            tuple(window.roles),
-            window.phase,
-            measured.get("failover_s"),
-            measured.get("recovery_s"),
-            measured.get("unavailable_s"),
-            measured.get("dip"),
-            window.sides,
-            program=window.program,
-            crash_point=window.crash_point,
-        )
-        for window, measured in zip_longest(windows, measures, fillvalue=NOTHING)
-        if isinstance(window, FaultWindow)
+def count_outcomes(operations: Operations) -> Counts:
+    """Count the client operations by how they ended."""
+    running = int(np.count_nonzero(operations.completion < 0))
+    indeterminate = int(np.count_nonzero(operations.status == INFO))  # includes those that are still running
+    return Counts(
+        operations=len(operations),
+        ok=int(np.count_nonzero(operations.status == OK)),
+        fail=int(np.count_nonzero(operations.status == FAIL)),
+        info=indeterminate - running,
+        running=running,
     )
 
 
-def _ended_early(history: History) -> tuple[bool, str]:
-    """Return whether a user interrupted the run, and a sentence if it ended early."""
+def _get_last_event_ns(history: History) -> int:
+    if not len(history.events):
+        return 0
+    return history.events[-1].time or 0
+
+
+def _count_fault_hits(faults: Sequence[FaultWindow], planned_kinds: Sequence[str]) -> tuple[FaultHits, ...]:
+    """Count how often each planned or injected kind of fault hit in each possible circumstance."""
+    if not any(fault.phase for fault in faults):
+        return ()
+    hits = count_hits(faults)
+    kinds = {fault.kind for fault in faults} | set(planned_kinds)
+    return tuple(
+        FaultHits(kind=kind, role=role, phase=phase, count=hits[kind, role, phase])
+        for kind, role, phase in list_circumstances(kinds)
+    )
+
+
+def _list_fault_proofs(
+    faults: Sequence[FaultWindow], measures: Sequence[Mapping[str, Any]] = ()
+) -> tuple[FaultProof, ...]:
+    """`measures` has one entry for each fault, or none at all; see `availability.fault_measures`."""
+    proofs = []
+    for index, fault in enumerate(faults):
+        measured = measures[index] if measures else _EMPTY
+        proof = FaultProof(
+            fault=fault.id,
+            kind=fault.kind,
+            nodes=tuple(fault.nodes),
+            detail=fault.detail,
+            start_ns=fault.start_ns,
+            stop_ns=fault.stop_ns,
+            proven=fault.proven,
+            evidence=tuple(fault.evidence),
+            roles=tuple(fault.roles),
+            phase=fault.phase,
+            first_success_s=measured.get("failover_s"),
+            recovery_s=measured.get("recovery_s"),
+            unavailable_s=measured.get("unavailable_s"),
+            dip=measured.get("dip"),
+            sides=fault.sides,
+            program=fault.program,
+            crash_point=fault.crash_point,
+        )
+        proofs.append(proof)
+    return tuple(proofs)
+
+
+# ── sentences ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _format_title(plan: Plan) -> str:
+    return f"{short_name(plan.system)} / {plan.workload} on {plan.on}"
+
+
+def _write_run_headline(
+    decision: _Decision, faults: Sequence[FaultWindow], claims: Sequence[Claim], unchecked: Sequence[str]
+) -> str:
+    """State the outcome of a run, and then what the run did not test."""
+    sentences = [_describe_outcome(decision, faults)]
+    if decision.outcome == "valid":
+        caveats = [gap.caveat for claim in claims for gap in claim.gaps if gap.caveat]
+        sentences += [f"{caveat.capitalize()}." for caveat in caveats]
+    if unchecked:
+        verb = "was" if len(unchecked) == 1 else "were"
+        sentences.append(f"{_format_guarantees(unchecked)} {verb} not checked.")
+    return " ".join(sentences)
+
+
+def _describe_outcome(decision: _Decision, faults: Sequence[FaultWindow]) -> str:
+    """State the outcome with the faults under which it was reached, as in "Durability held under 2 partitions"."""
+    if not faults:
+        return f"{decision.clause}. No faults were injected."
+    if decision.outcome not in ("valid", "violation"):
+        return f"{decision.clause}."
+    if decision.outcome == "valid":
+        faults = [fault for fault in faults if fault.had_effect]
+    if not faults:
+        return f"{decision.clause}. No fault took effect."
+    kinds = Counter(fault.kind for fault in faults)
+    if len(kinds) > KINDS_NAMED_MAX:
+        return f"{decision.clause} under {len(faults)} faults of {len(kinds)} kinds."
+    named = [format_count(count, name_fault(kind)) for kind, count in kinds.items()]
+    return f"{decision.clause} under {join_words(named)}."
+
+
+def _describe_broken_guarantees(invalid: Sequence[Verdict]) -> str:
+    names: list[str] = []
+    for verdict in flat(invalid):
+        for anomaly in verdict.anomalies:
+            names += anomaly.guarantee.split("+")  # session guarantees can be violated in combination: "a+b"
+    guarantees = list(dict.fromkeys(names))
+    verb = "were" if len(guarantees) > 1 else "was"
+    if not guarantees:
+        guarantees = [verdict.checker for verdict in invalid]
+    return f"{_format_guarantees(guarantees)} {verb} broken"
+
+
+def _find_early_end(history: History) -> tuple[bool, str]:
+    """Return whether a user interrupted the run, and a sentence if it ended early for any reason."""
     for op in reversed(history.fault_events):
-        if op.f == INTERRUPTED:
-            after = f"after {(op.time or 0) / 1e9:.1f} s"
-            if isinstance(op.value, str) and op.value.startswith(STOPPED):
-                return False, f"The run was stopped {after}: {op.value.removeprefix(STOPPED)}"
-            return True, f"The run was interrupted {after}. The verdict covers the operations up to then."
+        if op.f != INTERRUPTED:
+            continue
+        time_s = (op.time or 0) / 1e9
+        if isinstance(op.value, str) and op.value.startswith(STOPPED):
+            return False, f"The run was stopped after {time_s:.1f} s: {op.value.removeprefix(STOPPED)}"
+        return True, f"The run was interrupted after {time_s:.1f} s. The verdict covers the operations up to then."
     return False, ""
 
 
 def _describe_final_reads(history: History) -> list[str]:
-    """Sentences on what impaired the final reads: a system that had not recovered, or a lack of time."""
+    """Say what impaired the final reads: a system that had not recovered, or a lack of time."""
     sentences = []
     for op in history.fault_events:
         if op.f == NOT_WELL:
@@ -291,53 +409,7 @@ def _describe_final_reads(history: History) -> list[str]:
     return sentences
 
 
-class _Decision(NamedTuple):
-    """An outcome, with its headline as a clause without a full stop."""
-
-    outcome: Outcome
-    clause: str
-    reason: str = ""
-
-
-def _decide_outcome(verdicts: Sequence[Verdict], lack: str) -> _Decision:
-    """`lack` says why the history itself proves nothing; "" if it does."""
-    broken = [verdict for verdict in verdicts if verdict.answer == "invalid"]
-    if broken:
-        named = [anomaly.guarantee for verdict in flat(broken) for anomaly in verdict.anomalies]
-        # Session guarantees can be violated in combination: "a+b".
-        guarantees = {name: None for combined in named for name in combined.split("+")}
-        names = _format_guarantees(list(guarantees) or [verdict.checker for verdict in broken])
-        return _Decision("violation", f"{names} {'was' if len(guarantees) < 2 else 'were'} broken")
-    for verdict in verdicts:
-        if verdict.role == "coverage" and verdict.answer == "unknown":
-            return _Decision("untested", "This run proves nothing", verdict.reason or verdict.summary)
-    if lack:
-        return _Decision("untested", "This history proves nothing", lack)
-    undecided = [verdict for verdict in verdicts if verdict.answer == "unknown" and verdict.role != "advisory"]
-    if undecided:
-        names = _format_guarantees([verdict.checker for verdict in undecided])
-        reasons = " ".join(f"{verdict.checker}: {verdict.reason or verdict.summary}" for verdict in undecided)
-        return _Decision("inconclusive", f"{names} could not be decided", reasons)
-    held = [name for verdict in verdicts for name in _name_what_held(verdict)]
-    if not held:
-        return _Decision("untested", "No guarantee was checked", "The checkers that ran only measure.")
-    return _Decision("valid", f"{_format_guarantees(held)} held")
-
-
-def _name_what_held(verdict: Verdict) -> list[str]:
-    """Name the guarantees that a verdict confirms."""
-    if verdict.answer != "valid" or verdict.role not in ("guarantee", "advisory") or not verdict.guarantees:
-        return []
-    return [verdict.title] if verdict.title else list(verdict.guarantees)
-
-
-def count(operations: Operations) -> Counts:
-    """Client operations by how they ended."""
-    running = int(np.count_nonzero(operations.completion < 0))
-    ended = [int(np.count_nonzero(operations.status == status)) for status in (OK, FAIL, INFO)]
-    return Counts(len(operations), ended[0], ended[1], ended[2] - running, running)
-
-
 def _format_guarantees(names: Sequence[str]) -> str:
-    text = join_words([_IN_WORDS.get(name, name.replace("-", " ")) for name in names])
+    """List guarantees for the start of a sentence: "Durability and monotonic reads"."""
+    text = join_words([_GUARANTEES_IN_WORDS.get(name, name.replace("-", " ")) for name in names])
     return text[:1].upper() + text[1:]

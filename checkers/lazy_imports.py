@@ -1,12 +1,12 @@
-"""Packages that import a name only when it is used, so that one checker does not load all the others.
+"""Lets a package import a name only when it is used, so that one checker does not load all the others.
 
     if TYPE_CHECKING:
-        from splitbrain.checkers.datatypes.counter import Counter
+        from splitbrain.checkers.datatypes.counter import LinearizableCounter
     else:
         __getattr__ = names_on_demand(__name__, {"LinearizableCounter": "counter"})
 
-Then `from splitbrain.checkers.datatypes import Counter` imports `checkers.datatypes.counter` and nothing else of the
-package. A command that checks a small file spends most of its time on imports.
+Then `from splitbrain.checkers.datatypes import LinearizableCounter` loads only the modules that the counter needs. This
+matters because a command that checks a small file spends most of its time on imports.
 
 Limits: a failing import raises where the name is first used.
 """
@@ -19,14 +19,14 @@ from importlib import import_module
 from typing import Any
 
 
-def names_on_demand(package: str, homes: Mapping[str, str]) -> Callable[[str], Any]:
-    """Build a `__getattr__` for a package (PEP 562). `homes` maps each name to the submodule that defines it."""
+def names_on_demand(package: str, submodule_of: Mapping[str, str]) -> Callable[[str], Any]:
+    """Build a `__getattr__` for a package (PEP 562). `submodule_of` maps each name to the submodule that defines it."""
 
-    def find(name: str) -> Any:
-        if name not in homes:
+    def import_name(name: str) -> Any:
+        if name not in submodule_of:
             raise AttributeError(f"module {package!r} has no attribute {name!r}")
-        value = getattr(import_module(f"{package}.{homes[name]}"), name)
+        value = getattr(import_module(f"{package}.{submodule_of[name]}"), name)
         setattr(sys.modules[package], name, value)
         return value
 
-    return find
+    return import_name

@@ -1,18 +1,17 @@
-"""Log pattern: no node logged a line that means a crash, of a thread or a child process, for example.
-
-    LogPattern(folder=run.path / "nodes")         folder/<node>/<any file>
-
-A server that exits is found by `exits.py`. PATTERN is for crashes that it survives, and matches whole reports of
-runtimes, never a word: `panicked: false` is not a crash. Products add their own patterns
-(`interfaces.system`): `crash_log` matches other lines that mean one, and `healthy_log` lines that do not, whatever they
-look like. Tracebacks are not included, as many servers log one whenever a peer is away.
+"""Searches the logs of the nodes for crashes that a server survived, such as that of a thread or a child process.
 
     nodes/n1/server.log:17: panic: runtime error: index out of range          a node panicked
 
-Node logs are not part of a history, so the checker gets the folder to which the run collected them. Without it, the
-answer is "unknown". Files are read line by line, up to LINE_BYTES_MAX of each line. Links are not followed.
+`exits` finds the servers that did not survive. PATTERN matches whole reports of runtimes, never a single word:
+`panicked: false` is not a crash. It leaves out tracebacks, as many servers log one whenever a peer is away. A system
+can declare more patterns (`interfaces.system`): `crash_log` for other lines that mean a crash, and `healthy_log` for
+lines that do not, whatever they look like.
 
-Limits: the certificate names a file and a line; `still_there` checks that they exist. Compressed logs are skipped.
+Logs are not part of a history, so the checker gets the folder to which the run collected them, with one subfolder for
+each node. Without it, the answer is "unknown".
+
+Limits: only the first LINE_BYTES_MAX of each line are read. Links are not followed, and compressed logs are not
+unpacked. The certificate names a file and a line, and the verifier only checks that this line matches.
 """
 
 from __future__ import annotations
@@ -61,7 +60,7 @@ KINDS: Final = (
 
 @dataclass(frozen=True)
 class LogPattern:
-    """No log line matches the crash pattern.
+    """Checks that no log line matches the crash pattern.
 
     Attributes:
         folder: Has one subfolder for each node; None if no logs were collected.
@@ -85,63 +84,84 @@ class LogPattern:
     excused: frozenset[str] = frozenset()
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Search all files."""
         try:
             matcher = _CrashMatcher(self.pattern, self.healthy)
         except re.error as error:
-            return _unknown(self.info.name, f"{error.pattern!r} is no regular expression: {error}")
-        if self.folder is None or not self.folder.is_dir():
-            reason = f"there are no node logs at {self.folder}" if self.folder else "no logs were given"
-            return _unknown(self.info.name, reason)
+            return self._build_unknown(f"{error.pattern!r} is no regular expression: {error}")
+        if self.folder is None:
+            return self._build_unknown("no logs were given")
+        if not self.folder.is_dir():
+            return self._build_unknown(f"there are no node logs at {self.folder}")
+
         anomalies: list[Anomaly] = []
         counts = {"files": 0, "lines": 0, "anomalies": 0}
         problem = ""
-        for path in sorted(path for path in self.folder.rglob("*") if path.is_file() and not path.is_symlink()):
-            if problem or budget.spent():
-                problem = problem or f"the time ran out after {counts['files']:,} files"
+        paths = [path for path in self.folder.rglob("*") if path.is_file() and not path.is_symlink()]
+        for path in sorted(paths):
+            if budget.spent():
+                problem = f"the time ran out after {counts['files']:,} files"
                 break
             relative = path.relative_to(self.folder)
             if any(relative.is_relative_to(excused) for excused in self.excused):
                 continue
             counts["files"] += 1
             try:
-                problem = self._search(path, matcher, counts, anomalies, budget)
+                problem = self._search_file(path, matcher, counts, anomalies, budget)
             except OSError as error:
                 problem = f"{path} cannot be read: {error.strerror}"
+            if problem:
+                break
+
         if anomalies:
-            text = f"{counts['anomalies']:,} of {counts['lines']:,} log lines mean a crash."
-            return Verdict(self.info.name, "invalid", text, tuple(anomalies), counts)
+            return Verdict(
+                checker=self.info.name,
+                answer="invalid",
+                summary=f"{counts['anomalies']:,} of {counts['lines']:,} log lines mean a crash.",
+                anomalies=tuple(anomalies),
+                counts=counts,
+            )
         if problem:
-            return _unknown(self.info.name, problem)
-        extent = f"{format_count(counts['lines'], 'log line')} from {format_count(counts['files'], 'file')}"
-        text = f"No sign of a crash in {extent}."
-        return Verdict(self.info.name, "valid", text, counts=counts)
+            return self._build_unknown(problem)
+        lines = format_count(counts["lines"], "log line")
+        files = format_count(counts["files"], "file")
+        summary = f"No sign of a crash in {lines} from {files}."
+        return Verdict(checker=self.info.name, answer="valid", summary=summary, counts=counts)
 
     def verify(self, _: History, verdict: Verdict) -> Checks:
-        """Look up the lines that anomalies name once more."""
+        """Look up the lines that the anomalies name once more."""
         return [partial(_check_line, self.folder or Path(), anomaly) for anomaly in verdict.anomalies]
 
-    def _search(
+    def _search_file(
         self, path: Path, matcher: _CrashMatcher, counts: dict[str, int], anomalies: list[Anomaly], budget: Budget
     ) -> str:
-        """Search one file. Returns why the search stopped early, or ""."""
+        """Add to `counts` and `anomalies`. Returns why the search stopped early, or ""."""
         assert self.folder is not None
         relative = path.relative_to(self.folder)
-        for number, line in enumerate(_lines(path), 1):
+        for number, line in enumerate(_read_lines(path), 1):
             counts["lines"] += 1
             if number % _LINES_PER_BUDGET_CHECK == 0 and budget.spent():
                 return f"the time ran out in {relative}, line {number:,}"
-            if not matcher.matches(line):
-                continue
-            counts["anomalies"] += 1
-            if len(anomalies) < SHOWN_MAX:
-                text = line.decode("utf-8", "backslashreplace").strip()[:LINE_SHOWN_MAX]
-                sentence = f"Node {relative.parts[0]} wrote in {relative}, line {number:,}: {text}"
-                certificate = {"file": str(relative), "line": number, "pattern": self.pattern, "healthy": self.healthy}
-                node = relative.parts[0]
-                rule = "log-pattern"
-                anomalies.append(Anomaly("log-line", rule, sentence, node, rule=rule, certificate=certificate))
+            if matcher.matches(line):
+                counts["anomalies"] += 1
+                if len(anomalies) < SHOWN_MAX:
+                    anomalies.append(self._describe_line(relative, number, line))
         return ""
+
+    def _describe_line(self, relative: Path, number: int, line: bytes) -> Anomaly:
+        node = relative.parts[0]
+        text = line.decode("utf-8", "backslashreplace").strip()
+        return Anomaly(
+            name="log-line",
+            guarantee="log-pattern",
+            sentence=f"Node {node} wrote in {relative}, line {number:,}: {text[:LINE_SHOWN_MAX]}",
+            key=node,
+            rule="log-pattern",
+            certificate={"file": str(relative), "line": number, "pattern": self.pattern, "healthy": self.healthy},
+        )
+
+    def _build_unknown(self, reason: str) -> Verdict:
+        summary = "The node logs were not searched."
+        return Verdict(checker=self.info.name, answer="unknown", summary=summary, reason=reason)
 
 
 def still_there(folder: Path, anomaly: Anomaly) -> bool:
@@ -150,8 +170,10 @@ def still_there(folder: Path, anomaly: Anomaly) -> bool:
     if not path.is_relative_to(folder.resolve()) or not path.is_file():
         return False
     matcher = _CrashMatcher(anomaly.certificate["pattern"], anomaly.certificate["healthy"])
-    numbered = enumerate(_lines(path), 1)
-    return any(matcher.matches(line) for number, line in numbered if number == anomaly.certificate["line"])
+    for number, line in enumerate(_read_lines(path), 1):
+        if number == anomaly.certificate["line"]:
+            return matcher.matches(line)
+    return False
 
 
 def _check_line(folder: Path, anomaly: Anomaly) -> str:
@@ -159,25 +181,21 @@ def _check_line(folder: Path, anomaly: Anomaly) -> str:
 
 
 class _CrashMatcher:
-    """Which lines mean a crash."""
-
     def __init__(self, pattern: str, healthy: str) -> None:
         self.crash = re.compile(pattern.encode(), re.IGNORECASE)
         self.healthy = re.compile(healthy.encode(), re.IGNORECASE) if healthy else None
 
     def matches(self, line: bytes) -> bool:
         """Whether a line means a crash."""
-        return self.crash.search(line) is not None and (self.healthy is None or self.healthy.search(line) is None)
+        if not self.crash.search(line):
+            return False
+        return self.healthy is None or not self.healthy.search(line)
 
 
-def _lines(path: Path) -> Iterator[bytes]:
+def _read_lines(path: Path) -> Iterator[bytes]:
     """Yield the lines of a file, each truncated to LINE_BYTES_MAX."""
     with path.open("rb") as file:
         while line := file.readline(LINE_BYTES_MAX):
             yield line
-            while line and not line.endswith(b"\n"):
+            while line and not line.endswith(b"\n"):  # skip the rest of a long line
                 line = file.readline(LINE_BYTES_MAX)
-
-
-def _unknown(name: str, reason: str) -> Verdict:
-    return Verdict(name, "unknown", "The node logs were not searched.", reason=reason)

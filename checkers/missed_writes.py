@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 from bisect import bisect_left, bisect_right
+from collections import deque
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, Final, NamedTuple
@@ -19,7 +20,9 @@ from splitbrain.harness.history.operations import OK
 
 Rank = tuple[int, int]
 """Orders the values and writes of one key: a value came before every write with a higher rank."""
-NOBODY: Final[tuple[int, int]] = (-1, -1)
+Leadership = tuple[int, int]
+"""(the code of the leading node, the invocation of the latest write that shows that it leads)."""
+NO_LEADER: Final[Leadership] = (-1, -1)
 CHANGES_MIN: Final = 10
 CHANGES_SHARE_MIN: Final = 0.2
 """If the acknowledging node changes this often outside faults, in number and per write, followers forward writes."""
@@ -32,6 +35,7 @@ class KeyAccess(NamedTuple):
         row: The operation's row in `Operations`.
         invoke, response: Event indices; `response` is NEVER for an indeterminate write.
         status: OK, FAIL or INFO. A read is always OK.
+        reads: True for a read, False for a write.
         value, token: The value that was read or written, and its hashable form.
         before: For a successful compare-and-set, the token of the value that it replaced.
     """
@@ -82,46 +86,53 @@ class MissedWrites:
         last_seen: dict[Token, int] = {}
         for sighting in sightings:
             last_seen[sighting.token] = max(last_seen.get(sighting.token, -1), sighting.access.response)
-        unexplained = self._find_unexplained(writes, sightings, last_seen)
-        if not unexplained:
+        stale = self._find_unexplained_stale(writes, sightings, last_seen)
+        if not stale:
             return
-        of_leaders = _Oldest([sighting for sighting in unexplained if self._is_by_leader(sighting.access)])
-        of_all = _Oldest(unexplained)
+
+        stale_anywhere = _OldestSightings(stale)
+        stale_on_leader = _OldestSightings([sighting for sighting in stale if self._is_by_leader(sighting.access)])
         for write, rank in writes:
-            seen = last_seen.get(write.token, -1)
-            by_leader = of_leaders.find_below(rank, after=max(write.response, seen))
-            by_any = of_all.find_below(rank, after=write.response)
-            if by_leader is not None:
-                self._missed_by_leader.append(MissedWrite(write, by_leader.access))
-            elif by_any is not None and seen < write.invoke:
-                self._missed_by_others.append(MissedWrite(write, by_any.access))
-                self._reads_lag |= self._admits_lag(by_any.access, write)
+            seen_until = last_seen.get(write.token, -1)
+            was_never_seen = seen_until < write.invoke
+            on_leader = stale_on_leader.find_below(rank, after=max(write.response, seen_until))
+            anywhere = stale_anywhere.find_below(rank, after=write.response)
+            if on_leader is not None:
+                self._missed_by_leader.append(MissedWrite(write=write, by=on_leader.access))
+            elif anywhere is not None and was_never_seen:
+                self._missed_by_others.append(MissedWrite(write=write, by=anywhere.access))
+                self._reads_lag |= self._admits_lag(anywhere.access, write)
 
     def list_missed(self) -> list[MissedWrite]:
-        """The missed writes of all keys, the earliest first."""
-        missed = self._missed_by_leader if self._reads_lag else self._missed_by_leader + self._missed_by_others
-        return sorted(missed, key=lambda one: one.write.invoke)
+        """List the missed writes of all keys, the earliest first. If reads lag, only the leader's reads count."""
+        missed = list(self._missed_by_leader)
+        if not self._reads_lag:
+            missed += self._missed_by_others
+        return sorted(missed, key=lambda miss: miss.write.invoke)
 
-    def _find_unexplained(
+    def _find_unexplained_stale(
         self, writes: Sequence[tuple[KeyAccess, Rank]], sightings: Sequence[Sighting], last_seen: dict[Token, int]
     ) -> list[Sighting]:
-        """Return the stale reads that lag cannot explain. A read lagged if a write that it missed was seen later."""
-        upcoming = sorted(writes, key=lambda ranked: ranked[0].response, reverse=True)
+        """Find the stale reads that lag cannot explain. A read lagged if a write that it missed was seen later."""
+        by_response = deque(sorted(writes, key=lambda pair: pair[0].response))
+        # Invariant, over the writes that were acknowledged before the current sighting began: `newest` is their highest
+        # rank, and the top of the heap is the highest of those that are seen again later.
         newest: Rank = (-1, -1)
-        # The acknowledged writes that are still to be seen, the highest rank on top: (negated rank, last seen).
-        to_be_seen: list[tuple[Rank, int]] = []
+        heap: list[tuple[Rank, int]] = []  # (negated rank, the event at which the write was last seen)
         unexplained = []
         for sighting in sightings:
-            invoke = sighting.access.invoke
-            if invoke >= self._start:
+            now = sighting.access.invoke
+            if now >= self._start:
                 break
-            while upcoming and upcoming[-1][0].response < invoke:
-                write, rank = upcoming.pop()
+            while by_response and by_response[0][0].response < now:
+                write, rank = by_response.popleft()
                 newest = max(newest, rank)
-                heapq.heappush(to_be_seen, (_negate(rank), last_seen.get(write.token, -1)))
-            while to_be_seen and to_be_seen[0][1] < invoke:
-                heapq.heappop(to_be_seen)
-            if to_be_seen and _negate(to_be_seen[0][0]) > sighting.rank:
+                heapq.heappush(heap, (_negate(rank), last_seen.get(write.token, -1)))
+            while heap and heap[0][1] < now:
+                heapq.heappop(heap)
+
+            missed_a_write_seen_later = heap and _negate(heap[0][0]) > sighting.rank
+            if missed_a_write_seen_later:
                 self._reads_lag = True
             elif newest > sighting.rank:
                 unexplained.append(sighting)
@@ -140,11 +151,14 @@ class MissedWrites:
             return True
         if self._followers_acknowledge:
             return False
-        responses, leaders = self._leaders_after_writes
-        last = bisect_left(responses, access.invoke) - 1
-        leader, since = leaders[last] if last >= 0 else NOBODY
-        faults = self._fault_indexes
-        return leader == node and bisect_left(faults, since) == bisect_left(faults, access.response)
+        responses, leaderships = self._leaders_after_writes
+        acknowledged_count = bisect_left(responses, access.invoke)
+        if acknowledged_count == 0:
+            return False
+        leader, since = leaderships[acknowledged_count - 1]
+        fault_events = self._fault_indexes
+        has_fault_event_since = bisect_left(fault_events, since) != bisect_left(fault_events, access.response)
+        return leader == node and not has_fault_event_since
 
     @cached_property
     def _acknowledged(self) -> npt.NDArray[np.bool_]:
@@ -158,11 +172,12 @@ class MissedWrites:
     def _followers_acknowledge(self) -> bool:
         """Whether the nodes take turns at acknowledging writes, even outside faults."""
         operations = self._history.operations
-        is_calm = self._acknowledged.copy()
+        outside_faults = self._acknowledged.copy()
         for window in fault_windows(self._history.fault_events):
             stop = len(self._history.events) if window.stop_index is None else window.stop_index
-            is_calm &= (operations.response < window.start_index) | (operations.response > stop)
-        nodes = operations.node[is_calm][np.argsort(operations.response[is_calm])]
+            outside_faults &= (operations.response < window.start_index) | (operations.response > stop)
+        by_response = np.argsort(operations.response[outside_faults])
+        nodes = operations.node[outside_faults][by_response]  # [1, 1, 2, 1] has two changes
         changes = int(np.count_nonzero(nodes[1:] != nodes[:-1]))
         return changes >= max(CHANGES_MIN, CHANGES_SHARE_MIN * len(nodes))
 
@@ -171,40 +186,43 @@ class MissedWrites:
         return [op.index for op in self._history.fault_events]
 
     @cached_property
-    def _leaders_after_writes(self) -> tuple[list[int], list[tuple[int, int]]]:
-        """Return the events that acknowledge a write, and for each who leads after it.
+    def _leaders_after_writes(self) -> tuple[list[int], list[Leadership]]:
+        """The events that acknowledge a write, ascending, and for each of them who leads after it.
 
-        A leader is (node, the invocation of its latest write that began after all acknowledgements of other nodes), or
-        NOBODY.
+        A write shows that its node leads if it began after all acknowledgements of other nodes.
         """
         operations = self._history.operations
         columns = (operations.response, operations.invoke, operations.node)
-        rows = sorted(zip(*(column[self._acknowledged].tolist() for column in columns), strict=True))
-        leaders = []
-        leader: tuple[int, int] = NOBODY
-        previous_node = previous_response = other_response = -1
-        for response, invoke, node in rows:
+        writes = sorted(zip(*(column[self._acknowledged].tolist() for column in columns), strict=True))
+        leaderships = []
+        leadership = NO_LEADER
+        previous_node = -1
+        previous_response = -1
+        last_response_of_others = -1
+        for response, invoke, node in writes:
             if node != previous_node:
-                other_response = previous_response
-                leader = NOBODY
-            if invoke > other_response:
-                leader = max(leader, (node, invoke))
-            leaders.append(leader)
+                last_response_of_others = previous_response
+                leadership = NO_LEADER
+            if invoke > last_response_of_others:
+                leadership = max(leadership, (node, invoke))
+            leaderships.append(leadership)
             previous_node = node
             previous_response = response
-        return [response for response, _, _ in rows], leaders
+        return [response for response, _, _ in writes], leaderships
 
 
-class _Oldest:
-    """Finds the oldest value that was sighted after an event."""
+class _OldestSightings:
+    """Finds the oldest value that was sighted after an event, in O(log n). The sightings are in order of invocation."""
 
     def __init__(self, sightings: Sequence[Sighting]) -> None:
         self._invocations = [sighting.access.invoke for sighting in sightings]
-        self._oldest_from = list(sightings)
+        self._oldest_from = list(sightings)  # entry i has the lowest rank among sightings[i:]
         for index in reversed(range(len(sightings) - 1)):
-            self._oldest_from[index] = min(self._oldest_from[index : index + 2], key=lambda sighting: sighting.rank)
+            if self._oldest_from[index + 1].rank < self._oldest_from[index].rank:
+                self._oldest_from[index] = self._oldest_from[index + 1]
 
     def find_below(self, rank: Rank, *, after: int) -> Sighting | None:
+        """Find the oldest sighting that began after an event, if its rank is below this one."""
         index = bisect_right(self._invocations, after)
         if index < len(self._invocations) and self._oldest_from[index].rank < rank:
             return self._oldest_from[index]

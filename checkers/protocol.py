@@ -55,7 +55,7 @@ class Budget:
 
     def left_s(self) -> float:
         """The remaining seconds, at least 0."""
-        return max(0.0, self.seconds - (self.now_ns() - self.started_ns) / 1e9)
+        return max(0.0, self.seconds - self._measure_elapsed_s())
 
     def limit_s(self, times: float) -> float:
         """The remaining seconds until a hard limit of `times` the budget.
@@ -64,7 +64,10 @@ class Budget:
         report why nothing was decided.
         """
         end_s = times * self.seconds + 2 * (times - 1)
-        return max(LEAST_S, end_s - (self.now_ns() - self.started_ns) / 1e9)
+        return max(LEAST_S, end_s - self._measure_elapsed_s())
+
+    def _measure_elapsed_s(self) -> float:
+        return (self.now_ns() - self.started_ns) / 1e9
 
     def report(self, progress: str) -> None:
         """Report progress. This is cheap and may be called often."""
@@ -113,8 +116,8 @@ class CheckerInfo:
         if self.role not in get_args(Role):
             raise ValueError(f"the role of a checker is one of {', '.join(get_args(Role))}, not {self.role!r}")
         if self.guarantees is None:
-            promises = self.role in ("guarantee", "advisory")
-            object.__setattr__(self, "guarantees", (self.name,) if promises else ())
+            guarantees = (self.name,) if self.role in ("guarantee", "advisory") else ()
+            object.__setattr__(self, "guarantees", guarantees)
 
     @property
     def judged(self) -> tuple[str, ...]:

@@ -27,8 +27,8 @@ class Rechecked(NamedTuple):
     """The result of a re-check.
 
     Attributes:
-        problem: what is wrong with the certificate, "" if nothing is known to be.
-        missing: how much was re-checked, and why not more: "re-checked 12 of 40 keys"; "" if everything was.
+        problem: What is wrong with the certificate; "" if nothing is known to be.
+        missing: How much was re-checked, and why not more: "re-checked 12 of 40 keys"; "" if everything was.
     """
 
     problem: str = ""
@@ -39,10 +39,7 @@ def recheck(history: History, verdict: Verdict, checker: Any, seconds: float) ->
     """Verify the certificates of a verdict, key by key, until the time is over.
 
     Args:
-        history: The raw events.
-        verdict: The checker's verdict.
         checker: Its method `verify` is the verifier. Without one, nothing is re-checked.
-        seconds: The time limit.
     """
     if verifier_of(checker) is None:
         return skip_recheck(verdict, checker, f"{verdict.checker} has no verifier")
@@ -51,7 +48,7 @@ def recheck(history: History, verdict: Verdict, checker: Any, seconds: float) ->
     if seconds <= 0 or len(history.events) > seconds * EVENTS_PER_S:
         return Rechecked(missing=f"not re-checked: {TOO_LONG}")
     run = partial(_recheck_here, history, verdict, checker)
-    if ends_by_itself(_innermost(checker), history.header):
+    if ends_by_itself(_unwrap(checker), history.header):
         return run(Budget(seconds))
     from splitbrain.checkers.separate_process import ProcessError, call_isolated
 
@@ -64,50 +61,54 @@ def recheck(history: History, verdict: Verdict, checker: Any, seconds: float) ->
 
 
 def _recheck_here(history: History, verdict: Verdict, checker: Any, budget: Budget) -> Rechecked:
-    done: list[str] = []
     checks: Checks = []
-    reasons: list[str] = []
+    results: list[str] = []  # for each finished check, its problem or ""
+    obstacles: list[str] = []  # why other checks did not finish
     try:
         with deadline_after(budget.left_s()):
             checks = _collect_checks(history, verdict, checker)
             for check in checks:
                 checkpoint()
                 try:
-                    done.append(_run_check(check))
+                    results.append(_run_check(check))
                 except GaveUpError as error:
-                    reasons.append(str(error))
+                    obstacles.append(str(error))
     except TimeIsUp:
-        reasons.append(TOO_LONG)
+        obstacles.append(TOO_LONG)
     except Exception as error:
-        reasons.append(f"the verifier failed with {type(error).__name__}: {error}")
-    problem = next(filter(None, done), "")
-    if not reasons or problem:
-        return Rechecked(problem)
-    parts = "anomalies" if verdict.answer == "invalid" else "keys"
-    progress = f"re-checked {len(done)} of {len(checks)} {parts}"
-    return Rechecked(missing=progress if done else f"not re-checked: {reasons[0]}")
+        obstacles.append(f"the verifier failed with {type(error).__name__}: {error}")
+
+    problems = [problem for problem in results if problem]
+    if problems:
+        return Rechecked(problem=problems[0])
+    if not obstacles:
+        return Rechecked()
+    if not results:
+        return Rechecked(missing=f"not re-checked: {obstacles[0]}")
+    unit = "anomalies" if verdict.answer == "invalid" else "keys"
+    return Rechecked(missing=f"re-checked {len(results)} of {len(checks)} {unit}")
 
 
 def skip_recheck(verdict: Verdict, checker: Any, reason: str) -> Rechecked:
-    """Say for which `reason` the `verdict` of a `checker` is not re-checked, unless there is nothing to re-check."""
-    proves = bool(verdict.certificate and not verdict.measures)  # a checker that only measures proves nothing
-    certified = proves or any(anomaly.certificate for anomaly in verdict.anomalies)
-    claims = certified if verifier_of(checker) is None else verdict.answer != "unknown"
-    return Rechecked(missing=f"not re-checked: {reason}" if claims else "")
+    """Say that a verdict is not re-checked for this reason, unless it has nothing to re-check."""
+    if verifier_of(checker) is not None:
+        has_something_to_check = verdict.answer != "unknown"
+    else:
+        has_proof = bool(verdict.certificate) and not verdict.measures  # a checker that only measures proves nothing
+        has_something_to_check = has_proof or any(anomaly.certificate for anomaly in verdict.anomalies)
+    if has_something_to_check:
+        return Rechecked(missing=f"not re-checked: {reason}")
+    return Rechecked()
 
 
 def verify(history: History, verdict: Verdict, checker: Any) -> list[str]:
-    """Re-check all certificates of a verdict, however long it takes; returns what is wrong with them.
-
-    Args:
-        history: The raw events.
-        verdict: The checker's verdict.
-        checker: Its method `verify` is the verifier.
+    """Re-check all certificates of a verdict, however long it takes. Returns what is wrong with them.
 
     Raises:
-        GaveUpError: the verifier cannot finish.
+        GaveUpError: The verifier cannot finish.
     """
-    return [*filter(None, map(_run_check, _collect_checks(history, verdict, checker)))]
+    results = [_run_check(check) for check in _collect_checks(history, verdict, checker)]
+    return [problem for problem in results if problem]
 
 
 def _run_check(check: Callable[[], str]) -> str:
@@ -118,22 +119,22 @@ def _run_check(check: Callable[[], str]) -> str:
 
 
 def _collect_checks(history: History, verdict: Verdict, checker: Any) -> Checks:
-    """The checks for a verdict and its parts. A part without evidence is implied by another part, and is skipped."""
-    verify = verifier_of(checker)
-    if verdict.answer == "unknown" or verify is None:
+    """List the checks for a verdict and its parts. A part without evidence follows from another, and is skipped."""
+    verifier = verifier_of(checker)
+    if verdict.answer == "unknown" or verifier is None:
         return []
     parts = [part for part in verdict.parts if part.anomalies or part.certificate]
     if verdict.answer == "invalid" and not any(part.anomalies for part in (verdict, *parts)):
         return [lambda: "it shows no anomaly."]
-    return [check for part in (*parts, verdict) for check in verify(history, part)]
+    return [check for part in (*parts, verdict) for check in verifier(history, part)]
 
 
 def verifier_of(checker: Any) -> Callable[[History, Verdict], Checks] | None:
     """The method `verify` of a checker, or of the one that it wraps; None if it has none."""
-    return getattr(_innermost(checker), "verify", None)
+    return getattr(_unwrap(checker), "verify", None)
 
 
-def _innermost(checker: Any) -> Any:
+def _unwrap(checker: Any) -> Any:
     """Unwrap a checker until one has a verifier; None if none has."""
     while checker is not None and not hasattr(checker, "verify"):
         checker = getattr(checker, "checker", None)

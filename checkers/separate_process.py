@@ -1,16 +1,20 @@
-"""Runs a checker or a verifier in another process, and kills that if it exceeds its time or memory.
-
-This is the hard limit for code that does not poll its budget, such as a plug-in's checker or model, and for `--memory`.
+"""Runs a checker or a verifier in another process, and kills that process if it exceeds its time or memory.
 
     check_isolated(history, MyChecker(), Budget(60.0, mebibytes=4096))
 
-The verdict is then "unknown", with the last progress that the checker reported.
+This is the hard limit for code that does not poll its budget, such as a plug-in's checker or model, and for `--memory`.
+After a kill, the verdict is "unknown", with the last progress that the checker reported.
 
 The process serves one call after another until it is killed or its parent ends, so that thousands of small runs start
-only one.
+only one. A call consists of these messages:
 
-Limits: the checker and the history are copied, so what the checker changes in them is lost. Only Linux
-refuses the allocation that exceeds the memory. Elsewhere the excess is noticed afterwards, so it may be large.
+    parent → child    (import path, working directory, files of the parent's modules, pickled function)
+    child → parent    ("loaded", None)
+    parent → child    (seconds of the budget, seconds already spent, mebibytes)
+    child → parent    any number of ("progress", text), then ("result", value) or ("error", text)
+
+Limits: the checker and the history are copied, so what the checker changes in them is lost. Only Linux refuses the
+allocation that exceeds the memory. Elsewhere the excess is noticed afterwards, so it may be large.
 """
 
 from __future__ import annotations
@@ -79,7 +83,7 @@ def check_isolated(history: History, checker: Checker, budget: Budget) -> Verdic
         budget.report(text)
 
     try:
-        return call_isolated(partial(_check, history, checker), replace(budget, listener=report), CHECKERS_END)
+        return call_isolated(partial(_check_in_child, history, checker), replace(budget, listener=report), CHECKERS_END)
     except TimeIsUp:
         why = f"it did not end within its budget of {budget.seconds:g} s and was ended"
     except ProcessError as error:
@@ -87,7 +91,7 @@ def check_isolated(history: History, checker: Checker, budget: Budget) -> Verdic
     return undecided(checker.info, f"{why}; {progress}.")
 
 
-def _check(history: History, checker: Checker, budget: Budget) -> Verdict:
+def _check_in_child(history: History, checker: Checker, budget: Budget) -> Verdict:
     info = checker.info
     with collecting_proven() as anomalies:
         try:
@@ -142,9 +146,12 @@ class _CheckerProcess(ChildProcess):
         """Send a task, and relay its progress until it has a result."""
         try:
             self.connection.send((sys.path, Path.cwd(), _list_source_files(), task))
-            self._receive(Budget(max(START_S, budget.limit_s(times)), clock.monotonic_ns))  # it has loaded the task
-            self.connection.send((budget.seconds, budget.seconds - budget.left_s(), budget.mebibytes))
-            limit = Budget(budget.limit_s(times), clock.monotonic_ns)
+            start_limit = Budget(seconds=max(START_S, budget.limit_s(times)), now_ns=clock.monotonic_ns)
+            self._receive(start_limit)  # "loaded"
+
+            spent_s = budget.seconds - budget.left_s()
+            self.connection.send((budget.seconds, spent_s, budget.mebibytes))
+            limit = Budget(seconds=budget.limit_s(times), now_ns=clock.monotonic_ns)
             while True:
                 kind, content = self._receive(limit)
                 if kind == "result":
@@ -172,7 +179,7 @@ os.register_at_fork(after_in_child=_idle.clear)  # they belong to the parent
 
 
 def _take_process() -> _CheckerProcess:
-    """An idle process that is still alive, or else a new one."""
+    """Take an idle process that is still alive, or else start a new one."""
     while True:
         try:
             process = _idle.pop()
@@ -191,24 +198,30 @@ def end_idle_processes() -> None:
 
 
 def _list_source_files() -> dict[str, str]:
-    """The file of each imported module, by its name."""
-    # `vars`, since a module that imports its names on demand would take `getattr` for a use.
-    modules = [(name, module) for name, module in list(sys.modules.items()) if hasattr(module, "__dict__")]
-    return {name: file for name, module in modules if isinstance(file := vars(module).get("__file__"), str)}
+    """Map the name of each imported module to its file."""
+    files = {}
+    for name, module in list(sys.modules.items()):
+        # Not `getattr(module, "__file__")`: a module that imports its names on demand would take that for a use.
+        file = getattr(module, "__dict__", {}).get("__file__")
+        if isinstance(file, str):
+            files[name] = file
+    return files
 
 
 # ── in the other process ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
 class _ParentsModules:
-    """The last finder of imports. It knows the modules that the parent loaded from a path, such as `./my_store.py`."""
+    """An import finder of last resort, for modules that the parent loaded from a path, such as `./my_store.py`."""
 
     def __init__(self) -> None:
         self.files: dict[str, str] = {}
 
     def find_spec(self, name: str, _path: Sequence[str] | None = None, _target: object = None) -> ModuleSpec | None:
         """See `importlib.abc.MetaPathFinder`."""
-        return importlib.util.spec_from_file_location(name, self.files[name]) if name in self.files else None
+        if name not in self.files:
+            return None
+        return importlib.util.spec_from_file_location(name, self.files[name])
 
 
 def serve(connection: Connection, _argument: str) -> None:
@@ -218,9 +231,11 @@ def serve(connection: Connection, _argument: str) -> None:
     sys.meta_path.append(modules)
     while True:
         try:
-            sys.path[:], folder, modules.files, task = connection.recv()
+            import_path, folder, module_files, task = connection.recv()
         except EOFError:
             return
+        sys.path[:] = import_path
+        modules.files = module_files
         os.chdir(folder)
         try:
             connection.send(_run_task(task, connection))
@@ -242,7 +257,9 @@ def _run_task(task: bytes, connection: Connection) -> tuple[str, Any]:
         with _limit_memory(mebibytes):
             return "result", function(budget)
     except MemoryError:
-        return "error", f"it needed more than its {mebibytes:,} MiB" if mebibytes else "it ran out of memory"
+        if mebibytes:
+            return "error", f"it needed more than its {mebibytes:,} MiB"
+        return "error", "it ran out of memory"
     finally:
         sys.stdout.flush()  # this process ends by being killed
 
@@ -251,9 +268,10 @@ def _limit_memory(mebibytes: int) -> AbstractContextManager[None]:
     """Raise MemoryError in a block that makes this process grow by more than `mebibytes`; 0 means no limit."""
     if not mebibytes:
         return nullcontext()
+    growth_bytes = mebibytes * 1024 * 1024
     if _can_refuse_allocations():
-        return _refuse_allocations(mebibytes << 20)
-    return _watch_peak(mebibytes << 20)
+        return _refuse_allocations(growth_bytes)
+    return _watch_peak(growth_bytes)
 
 
 def _can_refuse_allocations() -> bool:
@@ -263,13 +281,13 @@ def _can_refuse_allocations() -> bool:
 @contextmanager
 def _refuse_allocations(growth_bytes: int) -> Iterator[None]:
     [line] = [line for line in _STATUS.read_text().splitlines() if line.startswith("VmData:")]
-    data_bytes = int(line.split()[1]) * 1024
-    before = resource.getrlimit(resource.RLIMIT_DATA)
-    resource.setrlimit(resource.RLIMIT_DATA, (data_bytes + growth_bytes, before[1]))
+    data_bytes = int(line.split()[1]) * 1024  # "VmData:   51234 kB"
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_DATA)
+    resource.setrlimit(resource.RLIMIT_DATA, (data_bytes + growth_bytes, hard_limit))
     try:
         yield
     finally:
-        resource.setrlimit(resource.RLIMIT_DATA, before)
+        resource.setrlimit(resource.RLIMIT_DATA, (soft_limit, hard_limit))
 
 
 @contextmanager
@@ -277,13 +295,13 @@ def _watch_peak(growth_bytes: int) -> Iterator[None]:
     """Look at the peak of resident memory after every WATCH_S of processor time."""
     start_bytes = _read_peak_bytes()
 
-    def look(_number: int, _frame: object) -> None:
+    def check_peak(_number: int, _frame: object) -> None:
         nonlocal start_bytes
         if _read_peak_bytes() > start_bytes + growth_bytes:
             start_bytes = _read_peak_bytes()  # a peak never falls, and the checker must still report what it has proven
             raise MemoryError
 
-    signal.signal(signal.SIGPROF, look)
+    signal.signal(signal.SIGPROF, check_peak)
     signal.setitimer(signal.ITIMER_PROF, WATCH_S, WATCH_S)
     try:
         yield

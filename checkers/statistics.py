@@ -36,9 +36,10 @@ OUTAGE_S: Final = 1.0
 MEASURED_MS: Final = 0.001
 """Latencies below this come from counted events, not from a clock. Summaries leave them out."""
 QUANTILES: Final = (50, 95, 99)
-_ENDS: Final = {OK: "ok", FAIL: "fail", INFO: "info"}
+_OUTCOMES: Final = {OK: "ok", FAIL: "fail", INFO: "info"}
 
 Times = NDArray[np.int64]
+"""Nanoseconds since the run began."""
 
 
 @dataclass(frozen=True)
@@ -56,93 +57,113 @@ class Statistics:
 
     def check(self, history: History, budget: Budget) -> Verdict:
         operations = history.operations
-        counts = _counts(operations)
-        measures = _latencies(operations)
-        ok = int(np.count_nonzero(operations.status == OK))
-        total = len(operations)
-        if total:
-            measures["ok_share"] = ok / total
-        spans = unserved_ns(operations, history)
-        if len(spans):
-            outages = (spans[:, 1] - spans[:, 0]) / 1e9
-            long = outages[outages >= OUTAGE_S].tolist()
-            measures["unavailable_s_max"] = float(outages.max())
-            measures["unavailable_s_total"] = math.fsum(long)
-            counts["outages"] = len(long)
-        return Verdict(self.info.name, "valid", _summary(ok, total, measures), counts=counts, measures=measures)
+        counts = _count_by_function(operations)
+        measures = _measure_latencies(operations)
+        successes = int(np.count_nonzero(operations.status == OK))
+        if len(operations):
+            measures["ok_share"] = successes / len(operations)
+        lengths_s = measure_lengths_s(find_unserved_periods(history))
+        if len(lengths_s):
+            measures |= measure_unavailability(lengths_s)
+            counts["outages"] = int(np.count_nonzero(lengths_s >= OUTAGE_S))
+        summary = _summarize(successes, len(operations), measures)
+        return Verdict(checker=self.info.name, answer="valid", summary=summary, counts=counts, measures=measures)
 
 
-def _summary(ok: int, total: int, measures: dict[str, float]) -> str:
+def _summarize(successes: int, total: int, measures: dict[str, float]) -> str:
     if not total:
         return "There are no client operations."
-    successes = f"{100 * ok / total:.1f} % of {total:,} operations succeeded."
+    summary = f"{100 * successes / total:.1f} % of {total:,} operations succeeded."
     timings = []
     if measures.get("latency_ms_p99", 0.0) >= MEASURED_MS:
         timings.append(f"median latency {measures['latency_ms_p50']:.3g} ms")
         timings.append(f"99th percentile {measures['latency_ms_p99']:.3g} ms")
     if measures.get("unavailable_s_max", 0.0) * 1e3 >= MEASURED_MS:
         timings.append(f"longest time without a success {measures['unavailable_s_max']:.2f} s")
-    return f"{successes} {', '.join(timings).capitalize()}." if timings else successes
+    if timings:
+        summary += f" {', '.join(timings).capitalize()}."
+    return summary
 
 
-def _counts(operations: Operations) -> dict[str, int]:
-    width = max(_ENDS) + 1
-    totals = np.bincount(
-        operations.f.astype(np.int64) * width + operations.status, minlength=len(operations.fs) * width
-    )
-    kinds = sorted(operations.function_codes(), key=lambda f: operations.fs[f])
-    return {
-        f"{operations.fs[f]}-{end}": int(totals[f * width + status]) for f in kinds for status, end in _ENDS.items()
-    }
+def _count_by_function(operations: Operations) -> dict[str, int]:
+    # One pass counts all pairs of function and status, with each pair encoded as one number.
+    width = max(_OUTCOMES) + 1
+    pairs = operations.f.astype(np.int64) * width + operations.status
+    totals = np.bincount(pairs, minlength=len(operations.fs) * width)
+    counts = {}
+    for code in sorted(operations.function_codes(), key=lambda code: operations.fs[code]):
+        for status, outcome in _OUTCOMES.items():
+            counts[f"{operations.fs[code]}-{outcome}"] = int(totals[code * width + status])
+    return counts
 
 
-def _latencies(operations: Operations) -> dict[str, float]:
-    """Quantiles of the successful operations, per kind and over all."""
+def _measure_latencies(operations: Operations) -> dict[str, float]:
+    """Compute the quantiles of the successful operations, over all and for each function."""
     timed = (operations.status == OK) & (operations.invoke_ns >= 0) & (operations.response_ns >= 0)
     latencies_ns = operations.response_ns - operations.invoke_ns
-    measures = _quantiles("latency", latencies_ns[timed])
-    for f in sorted(set(operations.f[timed].tolist()), key=lambda f: operations.fs[f]):
-        measures |= _quantiles(operations.fs[f], latencies_ns[timed & (operations.f == f)])
+    measures = _compute_quantiles("latency", latencies_ns[timed])
+    codes = set(operations.f[timed].tolist())
+    for code in sorted(codes, key=lambda code: operations.fs[code]):
+        measures |= _compute_quantiles(operations.fs[code], latencies_ns[timed & (operations.f == code)])
     return measures
 
 
-def _quantiles(name: str, latencies_ns: Times) -> dict[str, float]:
+def _compute_quantiles(name: str, latencies_ns: Times) -> dict[str, float]:
     if not len(latencies_ns):
         return {}
-    quantiles: Any = np.percentile(latencies_ns, QUANTILES, method="inverted_cdf")
-    return {f"{name}_ms_p{q}": int(ns) / 1e6 for q, ns in zip(QUANTILES, quantiles, strict=True)}
+    values_ns: Any = np.percentile(latencies_ns, QUANTILES, method="inverted_cdf")
+    return {f"{name}_ms_p{percent}": int(ns) / 1e6 for percent, ns in zip(QUANTILES, values_ns, strict=True)}
 
 
-def unserved_ns(operations: Operations, history: History) -> Times:
-    """The periods without a success while clients were busy: shape (n, 2), in nanoseconds since the run began."""
-    known = operations.invoke_ns >= 0
-    if not known.any():
+def find_unserved_periods(history: History) -> Times:
+    """Find the periods without a success while clients were busy.
+
+    Returns:
+        Shape (periods, 2); a row is [start, end]. If clients were busy from 0 to 9 and succeeded at 2 and 3, the rows
+        are [0, 2], [2, 3] and [3, 9].
+    """
+    operations = history.operations
+    has_time = operations.invoke_ns >= 0
+    if not has_time.any():
         return np.zeros((0, 2), np.int64)
-    ended = operations.response_ns[known]
-    served = np.sort(ended[(operations.status == OK)[known]])
-    stretches = []
-    for start, end in asked_ns(operations, history):
-        inside = served[np.searchsorted(served, start) : np.searchsorted(served, end, side="right")]
-        edges = np.concatenate([[start], inside, [end]])
-        stretches.append(np.stack([edges[:-1], edges[1:]], axis=1))
-    return np.concatenate(stretches)
+    successes_ns = np.sort(operations.response_ns[has_time & (operations.status == OK)])
+    periods = []
+    for start, end in find_busy_periods(history):
+        first = np.searchsorted(successes_ns, start)
+        last = np.searchsorted(successes_ns, end, side="right")
+        edges = np.concatenate([[start], successes_ns[first:last], [end]])
+        periods.append(np.stack([edges[:-1], edges[1:]], axis=1))
+    return np.concatenate(periods)
 
 
-def asked_ns(operations: Operations, history: History) -> list[tuple[int, int]]:
-    """The periods (start, end) in which clients were sending operations, in nanoseconds since the run began."""
-    known = operations.invoke_ns >= 0
-    if not known.any():
+def measure_lengths_s(periods: Times) -> NDArray[np.float64]:
+    """Convert the rows of `find_unserved_periods` to their lengths in seconds."""
+    return (periods[:, 1] - periods[:, 0]) / 1e9
+
+
+def measure_unavailability(lengths_s: NDArray[np.float64]) -> dict[str, float]:
+    """Compute `unavailable_s_max` and `unavailable_s_total` from the lengths of at least one period."""
+    outages_s = lengths_s[lengths_s >= OUTAGE_S].tolist()
+    return {"unavailable_s_max": float(lengths_s.max()), "unavailable_s_total": math.fsum(outages_s)}
+
+
+def find_busy_periods(history: History) -> list[tuple[int, int]]:
+    """Find the periods (start, end) in which clients were sending operations, in nanoseconds since the run began."""
+    operations = history.operations
+    has_time = operations.invoke_ns >= 0
+    if not has_time.any():
         return []
-    ended = np.where(operations.response_ns < 0, history.last_ns, operations.response_ns)
-    return _merge_intervals(operations.invoke_ns[known], ended[known])
+    ends = np.where(operations.response_ns < 0, history.last_ns, operations.response_ns)
+    return _merge_intervals(operations.invoke_ns[has_time], ends[has_time])
 
 
-def _merge_intervals(began: Times, ended: Times) -> list[tuple[int, int]]:
+def _merge_intervals(starts: Times, ends: Times) -> list[tuple[int, int]]:
     """Merge intervals that overlap or are less than IDLE_S apart."""
-    order = np.argsort(began, kind="stable")
-    starts = began[order]
-    reach = np.maximum.accumulate(ended[order])
-    pauses = np.flatnonzero(starts[1:] - reach[:-1] >= IDLE_S * 1e9)
-    first = np.concatenate(([0], pauses + 1))
-    last = np.concatenate((pauses, [len(starts) - 1]))
-    return [(int(starts[i]), int(reach[j])) for i, j in zip(first, last, strict=True)]
+    by_start = np.argsort(starts, kind="stable")
+    starts = starts[by_start]
+    latest_ends = np.maximum.accumulate(ends[by_start])  # entry i is the latest end of the intervals 0 … i
+    before_pause = np.flatnonzero(starts[1:] - latest_ends[:-1] >= IDLE_S * 1e9)
+    # Each merged interval runs from the interval after one pause to the interval before the next.
+    firsts = np.concatenate(([0], before_pause + 1))
+    lasts = np.concatenate((before_pause, [len(starts) - 1]))
+    return [(int(starts[first]), int(latest_ends[last])) for first, last in zip(firsts, lasts, strict=True)]

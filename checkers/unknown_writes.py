@@ -11,22 +11,23 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.history import History
-from splitbrain.harness.history.op import canonical
+from splitbrain.harness.history.op import Op, canonical
 from splitbrain.harness.history.operations import NEVER
 from splitbrain.harness.history.verdict import Anomaly, Verdict, as_unknown, flat
 
 
 def without_explained(history: History, verdict: Verdict) -> Verdict:
-    """The verdict without the anomalies that a write of an unknown value may explain; "unknown" if none is left."""
+    """Drop the anomalies that a write of an unknown value may explain. If none is left, the answer is "unknown"."""
     anomalies = [anomaly for part in flat([verdict]) for anomaly in part.anomalies]
     if not history.unknown or not anomalies:
         return verdict
-    writes = [_explains(history, verdict, anomaly) for anomaly in anomalies]
-    left = tuple(anomaly for anomaly, write in zip(anomalies, writes, strict=True) if write is None)
-    if left:
-        counts = {**verdict.counts, "anomalies": len(left)}
-        return msgspec.structs.replace(verdict, anomalies=left, counts=counts)
-    write = history.events[writes[0] or 0]
+    unexplained = tuple(anomaly for anomaly in anomalies if _find_explaining_write(history, verdict, anomaly) is None)
+    if unexplained:
+        counts = {**verdict.counts, "anomalies": len(unexplained)}
+        return msgspec.structs.replace(verdict, anomalies=unexplained, counts=counts)
+
+    write = _find_explaining_write(history, verdict, anomalies[0])
+    assert write is not None
     reason = (
         f"the history does not say what p{write.process} wrote (event {write.index}), and that may explain this:"
         f" {anomalies[0].sentence}"
@@ -42,12 +43,16 @@ def without_explained(history: History, verdict: Verdict) -> Verdict:
     )
 
 
-def _explains(history: History, verdict: Verdict, anomaly: Anomaly) -> int | None:
-    """The first write of an unknown value that may explain an anomaly."""
-    events = history.events
-    rows = history.operations
-    if not verdict.per_key:
-        return next(iter(history.unknown), None)
-    end = int(rows.response[rows.invoke.searchsorted(anomaly.ops)].max(initial=0)) if anomaly.ops else NEVER
-    key = canonical(anomaly.key)
-    return next((index for index in history.unknown if index < end and canonical(events[index].key) == key), None)
+def _find_explaining_write(history: History, verdict: Verdict, anomaly: Anomaly) -> Op | None:
+    """Find the first write of an unknown value that may explain an anomaly."""
+    witness_end = NEVER
+    if verdict.per_key and anomaly.ops:
+        rows = history.operations.invoke.searchsorted(anomaly.ops)
+        witness_end = int(history.operations.response[rows].max())
+    for index in history.unknown:
+        write = history.events[index]
+        if not verdict.per_key:
+            return write  # any write may matter
+        if index < witness_end and canonical(write.key) == canonical(anomaly.key):
+            return write
+    return None

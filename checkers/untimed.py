@@ -48,6 +48,10 @@ def without_time(verdict: Verdict) -> Verdict:
         return msgspec.structs.replace(verdict, summary=summary)
     if verdict.answer == "unknown":
         return verdict
-    reason = "the header says that events are in order within each session only, and this checker needs real time."
-    summary = "Another order of the events might be valid."
-    return Verdict(verdict.checker, "unknown", summary, counts={**verdict.counts, "anomalies": 0}, reason=reason)
+    return Verdict(
+        checker=verdict.checker,
+        answer="unknown",
+        summary="Another order of the events might be valid.",
+        counts={**verdict.counts, "anomalies": 0},
+        reason="the header says that events are in order within each session only, and this checker needs real time.",
+    )

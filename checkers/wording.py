@@ -14,7 +14,7 @@ APPLIED_TWICE: Final = "Either the system applied it twice, or a client that ret
 
 
 def maybe_retried(anomaly: Anomaly) -> Anomaly:
-    """Add to an anomaly in which something happened too often that the system is not the only possible cause."""
+    """Add a caveat to an anomaly in which something happened twice: a client's retry may be the cause."""
     return msgspec.structs.replace(anomaly, sentence=f"{anomaly.sentence} {APPLIED_TWICE}", other_cause=APPLIED_TWICE)
 
 
@@ -27,8 +27,9 @@ def format_value(value: Any) -> str:
 
 def format_plain(value: Any) -> str:
     """Format a value as JSON, but leave single words without quotes."""
-    is_word = isinstance(value, str) and " " not in value and value
-    return str(value) if is_word else msgspec.json.encode(value).decode()
+    if isinstance(value, str) and value and " " not in value:
+        return str(value)
+    return msgspec.json.encode(value).decode()
 
 
 def format_key(key: Any) -> str:
@@ -38,7 +39,11 @@ def format_key(key: Any) -> str:
 
 def format_name(key: Any) -> str:
     """Format a key to follow the kind of its object, as " k3" in "queue k3"; "" if the object has none."""
-    return "" if key is None else f" {key if isinstance(key, str) else format_value(key)}"
+    if key is None:
+        return ""
+    if isinstance(key, str):
+        return f" {key}"
+    return f" {format_value(key)}"
 
 
 def format_version(version: Version) -> str:
@@ -48,7 +53,7 @@ def format_version(version: Version) -> str:
 
 def format_count(count: int, noun: str) -> str:
     """Format a number of things, as in "1 read" or "1,200 reads"."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+    return f"{count:,} {noun}" if count == 1 else f"{count:,} {noun}s"
 
 
 def format_times(count: int) -> str:

@@ -149,7 +149,7 @@ DAMAGES = {
     "_need_every_kind_of_fault": lambda copy: copy.remove(lambda event: event["f"].endswith("-kill")),
     "_need_proven_faults": lambda copy: change_all(copy.faults("start-kill"), proven=None),
     "_need_unrefuted_faults": let_a_killed_node_answer,
-    "_need_a_packet_to_meet_a_fault": keep_only_the_partition_and_let_nothing_meet_it,
+    "_need_affected_traffic": keep_only_the_partition_and_let_nothing_meet_it,
     "_need_operations_during_faults": move_the_faults_before_all_operations,
     "_note_skipped_faults": lambda copy: copy.remove(lambda event: event["f"].endswith("-kill")),
     "_note_an_unchanged_leader": lambda copy: copy.servers.update(leaders=[]),
@@ -158,7 +158,7 @@ DAMAGES = {
     "_need_the_whole_history": lambda copy: copy.events.pop(),
     "_need_final_reads": lambda copy: refuse(copy.answers(final=True)),
     "_need_a_healthy_cluster": let_the_cluster_stay_unwell,
-    "_need_every_part_at_work": lambda copy: copy.servers.update(stalled="no manager works"),
+    "_need_no_stalled_part": lambda copy: copy.servers.update(stalled="no manager works"),
     "_need_watched_servers": lambda copy: copy.servers["states"].pop("n2"),
     "_need_every_log": lambda copy: shutil.rmtree(copy.run.path / "nodes" / "n2"),
 }

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.advisory import Extra
 from splitbrain.checkers.datatypes import SetFull
-from splitbrain.checkers.judge import count, failed_result, judge_history, judge_run
+from splitbrain.checkers.judge import count_outcomes, failed_result, judge_history, judge_run
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness
@@ -211,7 +211,7 @@ def test_operations_are_counted_by_how_they_ended():
         Op(5, 5, 2, "info", "read", "k"),
         Op(6, 6, 3, "invoke", "read", "k"),
     ]
-    counts = count(history(*events).operations)
+    counts = count_outcomes(history(*events).operations)
     assert (counts.operations, counts.ok, counts.fail, counts.info, counts.running) == (4, 1, 1, 1, 1)
 
 
