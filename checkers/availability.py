@@ -132,7 +132,7 @@ class Availability:
         unserved = find_unserved_periods(history)
         lengths_s = measure_lengths_s(unserved)
         outages_s = (unserved[lengths_s >= OUTAGE_S] / 1e9).tolist()
-        per_fault = fault_measures(history, windows)
+        per_fault = measure_faults(history, windows)
 
         measures = _measure_success_shares(history.operations, windows)
         if len(lengths_s):
@@ -255,7 +255,7 @@ def _measure_success_shares(operations: Operations, windows: Sequence[FaultWindo
     return measures
 
 
-def fault_measures(history: History, windows: Sequence[FaultWindow]) -> list[dict[str, Any]]:
+def measure_faults(history: History, windows: Sequence[FaultWindow]) -> list[dict[str, Any]]:
     """Measure each fault as the module docstring describes. Returns [] if the history has no times."""
     unserved = find_unserved_periods(history)
     if not len(unserved) or not windows:

@@ -21,8 +21,8 @@ from typing import Any, Final, Protocol, overload
 
 import numpy as np
 
-from splitbrain.checkers.compose import checked
-from splitbrain.checkers.facts import failed, with_facts
+from splitbrain.checkers.compose import run_checker
+from splitbrain.checkers.facts import build_failure_verdict, with_facts
 from splitbrain.checkers.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.wording import format_key
 from splitbrain.harness.base.workers import workers
@@ -95,13 +95,13 @@ def check_by_key(history: History, checker: Keyed, budget: Budget, executor: Exe
     Returns:
         The merged verdict: invalid if any part is, with the counts added up and the greatest of each measure.
     """
-    parts = divided(history, PARTS)
+    parts = split_by_key(history, PARTS)
     if len(parts) < 2:
-        return checked(history, checker, budget)
-    futures = [executor.submit(checked, part, checker, Budget(budget.left_s())) for part in parts]
+        return run_checker(history, checker, budget)
+    futures = [executor.submit(run_checker, part, checker, Budget(budget.left_s())) for part in parts]
     for done, _ in enumerate(as_completed(futures), 1):
         budget.report(f"{done} of {len(parts)} parts are done")
-    return merged(checker, [_get_verdict(future, checker.info) for future in futures])
+    return merge_verdicts(checker, [_get_verdict(future, checker.info) for future in futures])
 
 
 def _get_verdict(future: Future[Verdict], info: CheckerInfo) -> Verdict:
@@ -109,10 +109,10 @@ def _get_verdict(future: Future[Verdict], info: CheckerInfo) -> Verdict:
     try:
         return future.result()
     except Exception as error:
-        return failed(info, error)
+        return build_failure_verdict(info, error)
 
 
-def divided(history: History, parts: int) -> list[History]:
+def split_by_key(history: History, parts: int) -> list[History]:
     """Split a history into at most `parts` parts of similar size. Each key is in one part, and faults are in all."""
     keys = history.operations.key
     if not len(keys):
@@ -142,7 +142,7 @@ def _build_part(history: History, rows: Iterable[int], fault_events: Iterable[Op
     return History(history.header, EventSubset(selected, len(events)), history.truncated)
 
 
-def merged(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
+def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
     """Merge the verdicts on the parts into one."""
     answer = worst(verdict.answer for verdict in verdicts)
     anomalies = [anomaly for verdict in verdicts for anomaly in verdict.anomalies]

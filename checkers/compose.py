@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from splitbrain.checkers.facts import failed, undecided, with_facts, with_proven
+from splitbrain.checkers.facts import build_failure_verdict, build_unknown_verdict, with_facts, with_proven
 from splitbrain.checkers.protocol import CHECKERS_END, Budget, Checker
 from splitbrain.checkers.proven import collecting_proven
 from splitbrain.harness.base import registry
@@ -38,11 +38,11 @@ def check_all(history: History, checkers: Sequence[Checker], budget: Budget) -> 
         if budget.on_checker is not None:
             budget.on_checker(name)
         budget.report(f"{name} ({number} of {len(checkers)} checkers)")
-        verdicts[index] = checked(history, checkers[index], budget)
+        verdicts[index] = run_checker(history, checkers[index], budget)
     return [verdicts[index] for index in range(len(checkers))]
 
 
-def checked(history: History, checker: Checker, budget: Budget) -> Verdict:
+def run_checker(history: History, checker: Checker, budget: Budget) -> Verdict:
     """Run one checker. The verdict is "unknown" if it raises, or runs for CHECKERS_END times its budget."""
     if ends_by_itself(checker, history.header):
         return check_here(history, checker, budget)
@@ -71,8 +71,8 @@ def check_here(history: History, checker: Checker, budget: Budget) -> Verdict:
                 return with_facts(checker.check(history, budget), info)
         except TimeIsUp:
             reason = f"it was still running long after its budget of {budget.seconds:g} s, and was stopped."
-            return with_proven(undecided(info, reason), info, anomalies)
+            return with_proven(build_unknown_verdict(info, reason), info, anomalies)
         except HistoryError as error:  # what it found in a history that it cannot understand proves nothing
-            return failed(info, error)
+            return build_failure_verdict(info, error)
         except Exception as error:
-            return with_proven(failed(info, error), info, anomalies)
+            return with_proven(build_failure_verdict(info, error), info, anomalies)

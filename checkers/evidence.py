@@ -421,15 +421,16 @@ def _describe_faults(run: RecordedRun) -> str:
     return f"{faults} took effect; {during} ran during faults."
 
 
-def _note_ineffective_kinds(run: RecordedRun) -> Iterator[Gap]:
-    """Covers only the kinds that were injected. Reports list those that never were (`reports/strength.py`)."""
+def _note_skipped_faults(run: RecordedRun) -> Iterator[Gap]:
     if _may_leave_out_kinds(run):
+        # Only the kinds that were injected. Reports list those that never were (`reports/strength.py`).
         injected_kinds = sorted({fault.kind for fault in run.faults})
         for gap in _find_ineffective_kinds(run, injected_kinds):
             yield Gap(gap.detail, is_tolerated=True)
+    yield from _find_planned_faults_not_run(run)
 
 
-def _note_skipped_faults(run: RecordedRun) -> Iterator[Gap]:
+def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[Gap]:
     start_events = [op for op in run.history.fault_events if op.f.startswith("start-")]
     successful_starts = {fault.start_index for fault in run.faults}
 
@@ -824,7 +825,7 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
         _need_affected_traffic,
         _need_operations_during_faults,
     ),
-    "plan": (_note_untested_promises, _note_ineffective_kinds, _note_skipped_faults),
+    "plan": (_note_untested_promises, _note_skipped_faults),
     "leader": (_note_an_unchanged_leader,),
     "nodes": (_need_several_nodes,),
     "sessions": (_need_hops,),

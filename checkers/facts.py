@@ -38,7 +38,7 @@ def _answer_each_guarantee(verdict: Verdict, guarantees: Sequence[str]) -> dict[
     return {guarantee: "invalid" if guarantee in named else "unknown" for guarantee in guarantees}
 
 
-def undecided(info: CheckerInfo, reason: str) -> Verdict:
+def build_unknown_verdict(info: CheckerInfo, reason: str) -> Verdict:
     """Build the verdict of a checker that gave none."""
     verdict = Verdict(checker=info.name, answer="unknown", summary=f"{info.name} could not be judged.", reason=reason)
     return with_facts(verdict, info)
@@ -58,14 +58,14 @@ def with_proven(verdict: Verdict, info: CheckerInfo, anomalies: Sequence[Anomaly
     return with_facts(violation, info)
 
 
-def failed(info: CheckerInfo, error: Exception) -> Verdict:
+def build_failure_verdict(info: CheckerInfo, error: Exception) -> Verdict:
     """Build the verdict of a checker that raised an error, or whose process failed."""
     if isinstance(error, RecursionError):
-        return undecided(info, "a value of the history is nested too deeply to be compared.")
+        return build_unknown_verdict(info, "a value of the history is nested too deeply to be compared.")
     message = " ".join(str(error).split())
     if isinstance(error, HistoryError):
-        return undecided(info, message)
+        return build_unknown_verdict(info, message)
     reason = f"the checker failed with {type(error).__name__}"
     if message:
         reason += f": {message}"
-    return undecided(info, f"{reason}.")
+    return build_unknown_verdict(info, f"{reason}.")

@@ -18,14 +18,14 @@ from typing import Any, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.availability import Availability, fault_measures
+from splitbrain.checkers.availability import Availability, measure_faults
 from splitbrain.checkers.compose import check_all
 from splitbrain.checkers.coverage import Activity, Coverage, find_commonest, write_reason
 from splitbrain.checkers.evidence import RecordedRun, weigh_claims
 from splitbrain.checkers.exits import check_servers
 from splitbrain.checkers.protocol import Budget, Checker
 from splitbrain.checkers.statistics import Statistics
-from splitbrain.checkers.unknown_writes import without_explained
+from splitbrain.checkers.unknown_writes import drop_explained_anomalies
 from splitbrain.checkers.wording import format_count
 from splitbrain.harness.base.output import encodable
 from splitbrain.harness.base.system_files import short_name
@@ -68,7 +68,7 @@ def judge_history(history: History, checkers: Sequence[Checker], budget: Budget,
         title: The title of the result, such as the name of the file.
     """
     verdicts = check_all(history, [*checkers, Statistics()], budget)
-    verdicts = [without_explained(history, verdict) for verdict in verdicts]
+    verdicts = [drop_explained_anomalies(history, verdict) for verdict in verdicts]
     coverage = Coverage().check(history, Budget())
     decision = _decide_outcome(verdicts, why_untested=coverage.reason)
     return _build_result(history, verdicts, decision, title, assess_faults(history))
@@ -268,7 +268,7 @@ def _build_result(
         verdicts=tuple(verdicts),
         reason=decision.reason,
         duration_ns=_get_last_event_ns(history),
-        faults=_list_fault_proofs(faults, fault_measures(history, faults)),
+        faults=_list_fault_proofs(faults, measure_faults(history, faults)),
         coverage=_count_fault_hits(faults, planned_kinds),
         truncated=history.truncated or " ".join(caveats),
         interrupted=interrupted,
@@ -309,7 +309,7 @@ def _count_fault_hits(faults: Sequence[FaultWindow], planned_kinds: Sequence[str
 def _list_fault_proofs(
     faults: Sequence[FaultWindow], measures: Sequence[Mapping[str, Any]] = ()
 ) -> tuple[FaultProof, ...]:
-    """`measures` has one entry for each fault, or none at all; see `availability.fault_measures`."""
+    """`measures` has one entry for each fault, or none at all; see `availability.measure_faults`."""
     proofs = []
     for index, fault in enumerate(faults):
         measured = measures[index] if measures else _EMPTY

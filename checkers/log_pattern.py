@@ -164,7 +164,7 @@ class LogPattern:
         return Verdict(checker=self.info.name, answer="unknown", summary=summary, reason=reason)
 
 
-def still_there(folder: Path, anomaly: Anomaly) -> bool:
+def is_line_in_log(folder: Path, anomaly: Anomaly) -> bool:
     """Whether the line that an anomaly names exists and matches the pattern."""
     path = (folder / anomaly.certificate["file"]).resolve()
     if not path.is_relative_to(folder.resolve()) or not path.is_file():
@@ -177,7 +177,7 @@ def still_there(folder: Path, anomaly: Anomaly) -> bool:
 
 
 def _check_line(folder: Path, anomaly: Anomaly) -> str:
-    return "" if still_there(folder, anomaly) else "the line is not in the log."
+    return "" if is_line_in_log(folder, anomaly) else "the line is not in the log."
 
 
 class _CrashMatcher:

@@ -37,7 +37,7 @@ from typing import Any, Final, TypeVar
 
 import cloudpickle
 
-from splitbrain.checkers.facts import failed, undecided, with_facts, with_proven
+from splitbrain.checkers.facts import build_failure_verdict, build_unknown_verdict, with_facts, with_proven
 from splitbrain.checkers.protocol import CHECKERS_END, SEARCH_ENDS, Budget, Checker, CheckerInfo
 from splitbrain.checkers.proven import collecting_proven
 from splitbrain.harness.base import clock, output
@@ -88,7 +88,7 @@ def check_isolated(history: History, checker: Checker, budget: Budget) -> Verdic
         why = f"it did not end within its budget of {budget.seconds:g} s and was ended"
     except ProcessError as error:
         why = str(error)
-    return undecided(checker.info, f"{why}; {progress}.")
+    return build_unknown_verdict(checker.info, f"{why}; {progress}.")
 
 
 def _check_in_child(history: History, checker: Checker, budget: Budget) -> Verdict:
@@ -100,11 +100,12 @@ def _check_in_child(history: History, checker: Checker, budget: Budget) -> Verdi
         except MemoryError:
             if not anomalies:
                 raise
-            return with_proven(undecided(info, "it ran out of memory."), info, anomalies)
+            return with_proven(build_unknown_verdict(info, "it ran out of memory."), info, anomalies)
         except TimeIsUp:
-            return with_proven(undecided(info, f"its budget of {budget.seconds:g} s was spent."), info, anomalies)
+            reason = f"its budget of {budget.seconds:g} s was spent."
+            return with_proven(build_unknown_verdict(info, reason), info, anomalies)
         except Exception as error:
-            return failed(info, error)
+            return build_failure_verdict(info, error)
 
 
 def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float) -> T:

@@ -16,7 +16,7 @@ from splitbrain.harness.history.operations import NEVER
 from splitbrain.harness.history.verdict import Anomaly, Verdict, as_unknown, flat
 
 
-def without_explained(history: History, verdict: Verdict) -> Verdict:
+def drop_explained_anomalies(history: History, verdict: Verdict) -> Verdict:
     """Drop the anomalies that a write of an unknown value may explain. If none is left, the answer is "unknown"."""
     anomalies = [anomaly for part in flat([verdict]) for anomaly in part.anomalies]
     if not history.unknown or not anomalies:

@@ -20,7 +20,7 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.verdict import Verdict
 
 
-def as_known(checker: Checker, header: Header) -> Checker:
+def adapt_to_event_order(checker: Checker, header: Header) -> Checker:
     """Wrap a checker in `Untimed` if it needs real time and the history has none."""
     if header.order == "session" and checker.info.needs_real_time:
         return Untimed(checker)
@@ -38,10 +38,10 @@ class Untimed:
         return self.checker.info
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        return without_time(self.checker.check(history, budget))
+        return weaken_verdict(self.checker.check(history, budget))
 
 
-def without_time(verdict: Verdict) -> Verdict:
+def weaken_verdict(verdict: Verdict) -> Verdict:
     """Weaken a verdict that relies on real time, for a history that has none."""
     if verdict.answer == "valid":
         summary = f"{verdict.summary} That is, if events happened in the order of the file."

@@ -27,7 +27,7 @@ import msgspec
 import sessions
 
 from splitbrain.checkers.datatypes import FencedLock, LinearizableCounter, SetFull, TotalQueue
-from splitbrain.checkers.datatypes.checker import Structure
+from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.recheck import verify
 from splitbrain.checkers.staleness import Staleness
@@ -205,14 +205,14 @@ class Case:
 
 STALE = "staleness"
 CASES = {
-    "queue": Case("queue", Structure("queue"), lambda: pool("enqueue", "dequeue", False, 0.5)),
-    "queue, long": Case("queue", Structure("queue"), lambda: pool("enqueue", "dequeue", False, 0.6)),
+    "queue": Case("queue", FastPathChecker("queue"), lambda: pool("enqueue", "dequeue", False, 0.5)),
+    "queue, long": Case("queue", FastPathChecker("queue"), lambda: pool("enqueue", "dequeue", False, 0.6)),
     "total queue": Case("total-queue", TotalQueue(), lambda: pool("enqueue", "dequeue", False, 0.5), ending=drained),
-    "stack": Case("stack", Structure("stack"), lambda: pool("push", "pop", True, 0.5)),
-    "stack, deep": Case("stack", Structure("stack"), lambda: pool("push", "pop", True, 0.6)),
-    "set by element": Case("set", Structure("set"), members),
+    "stack": Case("stack", FastPathChecker("stack"), lambda: pool("push", "pop", True, 0.5)),
+    "stack, deep": Case("stack", FastPathChecker("stack"), lambda: pool("push", "pop", True, 0.6)),
+    "set by element": Case("set", FastPathChecker("set"), members),
     "set, whole reads": Case("set", SetFull(), grown, 0.02, final_read),
-    "mutex": Case("mutex", Structure("mutex"), mutex),
+    "mutex": Case("mutex", FastPathChecker("mutex"), mutex),
     "fenced lock": Case("fenced-lock", FencedLock(), fenced),
     "counter, adds": Case("counter", LinearizableCounter(), lambda: counter("add")),
     "counter, numbers": Case("counter", LinearizableCounter(), lambda: counter("increment")),

@@ -1,6 +1,6 @@
 """Linearizability of queues, stacks, sets and locks by their fast rules alone, without a search.
 
-    Structure("queue").check(history, Budget(60))
+    FastPathChecker("queue").check(history, Budget(60))
 
 Limits: the answer is "unknown" where no rule applies, such as for a queue into which a value is put twice.
 `checkers.linearizability` searches there.
@@ -23,7 +23,7 @@ from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Anomaly, Verd
 
 
 @dataclass(frozen=True)
-class Structure:
+class FastPathChecker:
     """Checks that all objects of one model are linearizable.
 
     Attributes:
@@ -93,21 +93,21 @@ class Structure:
         )
 
 
-def linearizable_queue() -> Structure:
+def linearizable_queue() -> FastPathChecker:
     """Create the checker for first-in, first-out queues."""
-    return Structure("queue", cost="O(n log n)", source="Lee, Mathur, OOPSLA 2025; Abdulla et al., PLDI 2025")
+    return FastPathChecker("queue", cost="O(n log n)", source="Lee, Mathur, OOPSLA 2025; Abdulla et al., PLDI 2025")
 
 
-def linearizable_stack() -> Structure:
+def linearizable_stack() -> FastPathChecker:
     """Create the checker for last-in, first-out stacks."""
-    return Structure("stack", cost="O(n log n) typical, O(n²) at worst", source="Lee, Mathur, OOPSLA 2025")
+    return FastPathChecker("stack", cost="O(n log n) typical, O(n²) at worst", source="Lee, Mathur, OOPSLA 2025")
 
 
-def linearizable_set() -> Structure:
+def linearizable_set() -> FastPathChecker:
     """Create the checker for sets with add, remove and contains."""
-    return Structure("set", cost="O(n)", source="Abdulla et al., PLDI 2025")
+    return FastPathChecker("set", cost="O(n)", source="Abdulla et al., PLDI 2025")
 
 
-def linearizable_mutex() -> Structure:
+def linearizable_mutex() -> FastPathChecker:
     """Create the checker for locks whose acquires and releases must alternate."""
-    return Structure("mutex", cost="O(n log n)", source="sections as zones")
+    return FastPathChecker("mutex", cost="O(n log n)", source="sections as zones")

@@ -23,7 +23,7 @@ from splitbrain.checkers.linearizability.register_stream import StreamingRegiste
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions.stream import StreamingSessions
 from splitbrain.checkers.streaming.protocol import StreamingChecker
-from splitbrain.checkers.untimed import without_time
+from splitbrain.checkers.untimed import weaken_verdict
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.result import Counts, Result
@@ -70,7 +70,7 @@ def check_stream(path: Path, changes: Mapping[str, Any] | None = None, budget: B
     info = checker.info
     verdicts = checker.verdicts()
     if stream.header.order == "session":
-        verdicts = [without_time(verdict) for verdict in verdicts]
+        verdicts = [weaken_verdict(verdict) for verdict in verdicts]
         if isinstance(checker, StreamingRegister):
             from splitbrain.checkers.sessions import Sequential
 

@@ -393,10 +393,10 @@ def _begins_with_transactions(path: Path) -> bool:
 def _judge(history: History, options: CheckOptions, budget: Budget, run: Run | None = None) -> Result:
     """Judge a history. If it belongs to a run, also check the logs and whether the run tested anything."""
     from splitbrain.checkers.judge import judge_history, judge_run
-    from splitbrain.checkers.untimed import as_known
+    from splitbrain.checkers.untimed import adapt_to_event_order
 
     chosen = [_configure_checker(checker, options, history.header) for checker in _choose_checkers(history, options)]
-    checkers = [as_known(checker, history.header) for checker in chosen]
+    checkers = [adapt_to_event_order(checker, history.header) for checker in chosen]
     if run is None:
         result = judge_history(history, checkers, budget, options.path.name)
     else:

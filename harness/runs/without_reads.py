@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.checkers.compose import checked
+from splitbrain.checkers.compose import run_checker
 from splitbrain.checkers.protocol import RECHECK_ENDS, Budget, Checker
 from splitbrain.checkers.recheck import recheck
 from splitbrain.harness.history import History
@@ -50,7 +50,7 @@ def judge_updates(
             events.append(op)
     updates = replace(history, events=events)
     for checker in fitting:
-        verdict = checked(updates, checker, budget)
+        verdict = run_checker(updates, checker, budget)
         if verdict.answer != "invalid":
             continue
         problem, missing = recheck(updates, verdict, checker, budget.limit_s(RECHECK_ENDS))

@@ -3,8 +3,8 @@
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from random import Random
 
-from splitbrain.checkers.by_key import check_by_key, divided, merged
-from splitbrain.checkers.compose import checked
+from splitbrain.checkers.by_key import check_by_key, merge_verdicts, split_by_key
+from splitbrain.checkers.compose import run_checker
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
@@ -26,7 +26,7 @@ def history(keys, broken=()):
 
 def test_the_parts_share_the_keys_and_keep_the_indices():
     whole = history(40)
-    parts = divided(whole, 16)
+    parts = split_by_key(whole, 16)
     assert len(parts) == 16
     assert all(part.events[op.index] is op for part in parts for op in part.events)
     assert sorted(op.index for part in parts for op in part.events if op.is_client()) == list(range(1, 241))
@@ -48,7 +48,7 @@ def test_the_summary_covers_all_parts_and_the_certificate_names_the_model():
     ])  # fmt: skip
     with ThreadPoolExecutor(2) as workers:
         verdict = check_by_key(queues, Linearizability(), Budget(60), workers)
-    assert verdict == checked(queues, Linearizability(), Budget(60))
+    assert verdict == run_checker(queues, Linearizability(), Budget(60))
     assert verdict.summary == "All 3 keys are linearizable."
 
 
@@ -72,7 +72,7 @@ def test_the_division_does_not_depend_on_the_order_of_keys():
     def keys_of_parts(keys):
         steps = [(key, value, kind) for key in keys for value in range(key) for kind in ("invoke", "ok")]
         events = [Op(index, None, 0, kind, "write", key, value) for index, (key, value, kind) in enumerate(steps)]
-        return [{op.key for op in part.events} for part in divided(History(Header(model="register"), events), 3)]
+        return [{op.key for op in part.events} for part in split_by_key(History(Header(model="register"), events), 3)]
 
     for seed in range(10):
         assert keys_of_parts(Random(seed).sample(range(1, 11), 10)) == [{10, 5, 4}, {9, 6, 3}, {8, 7, 2, 1}]
@@ -90,7 +90,7 @@ def test_undecided_keys_of_all_parts_are_counted_together():
         answer, reason = ("unknown", "Time ran out.") if left else ("valid", "")
         return Verdict("linearizability", answer, counts=counts, reason=reason, undecided_keys=left)
 
-    whole = merged(Linearizability(), [part(3), part(2, "a"), part(0, "b", "c", "d")])
+    whole = merge_verdicts(Linearizability(), [part(3), part(2, "a"), part(0, "b", "c", "d")])
     assert whole.undecided_keys == ("a", "b", "c", "d")
     assert whole.reason == "5 of 9 keys were decided; not a, b, c and 1 more. One of the processes says: Time ran out."
 

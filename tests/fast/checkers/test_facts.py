@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from splitbrain import Anomaly, AnomalyKind, Budget, CheckerInfo, Verdict
 from splitbrain.checkers.judge import judge_history
-from splitbrain.checkers.untimed import as_known
+from splitbrain.checkers.untimed import adapt_to_event_order
 from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
 from splitbrain.harness.history import Header, History
@@ -127,7 +127,7 @@ def test_the_role_says_what_an_answer_means(role, valid_alone, unknown_beside_a_
 @pytest.mark.parametrize(("needs_real_time", "answer"), [(True, "unknown"), (False, "invalid")])
 def test_a_plugin_says_whether_it_needs_real_time(needs_real_time, answer):
     history = history_of("register", order="session")
-    checker = as_known(answering("invalid", needs_real_time=needs_real_time), history.header)
+    checker = adapt_to_event_order(answering("invalid", needs_real_time=needs_real_time), history.header)
     assert checker.check(history, Budget()).answer == answer
 
 
@@ -180,7 +180,7 @@ class Disguised:
 
 def structure_of(history, checkers):
     """All of a result and its reports but the words."""
-    checkers = [as_known(checker, history.header) for checker in checkers]
+    checkers = [adapt_to_event_order(checker, history.header) for checker in checkers]
     result = judge_history(history, checkers, Budget(), "")
     result = judge.verify_certificates(history, result, checkers, Budget(), "all")
     story = build_story(result, StorySources(history))

@@ -3,12 +3,12 @@
 import msgspec
 import pytest
 
-from splitbrain.checkers.availability import Availability, fault_measures
+from splitbrain.checkers.availability import Availability, measure_faults
 from splitbrain.checkers.datatypes import SetFull, TotalQueue
 from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
-from splitbrain.checkers.log_pattern import LogPattern, still_there
+from splitbrain.checkers.log_pattern import LogPattern, is_line_in_log
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments
@@ -239,7 +239,7 @@ def test_each_promise_has_its_guarantee_and_a_sentence_with_both_figures():
 
 
 def test_a_fault_has_its_outage_and_its_dip():
-    [fault] = fault_measures(OUTAGE, fault_windows(OUTAGE.events))
+    [fault] = measure_faults(OUTAGE, fault_windows(OUTAGE.events))
     assert fault["unavailable_s"] == 3.0
     assert fault["dip"] == 1.0
     half = timed(
@@ -251,13 +251,13 @@ def test_a_fault_has_its_outage_and_its_dip():
         (2.0, NEMESIS, "invoke", "start-kill", None),
         (4.0, NEMESIS, "ok", "stop-kill", None),
     )
-    assert [entry["dip"] for entry in fault_measures(half, fault_windows(half.events))] == [0.75]
+    assert [entry["dip"] for entry in measure_faults(half, fault_windows(half.events))] == [0.75]
 
 
 def test_idle_time_does_not_count_as_slow_recovery():
     quiet = [row for row in rows_of(OUTAGE) if row[0] < 4.15]
     ended = timed(*quiet, (4.0, 1, "info", "read", None), (9.0, 0, "invoke", "read", None), (9.25, 0, "ok", "read", 1))
-    assert [entry["recovery_s"] for entry in fault_measures(ended, fault_windows(ended.events))] == [0.25]
+    assert [entry["recovery_s"] for entry in measure_faults(ended, fault_windows(ended.events))] == [0.25]
     assert Availability(recovery_s_max=0.5).check(ended, Budget(10)).answer == "valid"
 
 
@@ -292,7 +292,7 @@ def test_a_recovery_is_not_judged_while_another_fault_is_in_force():
         (7.0, 0, "ok", "read", 1),
     ]
     both = timed(*rows)
-    assert [entry["recovery_s"] for entry in fault_measures(both, fault_windows(both.events))] == [4.0, 1.0]
+    assert [entry["recovery_s"] for entry in measure_faults(both, fault_windows(both.events))] == [4.0, 1.0]
     [slow] = Availability(recovery_s_max=0.9).check(both, Budget(10)).anomalies
     assert "After pause-2 was lifted" in slow.sentence
     assert Availability(recovery_s_max=1.0).check(both, Budget(10)).answer == "valid"
@@ -335,9 +335,9 @@ def test_a_panic_in_a_node_log_is_found_with_its_line(tmp_path):
     [anomaly] = verdict.anomalies
     assert anomaly.certificate["line"] == 2
     assert "Node n2" in anomaly.sentence and "runtime error: index out of range" in anomaly.sentence
-    assert still_there(tmp_path, anomaly)
+    assert is_line_in_log(tmp_path, anomaly)
     (tmp_path / "n2" / "deep" / "err.log").write_bytes(b"\n\nfine\n")
-    assert not still_there(tmp_path, anomaly)
+    assert not is_line_in_log(tmp_path, anomaly)
     assert search_logs(tmp_path).answer == "valid"
     assert search_logs(tmp_path).counts == {"files": 2, "lines": 5, "anomalies": 0}
 
@@ -353,7 +353,7 @@ def test_the_product_says_which_lines_mean_a_crash(tmp_path):
     assert search_logs(tmp_path, healthy="error: recovering").answer == "valid"
     [anomaly] = search_logs(tmp_path, pattern="backend was", healthy="recovering").anomalies
     assert anomaly.certificate["line"] == 4
-    assert still_there(tmp_path, anomaly)
+    assert is_line_in_log(tmp_path, anomaly)
 
 
 @pytest.mark.parametrize(

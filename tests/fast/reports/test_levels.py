@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from splitbrain import Budget, Header, History, Op
-from splitbrain.checkers.compose import checked
+from splitbrain.checkers.compose import run_checker
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.history.levels import BY_NAME
 from splitbrain.harness.history.verdict import Verdict
@@ -63,7 +63,7 @@ def test_transactions_are_judged_by_the_level_that_was_asked_for() -> None:
         for place, kind in enumerate(("invoke", "ok"))
         for process in (0, 1)
     ]
-    verdict = checked(History(Header(model="rw-register"), events), Transactions("snapshot-isolation"), Budget(60))
+    verdict = run_checker(History(Header(model="rw-register"), events), Transactions("snapshot-isolation"), Budget(60))
     states = find_level_states([verdict])
     assert states["strict-serializable"].state == states["snapshot-isolation"].state == "broken"
     assert states["read-uncommitted"].state == "held"

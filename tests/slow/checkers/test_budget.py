@@ -9,7 +9,7 @@ import time
 import msgspec
 import pytest
 
-from splitbrain.checkers.compose import checked
+from splitbrain.checkers.compose import run_checker
 from splitbrain.checkers.datatypes import AppendOnly, LinearizableCounter
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import RECHECK_ENDS, Budget, CheckerInfo
@@ -138,7 +138,7 @@ def test_a_check_is_over_soon_after_its_budget(name):
     checker, recorded = CASES[name]
     began = time.process_time()
     budget = Budget(BUDGET_S)
-    verdict = checked(recorded, checker, budget)
+    verdict = run_checker(recorded, checker, budget)
     problem, _ = recheck(recorded, verdict, checker, budget.limit_s(RECHECK_ENDS))
     assert time.process_time() - began < AT_MOST_S
     assert problem == ""
@@ -163,7 +163,7 @@ def test_a_violation_is_reported_even_without_time_to_explain_it(checker, broken
             checkpoint()
 
     monkeypatch.setattr(explain, endless)
-    verdict = checked(broken, checker, Budget(1.0))
+    verdict = run_checker(broken, checker, Budget(1.0))
     assert verdict.answer == "invalid"
     assert calls
     assert verify(broken, verdict, checker) == []
@@ -171,7 +171,7 @@ def test_a_violation_is_reported_even_without_time_to_explain_it(checker, broken
 
 def test_a_verifier_that_gives_up_refutes_nothing():
     recorded = busy_strings("b" * 41)
-    verdict = checked(recorded, Linearizability("kv"), Budget(10.0))
+    verdict = run_checker(recorded, Linearizability("kv"), Budget(10.0))
     assert verdict.answer == "invalid"
     for seconds in (0.001, 0.0):
         assert recheck(recorded, verdict, Linearizability("kv"), seconds) == ("", f"not re-checked: {TOO_LONG}")
@@ -197,7 +197,7 @@ class IgnoresBudget:
 
 
 def test_a_checker_that_does_not_look_at_its_budget_is_stopped():
-    verdict = checked(history([], "register"), IgnoresBudget(), Budget(0.05))
+    verdict = run_checker(history([], "register"), IgnoresBudget(), Budget(0.05))
     assert verdict.answer == "unknown"
     assert "its budget of 0.05 s" in verdict.reason
 
@@ -206,5 +206,5 @@ def test_a_violation_of_one_key_is_not_lost_to_the_search_of_another():
     slow = [msgspec.structs.replace(op, key="slow") for op in crowd("counter", 400, 0).events]
     wrong = [Op(process=9_999, key="wrong", f="read"), Op(process=9_999, type="ok", key="wrong", f="read", value=5)]
     for checker in (Linearizability("counter"), LinearizableCounter()):
-        verdict = checked(history([*slow, *wrong], "counter"), checker, Budget(BUDGET_S))
+        verdict = run_checker(history([*slow, *wrong], "counter"), checker, Budget(BUDGET_S))
         assert "wrong" in [anomaly.key for anomaly in verdict.anomalies], checker

@@ -8,7 +8,7 @@ from concurrent.futures import Executor
 import pytest
 
 from splitbrain.checkers.by_key import check_by_key
-from splitbrain.checkers.compose import check_all, checked
+from splitbrain.checkers.compose import check_all, run_checker
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import MonotonicReads, ReadYourWrites
@@ -52,7 +52,7 @@ def story():
 def test_several_checkers_run_on_its_workers(cluster):
     history = story()
     checkers = [ReadYourWrites(), MonotonicReads(), Linearizability("register")]
-    verdicts = [cluster.submit(checked, history, checker, Budget(60)).result() for checker in checkers]
+    verdicts = [cluster.submit(run_checker, history, checker, Budget(60)).result() for checker in checkers]
     assert verdicts == check_all(history, checkers, Budget(60))
     assert [verdict.answer for verdict in verdicts] == ["invalid", "valid", "invalid"]
 

@@ -13,7 +13,7 @@ import pytest
 
 from splitbrain import Model
 from splitbrain.checkers import separate_process
-from splitbrain.checkers.compose import check_all, checked
+from splitbrain.checkers.compose import check_all, run_checker
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
 from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.linearizability import Linearizability
@@ -147,11 +147,11 @@ def test_a_verifier_that_never_polls_is_ended():
 )
 def test_a_model_is_judged_even_if_it_is_made_of_lambdas_and_is_ended_if_it_never_returns(step, seconds, answer):
     checker = Linearizability(Model("mine", ("read",), step))
-    assert checked(READS_SEVEN, checker, Budget(seconds)).answer == answer
+    assert run_checker(READS_SEVEN, checker, Budget(seconds)).answer == answer
 
 
 def test_many_checks_share_one_process():
-    processes = {checked(HISTORY, ProcessId(), Budget(60)).counts["process"] for _ in range(20)}
+    processes = {run_checker(HISTORY, ProcessId(), Budget(60)).counts["process"] for _ in range(20)}
     assert len(processes) == 1
     assert os.getpid() not in processes
 
@@ -159,7 +159,7 @@ def test_many_checks_share_one_process():
 def test_a_checker_that_polls_stays_in_this_process():
     checker = ProcessId()
     checker.info = replace(checker.info, polls_budget=True)
-    assert checked(HISTORY, checker, Budget(60)).counts["process"] == os.getpid()
+    assert run_checker(HISTORY, checker, Budget(60)).counts["process"] == os.getpid()
 
 
 def test_a_checker_from_a_file_outside_the_search_path_is_found(tmp_path, monkeypatch):
@@ -174,12 +174,12 @@ def test_a_checker_from_a_file_outside_the_search_path_is_found(tmp_path, monkey
     module = importlib.util.module_from_spec(spec)
     monkeypatch.setitem(sys.modules, spec.name, module)
     spec.loader.exec_module(module)
-    assert checked(HISTORY, module.Mine(), Budget(60)).answer == "valid"
+    assert run_checker(HISTORY, module.Mine(), Budget(60)).answer == "valid"
 
 
 def test_a_checker_that_cannot_be_copied_is_told_what_to_do():
     checker = ProcessId()
     checker.lock = threading.Lock()
-    verdict = checked(HISTORY, checker, Budget(60))
+    verdict = run_checker(HISTORY, checker, Budget(60))
     assert verdict.answer == "unknown"
     assert "let it poll its budget, and set polls_budget" in verdict.reason

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from splitbrain.checkers.datatypes import FencedLock
-from splitbrain.checkers.datatypes.checker import Structure
+from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from tests.support.oracle import made_structures as made
@@ -44,7 +44,7 @@ KINDS = {
 
 def judge(model, events, initial=None):
     history = History(Header(initial=initial), events)
-    checker = FencedLock() if model == "fenced-lock" else Structure(model.partition(" ")[0])
+    checker = FencedLock() if model == "fenced-lock" else FastPathChecker(model.partition(" ")[0])
     verdict = checker.check(history, Budget(60))
     assert verify(history, verdict, checker) == []
     return verdict

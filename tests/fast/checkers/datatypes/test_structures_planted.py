@@ -9,7 +9,7 @@ from random import Random
 import msgspec
 import pytest
 
-from splitbrain.checkers.datatypes.checker import Structure
+from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.wording import APPLIED_TWICE
@@ -43,8 +43,8 @@ def history_of(story, initial=None):
 
 def judge(model, story, initial=None):
     history = history_of(story, initial)
-    verdict = Structure(model).check(history, Budget(10))
-    assert verify(history, verdict, Structure(model)) == []
+    verdict = FastPathChecker(model).check(history, Budget(10))
+    assert verify(history, verdict, FastPathChecker(model)) == []
     return verdict
 
 
@@ -297,7 +297,7 @@ def test_a_lock_that_is_held_at_first_must_be_released_first():
 
 def test_the_verifier_refuses_an_incomplete_or_wrong_order():
     history = history_of([enq(0, 1), deq(1, 1)])
-    verdict = Structure("queue").check(history, Budget(10))
+    verdict = FastPathChecker("queue").check(history, Budget(10))
     for order in ([0], [2, 0], [0, 0, 2], [0, 2, 4], [0, 1]):
         forged = msgspec.structs.replace(
             verdict, certificate={"model": "queue", "keys": [{"key": "k", "order": order}]}

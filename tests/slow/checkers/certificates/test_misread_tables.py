@@ -13,8 +13,8 @@ import msgspec
 import numpy as np
 import pytest
 
-from splitbrain.checkers.compose import checked
-from splitbrain.checkers.datatypes.checker import Structure
+from splitbrain.checkers.compose import run_checker
+from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
@@ -69,9 +69,12 @@ POOLS = {"queue": ("enqueue", "dequeue", False), "stack": ("push", "pop", True)}
 SESSIONS = (Sessions(), ReadYourWrites(), Pram(), Causal(), CausalConvergent(), Sequential(), Staleness(k_max=1))
 CHECKED = {
     "register": Case(Linearizability("cas-register"), register_events),
-    "set": Case(Structure("set"), structure_events(made_structures.FakeMembers)),
-    "mutex": Case(Structure("mutex"), structure_events(made_structures.FakeMutex)),
-    **{n: Case(Structure(n), structure_events(lambda n=n: made_structures.FakePool(*POOLS[n], 0.6))) for n in POOLS},
+    "set": Case(FastPathChecker("set"), structure_events(made_structures.FakeMembers)),
+    "mutex": Case(FastPathChecker("mutex"), structure_events(made_structures.FakeMutex)),
+    **{
+        n: Case(FastPathChecker(n), structure_events(lambda n=n: made_structures.FakePool(*POOLS[n], 0.6)))
+        for n in POOLS
+    },
     **{name: Case(checker, object_events(make, length)) for name, (checker, make, _, length, _) in CASES.items()},
     **{checker.info.name: Case(checker, session_events, Header(1, "register")) for checker in SESSIONS},
     **{name: Case(kind.checker, structure_events(kind.fake)) for name, kind in KINDS.items()},
@@ -119,11 +122,11 @@ def test_a_verdict_on_a_misread_table_is_refuted(name, seeds):
         history = History(case.header, case.events(seed))
         if not len(history.operations):
             continue
-        right = checked(history, case.checker, Budget(60))
+        right = run_checker(history, case.checker, Budget(60))
         for cell in ("value", "status", "time", "process", "key"):
             other = History(case.header, history.events)
             other.__dict__["operations"] = misread(history.operations, cell, Random(seed))
-            wrong = checked(other, case.checker, Budget(60))
+            wrong = run_checker(other, case.checker, Budget(60))
             if {right.answer, wrong.answer} == {"valid", "invalid"}:
                 refuted = bool(verify(history, wrong, case.checker))
                 outcomes[cell] += 1

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.checkers.availability import Availability
 from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull, TotalQueue
-from splitbrain.checkers.datatypes.checker import Structure
+from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
 from splitbrain.checkers.datatypes.final_set import FinalSet
@@ -43,7 +43,7 @@ FS = [
     "txn",
 ]
 CHECKERS = [
-    *(Structure(model) for model in FAST_PATHS),
+    *(FastPathChecker(model) for model in FAST_PATHS),
     Eventual(),
     *(FinalSet(), UniqueIds(), CounterBounds(), Bank(), LongFork(), Comments(), Availability(), LogPattern()),
     *(TotalQueue(), SetFull(), AppendOnly(), FencedLock(), LinearizableCounter()),
@@ -84,7 +84,7 @@ def test_sets_of_which_only_some_are_read_are_not_rechecked():
         events.append(Op(len(events), None, 0, "invoke", f, key, argument))
         events.append(Op(len(events), None, 0, "ok", f, key, result))
     history = History(Header(), events)
-    checker = Structure("set")
+    checker = FastPathChecker("set")
     verdict = checker.check(history, Budget(60))
     assert verdict.answer == "valid"
     reason = "not re-checked: some sets are read as a whole, and others element by element"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checkers.datatypes.checker import Structure
+from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history.reader import read_history
@@ -29,7 +29,7 @@ def check_all(corpus: Path) -> list[tuple[Path, str, bool, Verdict]]:
     results = []
     for path, model, expected in known_verdicts(corpus):
         history = read_history(path)
-        verdict = Structure(model).check(history, Budget(60))
+        verdict = FastPathChecker(model).check(history, Budget(60))
         assert verify(history, verdict) == [], path.name
         results.append((path, model, expected, verdict))
     return results

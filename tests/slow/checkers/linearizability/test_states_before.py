@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull
-from splitbrain.checkers.datatypes.checker import Structure
+from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.entering import CALLS, Entering
@@ -150,21 +150,30 @@ def members_of(state: Any) -> Any:
 
 CASES = {
     "queue": Case(
-        Structure("queue"), lambda: made.FakePool("enqueue", "dequeue", False, 0.5), oracle.queue, (), format_sequence
+        FastPathChecker("queue"),
+        lambda: made.FakePool("enqueue", "dequeue", False, 0.5),
+        oracle.queue,
+        (),
+        format_sequence,
     ),
     "stack": Case(
-        Structure("stack"), lambda: made.FakePool("push", "pop", True, 0.5), oracle.stack, (), format_sequence
+        FastPathChecker("stack"), lambda: made.FakePool("push", "pop", True, 0.5), oracle.stack, (), format_sequence
     ),
-    "set": Case(Structure("set"), made.FakeMembers, oracle.members, frozenset(), members_of),
-    "grow-set": Case(Structure("grow-set"), lambda: made.FakeGrowOnly("add"), oracle.grown, (), format_set),
-    "log": Case(Structure("log"), lambda: made.FakeGrowOnly("append"), oracle.grown),
-    "mutex": Case(Structure("mutex"), made.FakeMutex, oracle.mutex, False, ("free", "held").__getitem__),
+    "set": Case(FastPathChecker("set"), made.FakeMembers, oracle.members, frozenset(), members_of),
+    "grow-set": Case(FastPathChecker("grow-set"), lambda: made.FakeGrowOnly("add"), oracle.grown, (), format_set),
+    "log": Case(FastPathChecker("log"), lambda: made.FakeGrowOnly("append"), oracle.grown),
+    "mutex": Case(FastPathChecker("mutex"), made.FakeMutex, oracle.mutex, False, ("free", "held").__getitem__),
     "mutex held at first": Case(
-        Structure("mutex"), lambda: made.FakeMutex(held=True), oracle.mutex, True, ("free", "held").__getitem__, True
+        FastPathChecker("mutex"),
+        lambda: made.FakeMutex(held=True),
+        oracle.mutex,
+        True,
+        ("free", "held").__getitem__,
+        True,
     ),
-    "counter": Case(Structure("counter"), made.FakeCounter, oracle.counter, 0, str),
-    "counter from seven": Case(Structure("counter"), lambda: made.FakeCounter(1, 7), oracle.counter, 7, str, 7),
-    "counter that tells": Case(Structure("counter"), made.FakeReturningCounter, oracle.numbered, 0, str),
+    "counter": Case(FastPathChecker("counter"), made.FakeCounter, oracle.counter, 0, str),
+    "counter from seven": Case(FastPathChecker("counter"), lambda: made.FakeCounter(1, 7), oracle.counter, 7, str, 7),
+    "counter that tells": Case(FastPathChecker("counter"), made.FakeReturningCounter, oracle.numbered, 0, str),
     "the counter": Case(LinearizableCounter(), made.FakeReturningCounter, oracle.numbered, 0, str),
     "the fenced lock": Case(FencedLock(), made.FakeFencedLock, oracle.fenced, (None, -1), format_lock),
     "the log": Case(AppendOnly(), lambda: made.FakeGrowOnly("append"), oracle.grown),
