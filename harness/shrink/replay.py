@@ -115,15 +115,15 @@ def _render_trace(finished: FinishedRun, form: str) -> bytes:
     assert finished.history is not None and finished.recording is not None
     if form == "text":
         return _format_text_trace(finished, finished.recording).encode()
-    from splitbrain.reports.traces.chrome_trace import chrome_trace
+    from splitbrain.reports.traces.chrome_trace import build_chrome_trace
 
-    trace = chrome_trace(finished.history.events, finished.logs, finished.started_ns, finished.recording.events)
+    trace = build_chrome_trace(finished.history.events, finished.logs, finished.started_ns, finished.recording.events)
     return msgspec.json.encode(trace)
 
 
 def _format_text_trace(finished: FinishedRun, recording: Recording) -> str:
     """Format the listing of the run, then the logs of its nodes, then every event of the loop."""
-    from splitbrain.reports.traces.full_trace import lines
+    from splitbrain.reports.traces.full_trace import format_events
 
     began_s = finished.started_ns / 1e9
     smallest_anomaly = next(iter(finished.anomalies()), None)
@@ -131,5 +131,5 @@ def _format_text_trace(finished: FinishedRun, recording: Recording) -> str:
     for node, log in finished.logs.items():
         parts += [f"The log of {node}:\n", *log, ""]
     parts.append(f"Everything, on the nodes' clock, which showed {began_s:.6f} s when the history began:\n")
-    parts += lines(recording.events, recording.left_out)
+    parts += format_events(recording.events, recording.left_out)
     return "\n".join(parts) + "\n"

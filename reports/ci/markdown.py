@@ -45,7 +45,7 @@ _FAULTS_MAX: Final = 50
 _SPECIAL: Final = re.compile(r"""[\\`*_{}\[\]#+!|~@&<>"$]|:(?=\S)|^[-=]""")
 
 
-def escaped(text: str) -> str:
+def escape_markdown(text: str) -> str:
     """Escape text for Markdown and HTML, including table cells."""
     return _SPECIAL.sub(lambda match: f"&#{ord(match.group())};", text)
 
@@ -54,12 +54,12 @@ def render_markdown(result: Result, story: Story | None = None) -> str:
     """The whole summary, with the story first where there is one."""
     headline = story.headline if story else sanitize(result.headline, 600)
     parts = [
-        f"## {GLYPHS[result.outcome][0]} {format_outcome(result)} · {escaped(headline)}",
-        *([escaped(story.summary)] if story and story.summary else []),
-        escaped(sanitize(result.title, 120)),
-        escaped(" · ".join([*list_facts(result), describe_outcomes(result), summarize_faults(result)])),
-        *(f"> **Why:** {escaped(sanitize(text, 2000))}" for text in (result.reason,) if text),
-        *(f"> **Note:** {escaped(sanitize(text, 600))}" for text in (result.truncated, *result.notes) if text),
+        f"## {GLYPHS[result.outcome][0]} {format_outcome(result)} · {escape_markdown(headline)}",
+        *([escape_markdown(story.summary)] if story and story.summary else []),
+        escape_markdown(sanitize(result.title, 120)),
+        escape_markdown(" · ".join([*list_facts(result), describe_outcomes(result), summarize_faults(result)])),
+        *(f"> **Why:** {escape_markdown(sanitize(text, 2000))}" for text in (result.reason,) if text),
+        *(f"> **Note:** {escape_markdown(sanitize(text, 600))}" for text in (result.truncated, *result.notes) if text),
         *_render_anomalies(result, story),
         _render_checkers(result),
         *([_render_faults(result.faults)] if result.faults else []),
@@ -83,13 +83,13 @@ def _render_anomalies(result: Result, story: Story | None) -> Iterable[str]:
         yield _render_code(format_story(story, 100), "text")
     yield "### What went wrong"
     if story is not None:
-        yield "\n".join(f"- {escaped(_describe_group(group))}" for group in story.groups)
+        yield "\n".join(f"- {escape_markdown(_describe_group(group))}" for group in story.groups)
     lines: list[str] = []
     for finding in all_findings[:_ANOMALIES_MAX]:
         anomaly = finding.anomaly
-        key = f" key {escaped(format_name(anomaly.key))}:" if anomaly.key is not None else ""
-        guarantee = escaped(sanitize(anomaly.guarantee or finding.verdict.checker, 40))
-        lines.append(f"{len(lines) + 1}. **{guarantee}**{key} {escaped(sanitize(anomaly.sentence, 2000))}")
+        key = f" key {escape_markdown(format_name(anomaly.key))}:" if anomaly.key is not None else ""
+        guarantee = escape_markdown(sanitize(anomaly.guarantee or finding.verdict.checker, 40))
+        lines.append(f"{len(lines) + 1}. **{guarantee}**{key} {escape_markdown(sanitize(anomaly.sentence, 2000))}")
     yield "\n".join(lines)
     rest = sum(count_anomalies(verdict) for verdict in result.verdicts) - len(lines)
     if rest > 0:
@@ -136,7 +136,9 @@ def _render_coverage(result: Result) -> str:
         ("fault", "role", *PHASES), [(row.kind, row.role, *row.cells) for row in list_coverage_rows(result)]
     )
     gaps = [
-        f"- {escaped(line.kind)} never: {escaped(line.never)}" for line in list_coverage_lines(result) if line.never
+        f"- {escape_markdown(line.kind)} never: {escape_markdown(line.never)}"
+        for line in list_coverage_lines(result)
+        if line.never
     ]
     return _render_details(
         f"Coverage: {summarize_coverage(result)}", "\n\n".join(filter(None, (table, "\n".join(gaps))))
@@ -148,7 +150,7 @@ def _render_repeat(result: Result) -> str:
 
 
 def _render_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    lines = [head, ["---"] * len(head), *([escaped(cell) or " " for cell in row] for row in rows)]
+    lines = [head, ["---"] * len(head), *([escape_markdown(cell) or " " for cell in row] for row in rows)]
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 

@@ -8,7 +8,7 @@ from urllib.parse import quote
 from xml.etree import ElementTree
 
 from splitbrain.harness.archive.triage import STATES, URGENT, Triaged
-from splitbrain.reports.ci.markdown import escaped
+from splitbrain.reports.ci.markdown import escape_markdown
 from splitbrain.reports.night import DETAIL_MAX, SEEN, NightCombination, NightSummary, describe_place, format_frequency
 from splitbrain.reports.text import format_json, sanitize
 
@@ -17,13 +17,15 @@ _ROWS_MAX: Final = 200
 
 def render_night_markdown(summary: NightSummary) -> str:
     """The summary: what is new first, then every other finding, then how to look at it."""
-    lines = [f"## {escaped(summary.headline)}", "", escaped(summary.lead), ""]
+    lines = [f"## {escape_markdown(summary.headline)}", "", escape_markdown(summary.lead), ""]
     if summary.url:
         lines += [" · ".join(f"[{label}]({url})" for label, url in _link_overviews(summary)), ""]
     if summary.gaps:
         lines += ["**Not shown**", ""]
         for gap in summary.gaps[:_ROWS_MAX]:
-            lines.append(f"- {escaped(sanitize(gap.clause))}. {escaped(sanitize(gap.detail, DETAIL_MAX))}")
+            lines.append(
+                f"- {escape_markdown(sanitize(gap.clause))}. {escape_markdown(sanitize(gap.detail, DETAIL_MAX))}"
+            )
         lines.append("")
     rows = list(_rows(summary))
     if rows:
@@ -43,9 +45,9 @@ def _rows(summary: NightSummary) -> Iterator[tuple[str, ...]]:
             format_frequency(finding),
             finding.since,
         )
-        run = escaped(sanitize(finding.example.run))
+        run = escape_markdown(sanitize(finding.example.run))
         link = _link_run(summary, finding)
-        yield *map(escaped, cells), f"[{run}]({link})" if link else run
+        yield *map(escape_markdown, cells), f"[{run}]({link})" if link else run
 
 
 def _link(summary: NightSummary, page: str) -> str:

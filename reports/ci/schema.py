@@ -25,7 +25,7 @@ ADDRESS = "https://json-schema.org/draft/2020-12/schema"
 def verdict_schema() -> dict[str, Any]:
     """JSON Schema (draft 2020-12) of `Result.to_json`: the fields of `Result`, and the exit code."""
     codes = sorted({*EXIT_CODES.values(), INTERRUPTED_CODE})
-    schema = _schema_of(Result, "verdict.json")
+    schema = _build_schema(Result, "verdict.json")
     schema["properties"]["exit_code"] = {"enum": codes, "description": "What the command exits with."}
     schema["required"] = sorted(schema["properties"])  # all of them are always written
     return schema
@@ -33,10 +33,10 @@ def verdict_schema() -> dict[str, Any]:
 
 def story_schema() -> dict[str, Any]:
     """JSON Schema of `Story.to_json`. Fields that have their default value are left out of the file."""
-    return _schema_of(Story, "story.json")
+    return _build_schema(Story, "story.json")
 
 
-def _schema_of(kind: type, title: str) -> dict[str, Any]:
+def _build_schema(kind: type, title: str) -> dict[str, Any]:
     (_,), parts = msgspec.json.schema_components([kind], ref_template="#/$defs/{name}")
     for part in parts.values():
         _describe_properties(part)

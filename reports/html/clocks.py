@@ -37,7 +37,7 @@ class ClockRow:
     points: str
 
 
-def clocks_of(history: History, duration_ns: int) -> tuple[ClockRow, ...]:
+def plot_clocks(history: History, duration_ns: int) -> tuple[ClockRow, ...]:
     """Return a row for each node whose clock was measured."""
     by_node: dict[str, list[tuple[int, float]]] = {}
     for at_ns, node, offset_ms in _read_samples(history):

@@ -29,7 +29,7 @@ WEEK: Final = 7
 BAR = 10
 HEIGHT = 100
 """Width and height in the coordinates of the charts."""
-WORDS: Final[dict[str, str]] = {"valid": "Valid", **{state: state.capitalize() for state in STATES}}
+STATE_LABELS: Final[dict[str, str]] = {"valid": "Valid", **{state: state.capitalize() for state in STATES}}
 SIGNS: Final = {"new": "● ", "open": "○ ", "flaky": "◐ "}
 """In front of a cell's figure, so that its state does not depend on colour."""
 Combination = tuple[str, str]
@@ -57,27 +57,27 @@ def render_index(triage: Triage, *, store: str, token: str = "", summary: str = 
         nights=triage.nights,
         days=[format_night(night) for night in triage.nights],
         urgent=len(urgent),
-        needs=[describe(finding) for finding in urgent[:NEEDS_MAX]],
-        more=[describe(finding) for finding in urgent[NEEDS_MAX:]],
+        needs=[describe_finding(finding) for finding in urgent[:NEEDS_MAX]],
+        more=[describe_finding(finding) for finding in urgent[NEEDS_MAX:]],
         notes=list(_notes(triage)),
         violations=_draw_violations(table),
         outages=_draw_outages(triage),
-        states=[(state, WORDS[state], counts[state]) for state in (*STATES, "valid") if counts[state]],
+        states=[(state, STATE_LABELS[state], counts[state]) for state in (*STATES, "valid") if counts[state]],
         total=len(rows),
         faults=table.faults,
         grid=table.grid(),
         hidden=max(0, len(table.configurations) - GRID_ROWS),
         rows=rows[:FIRST_ROWS],
-        words=WORDS,
+        words=STATE_LABELS,
         store=store,
         token=token,
         summary=summary,
         older=sum(record.runs for record in triage.older),
-        data=_escaped({"rows": rows, "days": days, "words": WORDS}),
+        data=_escaped({"rows": rows, "days": days, "words": STATE_LABELS}),
     )
 
 
-def describe(finding: Triaged) -> dict[str, Any]:
+def describe_finding(finding: Triaged) -> dict[str, Any]:
     """A finding for a list: what, where, how often, since when, and the run that shows it."""
     share = f"{finding.failed} of {finding.runs} runs" if finding.anomaly else sanitize(finding.why, 200)
     if finding.state == "flaky":
@@ -90,12 +90,12 @@ def describe(finding: Triaged) -> dict[str, Any]:
         "word": finding.word.capitalize(),
         "headline": sanitize(finding.headline, 200),
         "where": sanitize(where, 600),
-        "link": address(finding.example),
+        "link": link_to_run(finding.example),
         "anomaly": finding.anomaly,
     }
 
 
-def address(record: Record) -> str:
+def link_to_run(record: Record) -> str:
     """The link to the run's page, relative to the store; "" once it was removed.
 
     A store may come from someone else. Quoting keeps a folder named `javascript:…` from becoming a scheme.
@@ -175,7 +175,7 @@ class _RunGrid:
             "state": self.state(records),
             "text": sanitize(worst.headline, 200),
             "runs": [
-                [_name(record), _sign(record), address(record)]
+                [_name(record), _sign(record), link_to_run(record)]
                 for record in sorted(records, key=lambda one: not one.findings)
             ],
             "out": round(max(outages), 2) if outages else None,

@@ -10,7 +10,7 @@ from markupsafe import Markup
 
 from splitbrain.harness.archive.triage import STATES, Triaged, likely_share
 from splitbrain.reports.ci.night import render_night_markdown
-from splitbrain.reports.html.index_page import WORDS, address, describe, format_night
+from splitbrain.reports.html.index_page import STATE_LABELS, describe_finding, format_night, link_to_run
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, group, share
@@ -24,7 +24,7 @@ def render_night(summary: NightSummary) -> bytes:
     files = ["--store", summary.store, "--known", summary.known]
     findings = [
         {
-            **describe(finding),
+            **describe_finding(finding),
             "interval": _draw_interval(finding.failed, finding.runs) if finding.anomaly else "",
             "story": summary.stories.get(finding.example.run),
             "compare": _format_comparison(summary.store, finding),
@@ -51,7 +51,7 @@ def render_night(summary: NightSummary) -> bytes:
         others=[finding for finding in findings if finding["state"] != "new"],
         combinations=[_combination(one) for one in summary.combinations()],
         markdown=render_night_markdown(summary),
-        words=WORDS,
+        words=STATE_LABELS,
     )
 
 
@@ -80,7 +80,7 @@ def _combination(combination: NightCombination) -> dict[str, Any]:
         "runs": runs,
         "interval": _draw_interval(combination.failed, runs) if runs else "",
         "out": f"{max(outages):.2f} s" if outages else "",
-        "link": address(next((one for one in combination.records if one.findings), combination.records[0])),
+        "link": link_to_run(next((one for one in combination.records if one.findings), combination.records[0])),
     }
 
 

@@ -52,7 +52,7 @@ def pack_operations(blobs: Blobs, history: History, marked: Iterable[int]) -> di
         What the page has to know to unpack and to describe them.
     """
     operations = history.operations
-    rows = rows_kept(operations, marked, ROWS_MAX)
+    rows = select_rows(operations, marked, ROWS_MAX)
     timed = has_times(operations)
     start, took = measure_times(operations, timed)
     if len(rows) and timed and (np.diff(start[rows]) < 0).any():  # the browser searches by time
@@ -73,7 +73,7 @@ def pack_operations(blobs: Blobs, history: History, marked: Iterable[int]) -> di
     return {"rows": len(rows), "total": len(operations), "timed": timed, "kept": kept, "value_limit": limit, **facts}
 
 
-def rows_kept(operations: Operations, marked: Iterable[int], limit: int) -> NDArray[np.int64]:
+def select_rows(operations: Operations, marked: Iterable[int], limit: int) -> NDArray[np.int64]:
     """Select up to `limit` rows of `operations`: `marked` invocations, their neighbours, failures, then successes."""
     if len(operations) <= limit:
         return np.arange(len(operations))

@@ -31,7 +31,7 @@ _MODELS: Final = {"list": "log", "lock": "fenced-lock"}
 """The model for each header name that denotes a suite of checkers."""
 
 
-def orders_of(history: History, broken: Collection[Any], *, undecided: bool = False) -> list[ObjectOrder]:
+def find_orders(history: History, broken: Collection[Any], *, undecided: bool = False) -> list[ObjectOrder]:
     """Order as many objects as the limits allow.
 
     Args:

@@ -22,11 +22,11 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.result import FaultProof, Result
 from splitbrain.harness.history.verdict import Outcome, Verdict
 from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.reports.html.clocks import clocks_of
+from splitbrain.reports.html.clocks import plot_clocks
 from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, draw_levels
 from splitbrain.reports.html.messages import NetworkMessage, pack_messages
 from splitbrain.reports.html.operations import pack_operations
-from splitbrain.reports.html.orders import orders_of, pack_orders
+from splitbrain.reports.html.orders import find_orders, pack_orders
 from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import bundle_scripts, content_policy, load_template, read_assets
@@ -169,7 +169,7 @@ def render_html(content: Content) -> str:
         faults_total=len(result.faults),
         fault_summary=summarize_faults(result),
         figure_names=FIGURES,
-        clocks=clocks_of(history, result.duration_ns) if history else (),
+        clocks=plot_clocks(history, result.duration_ns) if history else (),
         checkers=[_describe_checker(verdict) for verdict in sort_worst_first(result.verdicts)],
         plan=list_settings(result),
         filters=FILTERS,
@@ -394,7 +394,7 @@ def _build_script_data(content: Content, all_findings: Sequence[NumberedAnomaly]
     facts = pack_operations(blobs, history, marked)
     broken = [finding.anomaly.key for finding in all_findings if finding.verdict.answer == "invalid"]
     undecided = any(verdict.answer == "unknown" for verdict in result.verdicts)
-    pack_orders(blobs, orders_of(history, broken, undecided=undecided))
+    pack_orders(blobs, find_orders(history, broken, undecided=undecided))
     events = _fault_events(history, result) if has_times(history.operations) else {}
     lines = [line for pair in events.values() for line in pair]
     _pack_logs(blobs, sorted([*content.logs, *lines], key=lambda line: line.time_ns))

@@ -24,7 +24,7 @@ NODES: Final = 2
 FAULTS: Final = 3
 
 
-def chrome_trace(
+def build_chrome_trace(
     events: Sequence[Op],
     logs: Mapping[str, Sequence[str]],
     started_ns: int,
@@ -44,7 +44,7 @@ def chrome_trace(
         for pid, name in tracks.items()
     ]
     entries = [*_operation_slices(events, started_ns), *_fault_slices(events, started_ns), *_log_instants(logs)]
-    return {"traceEvents": [*metadata, *entries, *full_trace.chrome_events(happened)]}
+    return {"traceEvents": [*metadata, *entries, *full_trace.list_chrome_events(happened)]}
 
 
 def _operation_slices(events: Sequence[Op], started_ns: int) -> Iterator[dict[str, Any]]:

@@ -27,7 +27,7 @@ NAMES: Final = {1: "sent", 2: "received", 3: "disk", 4: "timers and tasks", 5: "
 SLICE_US: Final = 1.0
 
 
-def lines(events: Sequence[RecordedEvent], left_out: int = 0) -> Iterator[str]:
+def format_events(events: Sequence[RecordedEvent], left_out: int = 0) -> Iterator[str]:
     """Yield a line for each event, and a last one if events were left out."""
     for event in events:
         number = f"  #{event.message}" if event.message else ""
@@ -37,7 +37,7 @@ def lines(events: Sequence[RecordedEvent], left_out: int = 0) -> Iterator[str]:
         yield f"{left_out} more events were left out."
 
 
-def chrome_events(events: Sequence[RecordedEvent]) -> Iterator[dict[str, Any]]:
+def list_chrome_events(events: Sequence[RecordedEvent]) -> Iterator[dict[str, Any]]:
     """Yield Chrome trace events, timed in microseconds on the loop's clock."""
     pids = {node: pid for pid, node in enumerate(sorted({event.node for event in events}), FIRST_PID)}
     for node, pid in pids.items():

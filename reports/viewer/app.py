@@ -160,7 +160,7 @@ class RunScreen(TabScreen):
         self._operations = tabs.list_operations(run)
         self._tabs = {
             "Story": tabs.list_story(run),
-            "Findings": tabs.list_findings(run),
+            "Findings": tabs.list_findings_tab(run),
             "Operations": self._operations,
             "Timeline": self._operations,
             "Logs": tabs.list_logs(run),

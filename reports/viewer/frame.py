@@ -27,7 +27,7 @@ bind: Final = partial(Binding, priority=True)
 in one burst, as over SSH, the text of a filter would reach the screen before the `/` has opened the box."""
 
 
-class Lines(Widget):
+class VisibleLines(Widget):
     """The visible lines of a tab. Textual's own tables hold every row, which is too slow for a long history."""
 
     def __init__(self, frame: TabScreen) -> None:
@@ -93,7 +93,7 @@ class TabScreen(Screen[None]):
     TabScreen #title { background: $foreground; color: $background; text-style: bold }
     TabScreen #picture { text-wrap: nowrap; text-overflow: clip }
     TabScreen #body { height: 1fr; border-top: solid $foreground 30% }
-    TabScreen Lines { height: 1fr; width: 1fr; text-wrap: nowrap }
+    TabScreen VisibleLines { height: 1fr; width: 1fr; text-wrap: nowrap }
     TabScreen #details { height: 5; padding: 0 1; border-top: solid $foreground 30% }
     TabScreen.wide #body { layout: horizontal }
     TabScreen.wide #details { height: 1fr; width: 35%; border-top: none; border-left: solid $foreground 30% }
@@ -119,7 +119,7 @@ class TabScreen(Screen[None]):
 
     def compose(self) -> ComposeResult:
         yield from (Static(id=name) for name in ("title", "tabs", "picture"))
-        yield Container(Lines(self), Static(id="details"), id="body")
+        yield Container(VisibleLines(self), Static(id="details"), id="body")
         yield from (Static(id=name) for name in ("status", "keys"))
 
     def on_resize(self) -> None:
@@ -143,14 +143,14 @@ class TabScreen(Screen[None]):
         hidden = f"   {sanitize(tab.filter)} hides {format_number(tab.total - len(tab.kept))}" if tab.filter else ""
         self.fill("status", Text.assemble((place, "dim"), hidden))
         self.fill("details", format_details(tab.current))
-        self.query_one(Lines).refresh()
+        self.query_one(VisibleLines).refresh()
 
     def action_move(self, step: int) -> None:
         self.tab.move(self.tab.cursor + step)
         self.redraw()
 
     def action_page(self, direction: int) -> None:
-        self.action_move(direction * max(1, self.query_one(Lines).size.height - 1))
+        self.action_move(direction * max(1, self.query_one(VisibleLines).size.height - 1))
 
     def action_end(self, direction: int) -> None:
         self.action_move(direction * self.tab.total)

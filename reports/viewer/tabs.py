@@ -175,7 +175,7 @@ def list_story(run: LoadedRun) -> Tab:
     return tab
 
 
-def list_findings(run: LoadedRun) -> Tab:
+def list_findings_tab(run: LoadedRun) -> Tab:
     """Each kind of anomaly with its stored examples, then what each checker says."""
     examples: dict[str, list[Item]] = {}
     for number, example in enumerate(run.examples, 1):

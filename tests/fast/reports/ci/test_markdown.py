@@ -7,7 +7,7 @@ import re
 from hypothesis import given
 from hypothesis import strategies as st
 
-from splitbrain.reports.ci.markdown import escaped, render_markdown
+from splitbrain.reports.ci.markdown import escape_markdown, render_markdown
 from splitbrain.reports.story import StorySources, build_story
 from tests.support.made_runs import FAULTS, Anomaly, Verdict, result_of, stale_anomaly, stale_history
 
@@ -59,7 +59,7 @@ def test_the_worst_run_stays_small() -> None:
 
 @given(st.text(st.characters(categories=("L", "P", "S", "N")), max_size=40))
 def test_escaped_text_has_no_markup(text: str) -> None:
-    safe = escaped(text)
+    safe = escape_markdown(text)
     bare = re.sub(r"&#\d+;", "", safe)
     assert not re.search(r"[\\`*_{}\[\]#+!|~@&<>$\"]", bare)
     assert re.sub(r"&#(\d+);", lambda match: chr(int(match[1])), safe) == text

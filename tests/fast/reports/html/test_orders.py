@@ -9,7 +9,7 @@ import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from splitbrain.reports.html.orders import orders_of
+from splitbrain.reports.html.orders import find_orders
 from tests.support.made_runs import MS, Header, History, Op, in_order, stale_history
 
 Call = tuple[str, Any, int, int]
@@ -29,7 +29,7 @@ def test_an_answer_that_no_order_allows_is_named_with_what_was_possible() -> Non
     history = history_of(
         [("write", 3, 0, 1), ("write", 5, 2, 9), ("read", 5, 3, 4), ("read", 3, 5, 6), ("read", 5, 10, 11)]
     )
-    [(order, _)] = orders_of(history, ["k"])
+    [(order, _)] = find_orders(history, ["k"])
     assert [(placed.invoke, placed.state, placed.possible) for placed in order] == [
         (0, "3", ""),
         (2, "5", ""),
@@ -40,7 +40,7 @@ def test_an_answer_that_no_order_allows_is_named_with_what_was_possible() -> Non
 
 
 def test_the_page_never_contradicts_the_checkers() -> None:
-    assert orders_of(stale_history(), []) == [], "they say that this object is fine, so no order is shown"
+    assert find_orders(stale_history(), []) == [], "they say that this object is fine, so no order is shown"
 
 
 @settings(max_examples=80, deadline=None)
@@ -59,7 +59,7 @@ def test_an_order_of_a_linearizable_history_respects_time_and_answers(drawn: lis
         state = value if f == "write" else state
         calls.append((f, state, 10 * at + 50 - 10 * before, 10 * at + 51 + 10 * after))
     history = history_of(calls)
-    [(order, _)] = orders_of(history, [])
+    [(order, _)] = find_orders(history, [])
     operations = history.operations
     assert not any(placed.possible for placed in order)
     rows = [int(operations.invoke.searchsorted(placed.invoke)) for placed in order]
@@ -104,7 +104,7 @@ def longest_by_brute_force(calls: Sequence[Call], history: History) -> dict[int,
 def test_the_longest_partial_linearization_of_each_operation_is_kept(drawn: list[tuple[str, int, int, int]]) -> None:
     calls = [(f, value, start, start + length) for f, value, start, length in drawn]
     history = history_of(calls)
-    [(order, partials)] = orders_of(history, ["k"])
+    [(order, partials)] = find_orders(history, ["k"])
     impossible = [place for place, placed in enumerate(order) if placed.possible]
     if not impossible:
         assert partials == []

@@ -1,7 +1,7 @@
 from itertools import pairwise
 
 from splitbrain.harness.environments.simulation.recording import RecordedEvent
-from splitbrain.reports.traces.full_trace import chrome_events, lines
+from splitbrain.reports.traces.full_trace import format_events, list_chrome_events
 
 EVENTS = [
     RecordedEvent(1_000, "n1", "send", "data", "n2", 7, 1),
@@ -15,7 +15,7 @@ EVENTS = [
 
 
 def test_each_event_is_a_line():
-    trace = list(lines(EVENTS, 3))
+    trace = list(format_events(EVENTS, 3))
     assert trace[0] == "0.000001 s  n1       send     data to n2, 7 bytes  #1"
     assert trace[4] == "0.000002 s  n2       deliver  data from n1, 7 bytes  #1  ·7,hello"
     assert trace[5] == "0.000002 s  n2       disk     append log, 12 bytes"
@@ -23,12 +23,12 @@ def test_each_event_is_a_line():
 
 
 def test_an_arrow_leads_from_where_a_message_was_sent_to_where_it_arrived():
-    flows = [(event["ph"], event["id"], event["ts"]) for event in chrome_events(EVENTS) if event["ph"] in "sf"]
+    flows = [(event["ph"], event["id"], event["ts"]) for event in list_chrome_events(EVENTS) if event["ph"] in "sf"]
     assert flows == [("s", 1, 1.0), ("s", 3, 1.3), ("f", 1, 2.0), ("f", 3, 9.0)]
 
 
 def test_each_arrow_begins_and_ends_in_a_slice():
-    trace = list(chrome_events(EVENTS))
+    trace = list(list_chrome_events(EVENTS))
     for flow in (event for event in trace if event["ph"] in "sf"):
         assert any(
             event["ph"] == "X"
@@ -42,7 +42,7 @@ def test_each_arrow_begins_and_ends_in_a_slice():
 
 def test_slices_of_a_thread_do_not_overlap_unless_they_are_equal():
     threads = {}
-    for event in chrome_events(EVENTS):
+    for event in list_chrome_events(EVENTS):
         if event["ph"] == "X":
             threads.setdefault((event["pid"], event["tid"]), []).append((event["ts"], event["dur"]))
     assert len(threads) == 3

@@ -19,7 +19,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from splitbrain.harness.history.operations import OK
-from splitbrain.reports.html.operations import BINS, RUNNING, SLICES, pack_operations, rows_kept
+from splitbrain.reports.html.operations import BINS, RUNNING, SLICES, pack_operations, select_rows
 from splitbrain.reports.html.packing import Blobs
 from tests.support.made_runs import MS, Header, History, Op, busy_history, in_order, stale_history
 
@@ -209,7 +209,7 @@ def test_control_characters_are_escaped() -> None:
 
 
 def kept_of(history: History, marked: list[int], limit: int) -> tuple[set[int], Any]:
-    return set(rows_kept(history.operations, marked, limit).tolist()), history.operations
+    return set(select_rows(history.operations, marked, limit).tolist()), history.operations
 
 
 def test_sampling_keeps_anomalies_and_failures() -> None:
