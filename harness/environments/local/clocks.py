@@ -65,10 +65,10 @@ class LocalClocks:
     def __init__(self, nodes: Mapping[str, LocalNode], code: bytes) -> None:
         self._nodes = nodes
         self._code = code
-        self._settings = {node: dict.fromkeys(process_clocks.NAMES, 0) for node in nodes}
+        self._settings = {node: dict.fromkeys(process_clocks.SETTING_NAMES, 0) for node in nodes}
 
     async def offset_ns(self, node: str) -> int:
-        read = partial(process_clocks.offset_ns, self._settings[node], "wall", self._nodes[node].list_processes)
+        read = partial(process_clocks.measure_offset_ns, self._settings[node], "wall", self._nodes[node].list_processes)
         try:
             return await asyncio.to_thread(read)
         except (process_clocks.ClockError, OSError) as error:
@@ -86,7 +86,7 @@ class LocalClocks:
     async def follow_new_processes(self) -> None:
         """Give a node's wrong clock to each process that starts there, until cancelled."""
         while True:
-            await asyncio.sleep(process_clocks.LOOK_EVERY_S)
+            await asyncio.sleep(process_clocks.POLL_S)
             for node in self._nodes:
                 if process_clocks.is_wrong(self._settings[node]):
                     with suppress(InfrastructureError):  # a failure shows when the clock is read back
@@ -94,7 +94,9 @@ class LocalClocks:
 
     async def _change(self, node: str, verb: str, value: int) -> None:
         settings = self._settings[node]
-        self._settings[node] = process_clocks.changed(settings, verb, value, clock.wall_ns(), clock.monotonic_ns())
+        self._settings[node] = process_clocks.change_settings(
+            settings, verb, value, clock.wall_ns(), clock.monotonic_ns()
+        )
         await self._apply(node, to_new=False)
 
     async def _apply(self, name: str, *, to_new: bool) -> None:

@@ -1,19 +1,19 @@
-"""Our container on every node: SSH, the packet filter, and the programs that make and prove faults there.
+"""Our container on every node: SSH, the packet filter, and the programs that inject and prove faults there.
 
     Dockerfile          the layers on the base image
-    entrypoint.sh       what the container runs: makes its host key and the chain for cuts, and waits for SSH
+    entrypoint.sh       what the container runs: creates the host key and the chains for faults, and runs sshd
     probe_listener.py   notes which probes reached the node
     connect.py          tries connections to the product's ports
     link_queue.py       holds, delays, drops, duplicates and corrupts packets from peers
     process_clocks.py, vdso.*    give the server's processes their own clocks
     faketime_clocks.py, preload.c    shift their clocks with libfaketime, on other processors
-    sync_faults.py      an fsync that fails or lies
+    sync_faults.py      makes fsync fail, or do nothing
     file_calls.py       counts the server's file calls, and holds it at a crash point
     disk_tool.py        tests the disk, finds the files that the server uses, and damages them
-    capture.py          writes packets into a file
-    sshd.conf           SSH with one key and nothing else
+    capture.py          records packets in a pcap file
+    sshd.conf           allows only logins with the run's key
 
-The files are sent to the engine as they are. The paths below are what the environment relies on.
+The files are sent to the engine as they are. The environment relies on the paths and commands below.
 """
 
 from __future__ import annotations

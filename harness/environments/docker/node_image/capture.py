@@ -15,36 +15,46 @@ import sys
 import time  # noqa: TID251 - runs on a node, where there is no harness
 from pathlib import Path
 
-EVERYTHING = 3
+ETH_P_ALL = 3
 LINK_ETHERNET = 1
 SNAP_BYTES = 256
 SSH_PORT = 22
 HEADER = struct.pack("=IHHiIII", 0xA1B2C3D4, 2, 4, 0, 0, SNAP_BYTES, LINK_ETHERNET)
+"""The header of a pcap file: magic number, version 2.4, two unused fields, the snap length and the link type."""
+ETHERNET_HEADER_BYTES = 14
+IP_HEADER_BYTES_MIN = 20
+ETHERTYPE_IPV4 = b"\x08\x00"
 
 
-def record(packet: bytes, size: int, now_ns: int) -> bytes:
+def encode_record(packet: bytes, size: int, now_ns: int) -> bytes:
     """Encode a pcap record for a `packet` that had `size` bytes and arrived at `now_ns` (Unix time)."""
     kept = packet[:SNAP_BYTES]
-    return struct.pack("=IIII", now_ns // 10**9, now_ns % 10**9 // 1000, len(kept), size) + kept
+    seconds, microseconds = divmod(now_ns // 1000, 1_000_000)
+    return struct.pack("=IIII", seconds, microseconds, len(kept), size) + kept
 
 
-def is_control(packet: bytes) -> bool:
+def is_ssh(packet: bytes) -> bool:
     """Whether an Ethernet frame holds a TCP segment to or from the SSH port."""
-    # Bytes 12-13 are the EtherType (IPv4), byte 23 is the IP protocol (6 = TCP), and byte 14 has the IP header length.
-    if packet[12:14] != b"\x08\x00" or len(packet) < 34 or packet[23] != 6:
+    ethertype = packet[12:14]
+    ip_packet = packet[ETHERNET_HEADER_BYTES:]
+    if ethertype != ETHERTYPE_IPV4 or len(ip_packet) < IP_HEADER_BYTES_MIN:
         return False
-    tcp = 14 + (packet[14] & 15) * 4
-    return SSH_PORT in struct.unpack("!HH", packet[tcp : tcp + 4].ljust(4, b"\x00"))
+    protocol = ip_packet[9]
+    if protocol != socket.IPPROTO_TCP:
+        return False
+    tcp_start = (ip_packet[0] & 0x0F) * 4  # the length of the IP header, in 32-bit words
+    ports = ip_packet[tcp_start : tcp_start + 4].ljust(4, b"\x00")
+    return SSH_PORT in struct.unpack("!HH", ports)
 
 
-def main(path: Path, most: int) -> None:
-    """Capture until the process is killed or the file has `most` bytes."""
-    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(EVERYTHING)) as wire, path.open("wb") as file:
+def main(path: Path, max_bytes: int) -> None:
+    """Capture until the process is killed or the file has `max_bytes` bytes."""
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL)) as wire, path.open("wb") as file:
         file.write(HEADER)
-        while file.tell() < most:
+        while file.tell() < max_bytes:
             packet = wire.recv(1 << 16)
-            if not is_control(packet):
-                file.write(record(packet, len(packet), time.time_ns()))
+            if not is_ssh(packet):
+                file.write(encode_record(packet, len(packet), time.time_ns()))
                 file.flush()
 
 

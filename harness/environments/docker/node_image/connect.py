@@ -23,11 +23,14 @@ def connect(targets: Sequence[tuple[str, int]], wait_s: float) -> list[str]:
     answers = ["silent"] * len(targets)
     waiting: dict[int, tuple[int, socket.socket]] = {}
     for number, (host, port) in enumerate(targets):
-        attempt = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_STREAM)
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        attempt = socket.socket(family, socket.SOCK_STREAM)
         attempt.setblocking(False)
         if attempt.connect_ex((host, port)) in REFUSED:
             answers[number] = "refused"
         waiting[attempt.fileno()] = number, attempt
+
+    # A socket becomes writable when its attempt has ended, and SO_ERROR then says how.
     deadline_s = time.monotonic() + wait_s
     poll = select.poll()
     for descriptor in waiting:
@@ -37,13 +40,15 @@ def connect(targets: Sequence[tuple[str, int]], wait_s: float) -> list[str]:
             poll.unregister(descriptor)
             number, attempt = waiting.pop(descriptor)
             error = attempt.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-            if answers[number] == "silent" and (error == 0 or error in REFUSED):
-                answers[number] = "refused" if error else "open"
+            if error in REFUSED:
+                answers[number] = "refused"
+            elif error == 0 and answers[number] == "silent":
+                answers[number] = "open"
             attempt.close()
     return answers
 
 
 if __name__ == "__main__":
-    words = sys.argv[2:]
+    seconds, *words = sys.argv[1:]
     pairs = [(host, int(port)) for host, port in zip(words[::2], words[1::2], strict=True)]
-    sys.stdout.write(" ".join(connect(pairs, float(sys.argv[1]))) + "\n")
+    sys.stdout.write(" ".join(connect(pairs, float(seconds))) + "\n")

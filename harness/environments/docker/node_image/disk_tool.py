@@ -31,26 +31,26 @@ BLOCK_BYTES = 1 << 20
 
 def probe(folder: Path, wait_ms: int) -> dict[str, Any]:
     """Try a write in a child process, and return its result and duration; "hangs" after `wait_ms`."""
-    reading, writing = os.pipe()
-    began = time.monotonic_ns()
+    read_end, write_end = os.pipe()
+    started_ns = time.monotonic_ns()
     if os.fork() == 0:
         for descriptor in (0, 1, 2):
             os.dup2(os.open("/dev/null", os.O_RDWR), descriptor)
-        os.write(writing, write(folder / PROBE).encode())
+        os.write(write_end, try_write(folder / PROBE).encode())
         os._exit(0)
-    os.close(writing)
-    os.set_blocking(reading, False)
+    os.close(write_end)
+    os.set_blocking(read_end, False)
     answer = b""
-    while not answer and time.monotonic_ns() - began < wait_ms * 1_000_000:
+    while not answer and time.monotonic_ns() - started_ns < wait_ms * 1_000_000:
         time.sleep(0.001)
         try:
-            answer = os.read(reading, 1000)
+            answer = os.read(read_end, 1000)
         except BlockingIOError:
             continue
-    return {"answer": answer.decode() or "hangs", "ms": (time.monotonic_ns() - began) / 1e6}
+    return {"answer": answer.decode() or "hangs", "ms": (time.monotonic_ns() - started_ns) / 1e6}
 
 
-def write(path: Path) -> str:
+def try_write(path: Path) -> str:
     """Write, sync and remove a file. Returns "written" or the error text."""
     try:
         with path.open("wb") as file:
@@ -128,25 +128,33 @@ def damage(folder: Path, pattern: str, kind: str, amount: int, seed: int) -> dic
     size = find_written_size(path) or path.stat().st_size
     report: dict[str, Any] = {"file": path.relative_to(folder).as_posix(), "size": size}
     if kind == "truncate":
-        os.truncate(path, max(0, size - amount))
-        return report | {"places": [max(0, size - amount)]}
+        new_size = max(0, size - amount)
+        os.truncate(path, new_size)
+        return report | {"places": [new_size]}
     offsets = sorted(generator.sample(range(size), min(amount, size)))
     with path.open("r+b") as file:
         for offset in offsets:
             file.seek(offset)
             (byte,) = file.read(1)
             file.seek(offset)
-            file.write(bytes([byte ^ 1 << generator.randrange(8)]))
+            bit = 1 << generator.randrange(8)
+            file.write(bytes([byte ^ bit]))
         os.fsync(file.fileno())
     return report | {"places": offsets}
 
 
-if __name__ == "__main__":
-    verb, where, *rest = sys.argv[1:]
+def main(verb: str, folder: str, *arguments: str) -> dict[str, Any]:
+    """Run one of the commands in the module docstring, and return what to print."""
     if verb == "probe":
-        result = probe(Path(where), int(rest[0]))
-    elif verb == "used":
-        result = {"files": find_used(Path(where), int(rest[0]), [int(pid) for pid in rest[1:]])}
-    else:
-        result = damage(Path(where), rest[0], verb, int(rest[1]), int(rest[2]))
+        (wait_ms,) = arguments
+        return probe(Path(folder), int(wait_ms))
+    if verb == "used":
+        since_ns, *pids = arguments
+        return {"files": find_used(Path(folder), int(since_ns), [int(pid) for pid in pids])}
+    pattern, amount, seed = arguments
+    return damage(Path(folder), pattern, verb, int(amount), int(seed))
+
+
+if __name__ == "__main__":
+    result = main(*sys.argv[1:])
     sys.stdout.write(json.dumps(result) + "\n")

@@ -1,5 +1,6 @@
 #!/bin/sh
-# What our container on a node runs, under Docker's init: it makes the node reachable and breakable, and waits for SSH.
+# The main program of our container on a node, run by Docker's init. It creates the iptables chains for faults, starts
+# the probe listener, and then becomes sshd.
 # The product has a container of its own, which joins this one's network and processes.
 # Takes SPLITBRAIN_AUTHORIZED_KEY, SPLITBRAIN_CHAIN and SPLITBRAIN_PROBE_PORT from the environment.
 set -eu
@@ -8,7 +9,7 @@ chmod 700 /root/.ssh
 printf '%s\n' "$SPLITBRAIN_AUTHORIZED_KEY" >/root/.ssh/authorized_keys
 iptables -w 5 -N "$SPLITBRAIN_CHAIN"
 iptables -w 5 -I INPUT -j "$SPLITBRAIN_CHAIN"
-# Where the kernel has no IPv6, nothing can come that way.
+# This fails on a kernel without IPv6, which needs no such chain.
 { ip6tables -w 5 -N "$SPLITBRAIN_CHAIN" && ip6tables -w 5 -I INPUT -j "$SPLITBRAIN_CHAIN"; } 2>/dev/null || true
 iptables -w 5 -t raw -N "$SPLITBRAIN_CHAIN"
 iptables -w 5 -t raw -I PREROUTING -j "$SPLITBRAIN_CHAIN"

@@ -5,7 +5,8 @@
     python3 faketime_clocks.py check PID...              prints why libfaketime cannot reach one of them, if it cannot
 
 The server starts with preload.c (`build_environment`), which hands its readings of the wall clock to libfaketime. That
-looks the offset up in FILE at every call. preload.c also adds a thread, the witness, that says what time it is there.
+library looks the offset up in FILE at every call. preload.c also adds a thread, the witness, which measures the offset
+inside the process when it gets a signal, and reports it in its name.
 
 Limits: a program that does not ask the C library for the time keeps the right one. Clocks jump, but do not drift. The
 `local` environment imports this module.
@@ -30,8 +31,8 @@ ANSWER = re.compile(r"sb(\?|[+-]\d+)\n")
 GO_MARK = b"\xff Go buildinf:"
 """Go's linker writes this into every program, also into a stripped one."""
 MILLISECOND_NS = 1_000_000
-CLOSE_NS = 10_000_000
-LOOK_EVERY_S = 0.02
+TOLERANCE_NS = 10_000_000
+POLL_S = 0.02
 WAIT_S = 5.0
 LOADING_S = 1.0
 """How long a new process may take to load its libraries."""
@@ -68,25 +69,27 @@ def measure_offset_ns(file: Path, pids: Sequence[int]) -> int:
     Raises:
         FaketimeError: There are processes, but none answers.
     """
-    wanted = int(file.read_text().partition("e")[0])
+    wanted = int(file.read_text().partition("e")[0])  # "-250000000e-9"
     deadline_s = time.monotonic() + WAIT_S
     while True:
-        for pid, thread in find_witnesses(pids):
+        for pid, thread in read_answers(pids):
             ctypes.CDLL(None).tgkill(pid, thread, signal.SIGRTMAX - 3)  # QUESTION of preload.c
-        time.sleep(LOOK_EVERY_S)
-        answers = list(find_witnesses(pids).values())
+        time.sleep(POLL_S)
+        answers = list(read_answers(pids).values())
         if not answers and not any(map(is_alive, pids)):
             return wanted
         offsets = [int(answer) * MILLISECOND_NS for answer in answers if answer != "?"]
-        farthest = max(offsets, key=lambda offset: abs(offset - wanted), default=None)
         is_late = time.monotonic() > deadline_s
-        if farthest is not None and (is_late or ("?" not in answers and abs(farthest - wanted) < CLOSE_NS)):
-            return farthest
-        if is_late:
+        if offsets:
+            farthest = max(offsets, key=lambda offset: abs(offset - wanted))
+            is_confirmed = "?" not in answers and abs(farthest - wanted) < TOLERANCE_NS
+            if is_confirmed or is_late:
+                return farthest
+        elif is_late:
             raise FaketimeError("none of its processes says what time it is")
 
 
-def find_witnesses(pids: Sequence[int]) -> dict[tuple[int, int], str]:
+def read_answers(pids: Sequence[int]) -> dict[tuple[int, int], str]:
     """The last answer of each witness, by pid and thread id. A forked process has none, but reads the same file."""
     answers = {}
     for pid in pids:
@@ -104,7 +107,7 @@ def is_alive(pid: int) -> bool:
 
 
 def read_maps(pid: int) -> str:
-    """The list of what a process has in its memory; "" if it has ended."""
+    """The memory mappings of a process; "" if it has ended."""
     try:
         return (PROC / str(pid) / "maps").read_text(errors="replace")
     except (FileNotFoundError, ProcessLookupError):
@@ -134,21 +137,23 @@ def is_go_program(program: Path) -> bool:
 
 def has_library(pid: int) -> bool:
     """Whether the process has loaded libfaketime, or has ended."""
-    for _ in range(round(LOADING_S / LOOK_EVERY_S)):
+    for _ in range(round(LOADING_S / POLL_S)):
         maps = read_maps(pid)
         if not maps or LIBRARY in maps:
             return True
-        time.sleep(LOOK_EVERY_S)
+        time.sleep(POLL_S)
     return False
 
 
 def main(verb: str, arguments: Sequence[str]) -> None:
     """Carry out one command."""
     if verb == "offset":
-        write_offset(Path(arguments[0]), int(arguments[1]))
+        file, offset_ns = arguments
+        write_offset(Path(file), int(offset_ns))
     elif verb == "show":
-        pids = [int(pid) for pid in arguments[1:]]
-        sys.stdout.write(f"{measure_offset_ns(Path(arguments[0]), pids)}\n")
+        file, *pids = arguments
+        measured_ns = measure_offset_ns(Path(file), [int(pid) for pid in pids])
+        sys.stdout.write(f"{measured_ns}\n")
     else:
         sys.stdout.write(why_unreachable([int(pid) for pid in arguments]))
 

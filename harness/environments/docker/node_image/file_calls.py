@@ -3,7 +3,7 @@
     python3 file_calls.py run STATE DATA MASK PARENT COMMAND...    trace a command until it or the process PARENT ends
     python3 file_calls.py attach STATE DATA MASK PID...            trace running processes, in the background
     python3 file_calls.py watch STATE < points.json                arm these crash points; print where it is held
-    python3 file_calls.py count STATE                              print the calls since the last `count`
+    python3 file_calls.py count STATE                              print the calls since the last `take_counts`
 
 STATE is a file that the tracers of a node share, DATA the data folder, and MASK a regular expression for the parts of
 a file's name that become "#".
@@ -73,7 +73,7 @@ class FileCall(NamedTuple):
 
 
 @contextlib.contextmanager
-def locked(path: str) -> Iterator[dict[str, Any]]:
+def lock_state(path: str) -> Iterator[dict[str, Any]]:
     """Lock and load the state of a node, and write it back if the block changes it.
 
     points:   by id, each armed crash point: its event, file (a glob), when and count
@@ -98,7 +98,7 @@ def watch(path: str, points: dict[str, Any], wait_s: float) -> list[str]:
     """Arm exactly these points, and release the others. Return `held` once it has an entry, or after `wait_s`."""
     deadline_s = time.monotonic() + wait_s
     while True:
-        with locked(path) as state:
+        with lock_state(path) as state:
             state["points"] = points
             held = [point for point in state["held"] if point in points]
             state["held"] = held
@@ -107,9 +107,9 @@ def watch(path: str, points: dict[str, Any], wait_s: float) -> list[str]:
         time.sleep(2 * PAUSE_S)
 
 
-def count(path: str) -> dict[str, int]:
-    """Return `seen`, and begin anew."""
-    with locked(path) as state:
+def take_counts(path: str) -> dict[str, int]:
+    """Return the state's `seen`, and reset it."""
+    with lock_state(path) as state:
         seen: dict[str, int] = state["seen"]
         state["seen"] = {}
     return seen
@@ -118,7 +118,7 @@ def count(path: str) -> dict[str, int]:
 # ── tracing ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-class Reports:
+class StraceParser:
     r"""Turns the output of strace into calls on the data folder.
 
     strace writes a line in two pieces, before and after the call. If another thread comes between, it looks like this:
@@ -138,27 +138,33 @@ class Reports:
     def read(self, text: str) -> Iterator[tuple[str, FileCall, str]]:
         """Yield (thread, call, "before" or "after") for the next piece of output. A call that fails has no "after"."""
         for piece in text.splitlines(keepends=True):
-            is_new = not self._line
+            is_first_piece = not self._line
+            is_last_piece = piece.endswith("\n")
             self._line += piece
             line = self._line.rstrip("\n")
-            if piece.endswith("\n"):
+            if is_last_piece:
                 self._line = ""
-            begun = CALL.match(line)
-            match = begun or RESUMED.match(line)
+
+            started_call = CALL.match(line)
+            match = started_call or RESUMED.match(line)
             if match is None:
                 continue
             thread = match[1]
-            if begun and is_new:
-                call = self._calls[thread] = self._parse(thread, begun[2], begun[3])
+            if started_call and is_first_piece:
+                _, name, arguments = started_call.groups()
+                call = self._parse(thread, name, arguments)
+                self._calls[thread] = call
                 if call is not None:
                     yield thread, call, "before"
-            if piece.endswith("\n") and not line.endswith("<unfinished ...>"):
+            if is_last_piece and not line.endswith("<unfinished ...>"):
                 call = self._calls.pop(thread, None)
                 if call is not None and SUCCEEDED.search(line):
                     yield thread, call, "after"
 
     def _parse(self, thread: str, name: str, arguments: str) -> FileCall | None:
-        if name not in EVENTS or (name.startswith("open") and "O_TRUNC" not in arguments):
+        if name not in EVENTS:
+            return None
+        if name.startswith("open") and "O_TRUNC" not in arguments:
             return None
         try:
             path = _find_path(thread, arguments)
@@ -166,46 +172,52 @@ class Reports:
             return None
         for folder in self._folders:
             if f"{path}/".startswith(f"{folder}/"):
-                return FileCall(EVENTS[name], self._mask.sub("#", os.path.relpath(path, folder)))
+                masked = self._mask.sub("#", os.path.relpath(path, folder))
+                return FileCall(event=EVENTS[name], file=masked)
         return None
 
 
 def _find_path(thread: str, arguments: str) -> str:
     """The absolute path of the file that a call names; for a rename, the new one."""
     process = Path("/proc", thread)
-    paths = PATH.findall(arguments)
-    if not paths:
+    paths: list[tuple[str, str]] = PATH.findall(arguments)  # (descriptor of a folder or "", path in hex)
+    if not paths:  # the call takes a descriptor, as in fsync(3)
         descriptor = re.split(r"\D", arguments)[0]
         return str((process / "fd" / descriptor).readlink()).removesuffix(" (deleted)")
     descriptor, in_hex = paths[-1]
     name = bytes.fromhex(in_hex.replace("\\x", "")).decode(errors="replace")
-    folder = (process / "fd" / descriptor if descriptor else process / "cwd").readlink()
+    if descriptor:
+        folder = (process / "fd" / descriptor).readlink()
+    else:
+        folder = (process / "cwd").readlink()
     return os.path.normpath(folder / name)
 
 
-def note(state: dict[str, Any], call: FileCall, when: str) -> str | None:
+def record_call(state: dict[str, Any], call: FileCall, when: str) -> str | None:
     """Count a call. Return the id of the crash point at which its thread has to be held, if there is one."""
     seen = state["seen"]
     name = f"{call.event} {call.file}"
     if when == "after" and (name in seen or len(seen) < NAMES_MAX):
         seen[name] = seen.get(name, 0) + 1
-    due = None
-    for point, wanted in state["points"].items():
-        if (wanted["event"], wanted["when"]) == (call.event, when) and fnmatchcase(call.file, wanted["file"]):
-            state["matches"][point] = state["matches"].get(point, 0) + 1
-            if due is None and state["matches"][point] >= wanted["count"]:
-                due = point
-    if due is not None:
-        state["held"].append(due)
-    return due
+    holding_point = None
+    for point, trigger in state["points"].items():
+        if trigger["event"] != call.event or trigger["when"] != when or not fnmatchcase(call.file, trigger["file"]):
+            continue
+        matches = state["matches"].get(point, 0) + 1
+        state["matches"][point] = matches
+        if holding_point is None and matches >= trigger["count"]:
+            holding_point = point
+    if holding_point is not None:
+        state["held"].append(holding_point)
+    return holding_point
 
 
 class Tracer:
-    """One strace, whose child or whose processes are named by `arguments`."""
+    """Runs one strace. `arguments` tell it which command to start, or which processes to attach to."""
 
     def __init__(self, state: str, data: str, mask: str, arguments: Sequence[str]) -> None:
         self._state = state
-        self._reports = Reports(data, mask)
+        self._parser = StraceParser(data, mask)
         self._is_ending = False
         self._fifo = Path(f"{state}.{os.getpid()}")
         os.mkfifo(self._fifo, 0o600)
@@ -217,11 +229,12 @@ class Tracer:
         )
 
     def _stop_at_every_write(self) -> None:
+        """Runs in the new process before it executes strace: every write to the pipe now sends it SIGSTOP."""
         fcntl.fcntl(self._pipe, fcntl.F_SETOWN, os.getpid())
         fcntl.fcntl(self._pipe, fcntl.F_SETSIG, signal.SIGSTOP)
         fcntl.fcntl(self._pipe, fcntl.F_SETFL, os.O_NONBLOCK | os.O_ASYNC)
 
-    def pass_on(self, number: int, _frame: object = None) -> None:
+    def forward_signal(self, number: int, _frame: object = None) -> None:
         """Send a signal to the traced command. strace itself ignores the signal."""
         self._is_ending = number == signal.SIGHUP
         with contextlib.suppress(ProcessLookupError):
@@ -234,19 +247,24 @@ class Tracer:
             if not os.WIFSTOPPED(status):
                 break
             with contextlib.suppress(OSError, ValueError):  # nothing to read, or a full disk: the server must go on
-                for thread, call, when in self._reports.read(os.read(self._pipe, 1 << 16).decode()):
+                output = os.read(self._pipe, 1 << 16).decode()
+                for thread, call, when in self._parser.read(output):
                     self._handle(thread, call, when)
             os.kill(self.strace.pid, signal.SIGCONT)
         self._fifo.unlink(missing_ok=True)
-        code = self.strace.returncode = os.waitstatus_to_exitcode(status)
-        return code if code >= 0 else 128 - code
+        code = os.waitstatus_to_exitcode(status)
+        self.strace.returncode = code
+        if code < 0:
+            return 128 - code  # killed by the signal -code; report it as a shell does
+        return code
 
     def _handle(self, thread: str, call: FileCall, when: str) -> None:
-        with locked(self._state) as state:
-            point = note(state, call, when)
+        """Count a call. At a crash point, block until the harness releases the thread or kills it."""
+        with lock_state(self._state) as state:
+            point = record_call(state, call, when)
         while point is not None:
             time.sleep(PAUSE_S)
-            with locked(self._state) as state:
+            with lock_state(self._state) as state:
                 if point not in state["held"]:
                     return
                 if self._is_ending or _is_killed(thread):  # a killed thread cannot end without strace
@@ -259,17 +277,18 @@ def _is_killed(thread: str) -> bool:
         fields = Path("/proc", thread, "stat").read_text().rpartition(")")[2].split()
     except OSError:
         return True
-    return bool(int(fields[6]) & PF_SIGNALED)
+    flags = int(fields[6])  # field 9, counted from 0 after the command's name
+    return bool(flags & PF_SIGNALED)
 
 
 def run(state: str, data: str, mask: str, parent: str, *command: str) -> int:
     """Trace a command. It gets our SIGTERM, and SIGHUP when the parent ends."""
     tracer = Tracer(state, data, mask, ["--seccomp-bpf", "--", *command])
     for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, tracer.pass_on)
+        signal.signal(number, tracer.forward_signal)
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGHUP, 0, 0, 0)
     if os.getppid() != int(parent):
-        tracer.pass_on(signal.SIGHUP)
+        tracer.forward_signal(signal.SIGHUP)
     return tracer.follow()
 
 
@@ -279,27 +298,37 @@ def attach(state: str, data: str, mask: str, *pids: str) -> None:
         os.setsid()
         for descriptor in (0, 1, 2):
             os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
-        os._exit(Tracer(state, data, mask, ["-p", ",".join(pids)]).follow())
+        tracer = Tracer(state, data, mask, ["-p", ",".join(pids)])
+        os._exit(tracer.follow())
     for _ in range(int(ATTACH_S / PAUSE_S)):
         try:
             status = Path("/proc", pids[0], "status").read_text()
         except OSError:
             return
-        if "TracerPid:\t0\n" not in status or "State:\tZ" in status:
+        is_traced = "TracerPid:\t0\n" not in status
+        is_zombie = "State:\tZ" in status
+        if is_traced or is_zombie:
             return
         time.sleep(PAUSE_S)
     sys.exit(f"strace did not attach to the server in {ATTACH_S:g} s")
 
 
 def answer(verb: str, state: str, question: bytes, wait_s: float) -> str:
-    """Carry out `watch` or `count`, with JSON as input and output."""
-    return json.dumps(watch(state, json.loads(question), wait_s) if verb == "watch" else count(state))
+    """Carry out `watch` or `take_counts`, with JSON as input and output."""
+    if verb == "watch":
+        return json.dumps(watch(state, json.loads(question), wait_s))
+    return json.dumps(take_counts(state))
+
+
+def main(verb: str, state: str, *arguments: str) -> None:
+    """Run one of the commands in the module docstring."""
+    if verb == "run":
+        sys.exit(run(state, *arguments))
+    elif verb == "attach":
+        attach(state, *arguments)
+    else:
+        sys.stdout.write(answer(verb, state, sys.stdin.buffer.read(), wait_s=0.5))
 
 
 if __name__ == "__main__":
-    if sys.argv[1] == "run":
-        sys.exit(run(*sys.argv[2:]))
-    elif sys.argv[1] == "attach":
-        attach(*sys.argv[2:])
-    else:
-        sys.stdout.write(answer(sys.argv[1], sys.argv[2], sys.stdin.buffer.read(), wait_s=0.5))
+    main(*sys.argv[1:])

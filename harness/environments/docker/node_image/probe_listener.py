@@ -24,7 +24,7 @@ def listen(port: int, folder: Path) -> None:
     with open_socket(port) as receiver:
         (folder.parent / "listening").touch()
         while True:
-            note(receiver.recv(64), folder)
+            record_probe(receiver.recv(64), folder)
 
 
 def open_socket(port: int) -> socket.socket:
@@ -38,10 +38,12 @@ def open_socket(port: int) -> socket.socket:
     return receiver
 
 
-def note(datagram: bytes, folder: Path) -> bool:
+def record_probe(datagram: bytes, folder: Path) -> bool:
     """Create the file for a probe, and return whether the datagram was recorded."""
     text = datagram.decode("ascii", errors="replace")
-    if re.fullmatch("[0-9a-f]{16}", text) is None or sum(1 for _ in folder.iterdir()) >= FILES_MAX:
+    if re.fullmatch("[0-9a-f]{16}", text) is None:
+        return False
+    if len(list(folder.iterdir())) >= FILES_MAX:
         return False
     (folder / text).touch()
     return True

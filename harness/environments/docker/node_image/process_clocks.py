@@ -11,8 +11,8 @@ in zeroes. There we write vdso.bin (from vdso.c), and the first bytes of the clo
 it. A write through /proc/PID/mem gives the process pages of its own, so other processes are not affected. Meanwhile the
 process is stopped, and none of its threads may be in the middle of these functions.
 
-A forked process inherits our code; one that executes a program loses it. So while a clock is wrong, a keeper in the
-background looks for new processes and puts it into them, too.
+A forked process inherits our code; one that executes a program loses it. So while a clock is wrong, a daemon
+looks for new processes and patches them, too.
 
 A change keeps the current reading unless it sets the offset: time gained at a wrong rate remains when the rate returns
 to zero.
@@ -32,54 +32,74 @@ import struct
 import subprocess
 import sys
 import time  # noqa: TID251 - runs on a node, where there is no harness
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 PROC = Path("/proc")
 CODE = Path(__file__).with_name("vdso.bin")
 STATE = Path("/run/splitbrain/clocks.json")
 FUNCTIONS = ("__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time")
 """In the order of the jumps at the beginning of our code."""
+JUMP_OPCODE = 0xE9
 JUMP_BYTES = 5
+"""An x86 near jump: the opcode, and a 32-bit distance from the end of the instruction."""
+# Our code begins with one slot for each jump, then the mark, then the settings.
+SLOT_BYTES = 8
 MARK = b"splitbrn"
-MARK_AT = 8 * len(FUNCTIONS)
+MARK_AT = SLOT_BYTES * len(FUNCTIONS)
 SETTINGS_AT = MARK_AT + len(MARK)
-NAMES = ("sequence", "offset", "rate", "anchor", "frozen", "frozen_at", "monotonic", "monotonic_anchor")
-LAYOUT = struct.Struct(f"={len(NAMES)}q")
-"""As `struct settings` of vdso.c."""
-SYMBOLS = 11
+SETTING_NAMES = ("sequence", "offset", "rate", "anchor", "frozen", "frozen_at", "monotonic", "monotonic_anchor")
+LAYOUT = struct.Struct(f"={len(SETTING_NAMES)}q")
+"""The layout of `struct settings` in vdso.c, which explains the fields."""
+SEQUENCE = struct.Struct("=q")
+"""The first of these fields."""
+EM_X86_64 = 62
+SHT_DYNSYM = 11
 SYMBOL_BYTES = 24
 SECTION_BYTES = 64
-CLOCKS = {"wall": 0, "monotonic": 1}
+CLOCK_IDS = {"wall": 0, "monotonic": 1}
 TRIES = 100
 PAUSE_S = 0.005
-LOOK_EVERY_S = 0.05
+POLL_S = 0.05
 WAIT_S = 2.0
-CLOSE_NS = 10_000_000
+TOLERANCE_NS = 10_000_000
 Settings = dict[str, int]
 ListProcesses = Callable[[], list[int]]
-SHOW = """
+MEASURE_OFFSET = """
 import ctypes, mmap, sys
-image, entry = sys.stdin.buffer.read(), int(sys.argv[1])
+
+SYS_CLOCK_GETTIME = 228
+entry = int(sys.argv[1])
+clock_id = int(sys.argv[2])
+image = sys.stdin.buffer.read()
+
 class Timespec(ctypes.Structure):
-    _fields_ = (("s", ctypes.c_long), ("n", ctypes.c_long))
-room = mmap.mmap(-1, len(image), prot=mmap.PROT_READ | mmap.PROT_WRITE | mmap.PROT_EXEC)
-room.write(image)
-theirs = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.POINTER(Timespec))(
-    ctypes.addressof(ctypes.c_char.from_buffer(room)) + entry)
-libc, number = ctypes.CDLL(None), int(sys.argv[2])
-def ns(ask):
-    shown = Timespec()
-    ask(number, shown)
-    return shown.s * 10**9 + shown.n
-def kernel(number, shown):
-    libc.syscall(228, number, ctypes.byref(shown))
-looks = []
+    _fields_ = (("seconds", ctypes.c_long), ("nanoseconds", ctypes.c_long))
+
+memory = mmap.mmap(-1, len(image), prot=mmap.PROT_READ | mmap.PROT_WRITE | mmap.PROT_EXEC)
+memory.write(image)
+address = ctypes.addressof(ctypes.c_char.from_buffer(memory)) + entry
+process_clock = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.POINTER(Timespec))(address)
+libc = ctypes.CDLL(None)
+
+def kernel_clock(clock_id, result):
+    libc.syscall(SYS_CLOCK_GETTIME, clock_id, result)
+
+def read_ns(clock_gettime):
+    result = Timespec()
+    clock_gettime(clock_id, ctypes.byref(result))
+    return result.seconds * 10**9 + result.nanoseconds
+
+samples = []
 for _ in range(20):
-    before, shown, after = ns(kernel), ns(lambda n, t: theirs(n, ctypes.byref(t))), ns(kernel)
-    looks.append((after - before, shown - (before + after) // 2))
-print(min(looks)[1])
+    before = read_ns(kernel_clock)
+    reading = read_ns(process_clock)
+    after = read_ns(kernel_clock)
+    samples.append((after - before, reading - (before + after) // 2))
+duration, offset = min(samples)
+print(offset)
 """
 """Runs a copy of a process's clock function, and prints its offset from the kernel in the fastest of 20 samples."""
 
@@ -91,29 +111,30 @@ class ClockError(Exception):
 # ── what a clock shows ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def shown_ns(settings: Settings, wall_ns: int) -> int:
+def compute_reading_ns(settings: Settings, wall_ns: int) -> int:
     """What the server's wall clock shows while the kernel's shows `wall_ns`."""
     if settings["frozen"]:
         return settings["frozen_at"]
-    return wall_ns + settings["offset"] + (wall_ns - settings["anchor"]) * settings["rate"] // 1_000_000
+    gained_ns = (wall_ns - settings["anchor"]) * settings["rate"] // 1_000_000  # the rate is in ppm
+    return wall_ns + settings["offset"] + gained_ns
 
 
-def changed(settings: Settings, verb: str, value: int, wall_ns: int, monotonic_ns: int) -> Settings:
+def change_settings(settings: Settings, verb: str, value: int, wall_ns: int, monotonic_ns: int) -> Settings:
     """Return the settings after one command.
 
     Args:
-        settings: The current settings.
         verb, value: The command, as in the module docstring.
         wall_ns, monotonic_ns: The kernel's clocks now.
     """
-    now = shown_ns(settings, wall_ns) - wall_ns
-    after = settings | {"offset": now, "anchor": wall_ns, "monotonic_anchor": monotonic_ns}
+    # Move the anchor to now, without changing what the clock shows.
+    reading_ns = compute_reading_ns(settings, wall_ns)
+    anchored = settings | {"offset": reading_ns - wall_ns, "anchor": wall_ns, "monotonic_anchor": monotonic_ns}
     if verb == "offset":
-        return after | {"offset": value, "frozen_at": wall_ns + value}
+        return anchored | {"offset": value, "frozen_at": wall_ns + value}
     if verb == "rate":
-        return after | {"rate": value}
+        return anchored | {"rate": value}
     if verb == "freeze":
-        return after | {"frozen": value, "frozen_at": wall_ns + now}
+        return anchored | {"frozen": value, "frozen_at": reading_ns}
     assert verb == "monotonic", verb
     return settings | {verb: value}
 
@@ -134,39 +155,46 @@ class Vdso:
         match = re.search(r"^([0-9a-f]+)-([0-9a-f]+) .*\[vdso\]$", _read(pid, "maps"), re.MULTILINE)
         if match is None:
             raise ClockError(f"process {pid} has no vDSO")
-        self._start, self._end = int(match[1], 16), int(match[2], 16)
+        self._start = int(match[1], 16)
+        self._end = int(match[2], 16)
 
-    def put(self, code: bytes, *, is_paused: bool = False) -> None:
-        """Redirect the clock functions to our code, unless they are redirected already. For `is_paused`, see `stopped`.
+    def patch(self, code: bytes, *, is_paused: bool = False) -> None:
+        """Redirect the clock functions to our code, unless they are redirected already.
+
+        Args:
+            is_paused: See `stop_temporarily`.
 
         Raises:
             ClockError: The vDSO has an unexpected layout, or the process cannot be stopped.
         """
         image = self.image()
-        if place_of(image) is not None:
+        if find_our_code(image) is not None:
             return
-        offset = room_for(image, code)
-        entries = functions(image)
+        offset = find_room(image, code)
+        entries = find_functions(image)
         for _ in range(TRIES):
-            with stopped(self._pid, is_paused=is_paused):
-                if any(self._is_within(thread, list(entries.values())) for thread in _threads(self._pid)):
-                    continue
+            with stop_temporarily(self._pid, is_paused=is_paused):
+                if any(self._would_resume_in_jump(thread, entries.values()) for thread in _threads(self._pid)):
+                    continue  # let the process run on, and try again
                 self._write(offset, code)
-                for number, name in enumerate(FUNCTIONS):
-                    self._write(entries[name], jump(entries[name], offset + 8 * number))
+                for slot, name in enumerate(FUNCTIONS):
+                    self._write(entries[name], encode_jump(entries[name], offset + SLOT_BYTES * slot))
                 return
         raise ClockError(f"process {self._pid}: it was always in the middle of its clock functions")
 
     def write(self, settings: Settings) -> None:
         """Update the settings under a seqlock: an odd sequence number means that a write is in progress."""
         image = self.image()
-        at = place_of(image)
-        if at is None:
+        code_offset = find_our_code(image)
+        if code_offset is None:
             raise ClockError(f"process {self._pid}: its clock functions are the kernel's")
-        (sequence,) = struct.unpack_from("=q", image, at + SETTINGS_AT)
-        self._write(at + SETTINGS_AT, struct.pack("=q", sequence | 1))
-        self._write(at + SETTINGS_AT + 8, LAYOUT.pack(*(settings[name] for name in NAMES))[8:])
-        self._write(at + SETTINGS_AT, struct.pack("=q", (sequence | 1) + 1))
+        start = code_offset + SETTINGS_AT
+        (sequence,) = SEQUENCE.unpack_from(image, start)
+        odd_sequence = sequence | 1
+        packed = LAYOUT.pack(*(settings[name] for name in SETTING_NAMES))
+        self._write(start, SEQUENCE.pack(odd_sequence))
+        self._write(start + SEQUENCE.size, packed[SEQUENCE.size :])
+        self._write(start, SEQUENCE.pack(odd_sequence + 1))
 
     def image(self) -> bytes:
         """Read the vDSO from the process's memory."""
@@ -174,7 +202,7 @@ class Vdso:
             memory.seek(self._start)
             return memory.read(self._end - self._start)
 
-    def _is_within(self, thread: int, entries: list[int]) -> bool:
+    def _would_resume_in_jump(self, thread: int, entries: Iterable[int]) -> bool:
         """Whether a stopped thread would resume inside the bytes that the jumps overwrite."""
         try:
             fields = _read(self._pid, f"task/{thread}/syscall").split()
@@ -182,7 +210,10 @@ class Vdso:
             if thread in _threads(self._pid):
                 raise
             return False  # it was already ending when the process was stopped
-        instruction = int(fields[-1], 16) - self._start if fields[-1].startswith("0x") else 0
+        program_counter = fields[-1]
+        if not program_counter.startswith("0x"):  # the file says "running"
+            return False
+        instruction = int(program_counter, 16) - self._start
         return any(entry < instruction < entry + JUMP_BYTES for entry in entries)
 
     def _write(self, offset: int, data: bytes) -> None:
@@ -191,20 +222,24 @@ class Vdso:
             memory.write(data)
 
 
-def place_of(image: bytes) -> int | None:
+def find_our_code(image: bytes) -> int | None:
     """The offset of our code, found by following the first clock function's jump; None if it is not patched."""
-    entry = functions(image)[FUNCTIONS[0]]
-    if image[entry] != 0xE9:
+    entry = find_functions(image)[FUNCTIONS[0]]
+    if image[entry] != JUMP_OPCODE:
         return None
-    offset = entry + JUMP_BYTES + int(struct.unpack_from("<i", image, entry + 1)[0])
-    return offset if image[offset + MARK_AT : offset + SETTINGS_AT] == MARK else None
+    (distance,) = struct.unpack_from("<i", image, entry + 1)
+    offset: int = entry + JUMP_BYTES + distance
+    if image[offset + MARK_AT : offset + SETTINGS_AT] != MARK:  # the kernel's own code may begin with a jump, too
+        return None
+    return offset
 
 
-def offset_in(image: bytes, number: int) -> int:
-    """The offset in ns between a process's clock with id `number` and the kernel's."""
-    if place_of(image) is None:
+def measure_image_offset_ns(image: bytes, clock_id: int) -> int:
+    """How far a clock of the process with this vDSO is ahead of the kernel's, in nanoseconds."""
+    if find_our_code(image) is None:
         return 0
-    command = [sys.executable, "-I", "-S", "-c", SHOW, str(functions(image)[FUNCTIONS[0]]), str(number)]
+    entry = find_functions(image)[FUNCTIONS[0]]
+    command = [sys.executable, "-I", "-S", "-c", MEASURE_OFFSET, str(entry), str(clock_id)]
     result = subprocess.run(command, input=image, capture_output=True, timeout=20, check=False)  # noqa: S603 - our own code
     if result.returncode != 0:
         raise ClockError(f"a clock function cannot be run ({result.returncode}): {result.stderr.decode()[-200:]}")
@@ -212,7 +247,7 @@ def offset_in(image: bytes, number: int) -> int:
 
 
 @contextmanager
-def stopped(pid: int, *, is_paused: bool) -> Iterator[None]:
+def stop_temporarily(pid: int, *, is_paused: bool) -> Iterator[None]:
     """Stop all threads of a process for the duration of the block. A process that was stopped stays stopped.
 
     State "D" (a slow disk or a frozen container) counts as stopped: the thread gets the signal before it runs again.
@@ -236,50 +271,58 @@ def stopped(pid: int, *, is_paused: bool) -> Iterator[None]:
                 os.kill(pid, signal.SIGCONT)
 
 
-def functions(image: bytes) -> dict[str, int]:
+def find_functions(image: bytes) -> dict[str, int]:
     """Find the offsets of the clock functions in the vDSO's ELF symbol table.
 
     Raises:
         ClockError: A function is missing, or the vDSO is not for x86-64.
     """
-    # ELF64 header: e_machine is at byte 18 (62 = x86-64), e_shoff at 40, and e_shnum at 60.
-    if image[:5] != b"\x7fELF\x02" or struct.unpack_from("<H", image, 18) != (62,):
+    # ELF64 header: e_machine is at byte 18, e_shoff at 40, and e_shnum at 60.
+    if image[:5] != b"\x7fELF\x02" or struct.unpack_from("<H", image, 18) != (EM_X86_64,):
         raise ClockError("this machine's vDSO is not that of x86-64")
-    (sections,) = struct.unpack_from("<Q", image, 40)
-    (count,) = struct.unpack_from("<H", image, 60)
+    (table_offset,) = struct.unpack_from("<Q", image, 40)
+    (section_count,) = struct.unpack_from("<H", image, 60)
     symbols: dict[str, int] = {}
-    for number in range(count):
-        kind, at, size, names = _section(image, sections, number)
-        if kind != SYMBOLS:
+    for number in range(section_count):
+        section = _read_section_header(image, table_offset, number)
+        if section.kind != SHT_DYNSYM:
             continue
-        _, strings, _, _ = _section(image, sections, names)
-        for entry in range(at, at + size, SYMBOL_BYTES):
-            name, value = struct.unpack_from("<I4xQ", image, entry)
-            start = strings + name
-            symbols[image[start : image.index(0, start)].decode()] = value
+        string_table = _read_section_header(image, table_offset, section.link)
+        for entry in range(section.offset, section.offset + section.size, SYMBOL_BYTES):
+            name_offset, address = struct.unpack_from("<I4xQ", image, entry)  # st_name and st_value
+            name_start = string_table.offset + name_offset
+            name_end = image.index(0, name_start)
+            symbols[image[name_start:name_end].decode()] = address
     missing = [name for name in FUNCTIONS if name not in symbols]
     if missing:
         raise ClockError(f"this kernel's vDSO has no {missing[0]}")
     return {name: symbols[name] for name in FUNCTIONS}
 
 
-def _section(image: bytes, sections: int, number: int) -> tuple[int, int, int, int]:
-    """Read sh_type, sh_offset, sh_size and sh_link from a section header."""
-    kind, at, size, link = struct.unpack_from("<4xI16xQQI", image, sections + number * SECTION_BYTES)
-    return kind, at, size, link
+class ElfSection(NamedTuple):
+    """sh_type, sh_offset, sh_size and sh_link. For a symbol table, `link` is the number of its string table."""
+
+    kind: int
+    offset: int
+    size: int
+    link: int
 
 
-def room_for(image: bytes, code: bytes) -> int:
+def _read_section_header(image: bytes, table_offset: int, number: int) -> ElfSection:
+    return ElfSection(*struct.unpack_from("<4xI16xQQI", image, table_offset + number * SECTION_BYTES))
+
+
+def find_room(image: bytes, code: bytes) -> int:
     """The offset at which the code fits into the zeros at the vDSO's end; raises ClockError if it does not fit."""
-    offset = (len(image) - len(code)) & ~15
+    offset = (len(image) - len(code)) // 16 * 16  # aligned to 16 bytes
     if offset < 0 or any(image[offset:]):
         raise ClockError("this kernel's vDSO has no room at its end")
     return offset
 
 
-def jump(source: int, destination: int) -> bytes:
+def encode_jump(source: int, destination: int) -> bytes:
     """The instruction at `source` that continues at `destination`."""
-    return b"\xe9" + struct.pack("<i", destination - source - JUMP_BYTES)
+    return struct.pack("<Bi", JUMP_OPCODE, destination - source - JUMP_BYTES)
 
 
 def _threads(pid: int) -> list[int]:
@@ -307,7 +350,7 @@ def _read(pid: int, name: str) -> str:
 # ── the server's processes ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-def server_processes() -> list[int]:
+def list_server_processes() -> list[int]:
     """The pids of all live processes outside of our control group."""
     own = (PROC / "self/cgroup").read_text()
     pids = []
@@ -325,7 +368,6 @@ def apply(
     """Apply the settings to every process of the server, ignoring those that exit meanwhile.
 
     Args:
-        settings: The clock settings.
         code: The content of vdso.bin.
         processes: Returns the server's pids.
         is_paused: Whether the processes are stopped, and must stay so.
@@ -334,62 +376,65 @@ def apply(
     for pid in processes():
         try:
             vdso = Vdso(pid)
-            if to_new and place_of(vdso.image()) is not None:
+            if to_new and find_our_code(vdso.image()) is not None:
                 continue
-            vdso.put(code, is_paused=is_paused)
+            vdso.patch(code, is_paused=is_paused)
             vdso.write(settings)
         except (ClockError, OSError):
             if not to_new and pid in processes():
                 raise
 
 
-def offset_ns(settings: Settings, clock: str, processes: ListProcesses) -> int:
-    """The offset of the servers' clocks; of several, the one that is farthest from what was set.
+def measure_offset_ns(settings: Settings, clock: str, processes: ListProcesses) -> int:
+    """Measure the offset of a clock in each process, and return the one that is farthest from what was set.
 
     A process that has just started may still have the right time; it is asked again for up to WAIT_S.
     """
     deadline_s = time.monotonic() + WAIT_S
     while True:
-        wall_ns = time.time_ns()
-        wanted = shown_ns(settings, wall_ns) - wall_ns if clock == "wall" or settings["monotonic"] else 0
+        wanted = 0
+        if clock == "wall" or settings["monotonic"]:
+            wall_ns = time.time_ns()
+            wanted = compute_reading_ns(settings, wall_ns) - wall_ns
         images = set()
         for pid in processes():
             with suppress(ClockError, OSError):
                 images.add(Vdso(pid).image())
-        offsets = [offset_in(image, CLOCKS[clock]) for image in images]
+        offsets = [measure_image_offset_ns(image, CLOCK_IDS[clock]) for image in images]
         farthest = max(offsets, key=lambda offset: abs(offset - wanted), default=wanted)
-        if abs(farthest - wanted) < CLOSE_NS or time.monotonic() > deadline_s:
+        if abs(farthest - wanted) < TOLERANCE_NS or time.monotonic() > deadline_s:
             return farthest
-        time.sleep(LOOK_EVERY_S)
+        time.sleep(POLL_S)
 
 
-def keep() -> None:
+def start_patching_daemon() -> None:
     """Fork a daemon that patches new processes for as long as a clock fault is active."""
     if os.fork():
         return
     os.setsid()
-    for number in (0, 1, 2):
-        os.dup2(os.open(os.devnull, os.O_RDWR), number)
+    for descriptor in (0, 1, 2):
+        os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
     with STATE.with_suffix(".keeper").open("w") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
-            os._exit(0)  # there is one already
+            os._exit(0)  # another daemon is running
         while True:
-            time.sleep(LOOK_EVERY_S)
-            with locked() as settings:
+            time.sleep(POLL_S)
+            with lock_settings() as settings:
                 if not is_wrong(settings):
                     os._exit(0)
-                apply(settings, CODE.read_bytes(), server_processes, to_new=True)
+                apply(settings, CODE.read_bytes(), list_server_processes, to_new=True)
 
 
 @contextmanager
-def locked() -> Iterator[Settings]:
+def lock_settings() -> Iterator[Settings]:
     """Lock and load the stored settings, and write them back after the block."""
     with STATE.open("a+") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         file.seek(0)
-        settings: Settings = json.loads(file.read() or "null") or dict.fromkeys(NAMES, 0)
+        stored = file.read()
+        settings: Settings = json.loads(stored) if stored else dict.fromkeys(SETTING_NAMES, 0)
         yield settings
         file.truncate(0)
         file.write(json.dumps(settings))
@@ -398,16 +443,18 @@ def locked() -> Iterator[Settings]:
 def main(verb: str, argument: str) -> None:
     """Carry out one command."""
     if verb == "show":
-        with locked() as settings:
-            now = dict(settings)
-        sys.stdout.write(f"{offset_ns(now, argument, server_processes)}\n")  # unlocked, for the keeper
+        with lock_settings() as settings:
+            snapshot = dict(settings)
+        # Measure without the lock, which the daemon needs to patch the new processes that we may wait for.
+        offset_ns = measure_offset_ns(snapshot, argument, list_server_processes)
+        sys.stdout.write(f"{offset_ns}\n")
         return
-    with locked() as settings:
-        settings |= changed(settings, verb, int(argument), time.time_ns(), time.monotonic_ns())
-        apply(settings, CODE.read_bytes(), server_processes)
-        wrong = is_wrong(settings)
-    if wrong:
-        keep()
+    with lock_settings() as settings:
+        settings |= change_settings(settings, verb, int(argument), time.time_ns(), time.monotonic_ns())
+        apply(settings, CODE.read_bytes(), list_server_processes)
+        needs_daemon = is_wrong(settings)
+    if needs_daemon:
+        start_patching_daemon()
 
 
 if __name__ == "__main__":

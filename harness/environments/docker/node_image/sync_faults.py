@@ -20,8 +20,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 TRACE = Path("/run/splitbrain/sync.trace")
-TRACER = Path("/run/splitbrain/sync.pid")
-ANSWERS = {"error": "error=EIO", "lying": "retval=0"}
+PID_FILE = Path("/run/splitbrain/sync.pid")
+INJECTIONS = {"error": "error=EIO", "lying": "retval=0"}
 CALLS = "fsync,fdatasync"
 UNFINISHED = " <unfinished ...>"
 ATTACH_S = 4.0
@@ -30,21 +30,25 @@ END_S = 4.0
 PAUSE_S = 0.02
 
 
-def begin(kind: str, processes: Sequence[str]) -> str:
+def start_tracing(kind: str, processes: Sequence[str]) -> str:
     """Trace the processes; returns the first call that was changed, or how many processes are traced.
 
     Args:
-        kind: A key of ANSWERS.
+        kind: A key of INJECTIONS.
         processes: The pids. Their future children are traced, too.
     """
     TRACE.write_bytes(b"")
-    processes = [word for number in processes for word in ("-p", number)]
-    command = ["strace", "-f", *processes, "-e", f"trace={CALLS}", "-e", f"inject={CALLS}:{ANSWERS[kind]}"]
+    command = ["strace", "-f"]
+    for pid in processes:
+        command += ["-p", pid]
+    command += ["-e", f"trace={CALLS}", "-e", f"inject={CALLS}:{INJECTIONS[kind]}"]
     with TRACE.with_suffix(".errors").open("wb") as errors:
         tracer = subprocess.Popen(  # noqa: S603 - fixed arguments and pids
             [*command, "-o", str(TRACE)], stdin=subprocess.DEVNULL, stdout=errors, stderr=errors, start_new_session=True
         )
-    TRACER.write_text(str(tracer.pid))
+    PID_FILE.write_text(str(tracer.pid))
+
+    # Wait until strace has attached, and then for the first call that it changes.
     for _ in range(int(ATTACH_S / PAUSE_S)):
         if count_attached() or tracer.poll() is not None:
             break
@@ -53,10 +57,11 @@ def begin(kind: str, processes: Sequence[str]) -> str:
         sys.exit(f"strace attached to no process in {ATTACH_S:g} s")
     for _ in range(int(WAIT_S / PAUSE_S)):
         time.sleep(PAUSE_S)
-        if changed := changed_calls():
+        if changed := list_changed_calls():
             return changed[0]
         if tracer.poll() is not None:
-            sys.exit(f"strace ended: {TRACE.with_suffix('.errors').read_text()[-300:].strip()}")
+            last_errors = TRACE.with_suffix(".errors").read_text()[-300:].strip()
+            sys.exit(f"strace ended: {last_errors}")
     return f"{count_attached()} processes are traced; none has synced anything yet"
 
 
@@ -65,25 +70,25 @@ def count_attached() -> int:
     return TRACE.with_suffix(".errors").read_text().count(" attached")
 
 
-def end() -> int:
+def stop_tracing() -> int:
     """Stop tracing; returns how many calls were changed."""
-    if TRACER.exists():
-        number = int(TRACER.read_text())
+    if PID_FILE.exists():
+        pid = int(PID_FILE.read_text())
         for _ in range(int(END_S / PAUSE_S)):
             try:
-                os.kill(number, signal.SIGTERM)
+                os.kill(pid, signal.SIGTERM)
             except ProcessLookupError:
                 break
             time.sleep(PAUSE_S)
-        TRACER.unlink()
-    return len(changed_calls())
+        PID_FILE.unlink()
+    return len(list_changed_calls())
 
 
-def changed_calls() -> list[str]:
+def list_changed_calls() -> list[str]:
     """The intercepted calls from strace's output, without their pids."""
     lines = TRACE.read_text(errors="replace").splitlines() if TRACE.exists() else []
     calls = []
-    unfinished = {}
+    unfinished: dict[str, str] = {}
     # Where two threads call at once, strace splits a call over two lines:
     #     14 fsync(3 <unfinished ...>
     #     14 <... fsync resumed>) = 0 (INJECTED)
@@ -93,13 +98,21 @@ def changed_calls() -> list[str]:
             unfinished[pid] = text.removesuffix(UNFINISHED)
         elif text.endswith("(INJECTED)"):
             _, resumed, result = text.partition(" resumed>")
-            calls.append(unfinished.pop(pid) + result if resumed and pid in unfinished else text)
+            if resumed and pid in unfinished:
+                calls.append(unfinished.pop(pid) + result)
+            else:
+                calls.append(text)
     return calls
 
 
-if __name__ == "__main__":
-    verb, *numbers = sys.argv[1:]
+def main(verb: str, *pids: str) -> str:
+    """Run one of the commands in the module docstring, and return what to print."""
     if verb == "count":
-        sys.stdout.write(f"{len(changed_calls())}\n")
-    else:
-        sys.stdout.write(f"{end() if verb == 'off' else begin(verb, numbers)}\n")
+        return str(len(list_changed_calls()))
+    if verb == "off":
+        return str(stop_tracing())
+    return start_tracing(verb, pids)
+
+
+if __name__ == "__main__":
+    sys.stdout.write(main(*sys.argv[1:]) + "\n")

@@ -1,14 +1,15 @@
 /*
- * Put into the vDSO of a running server from outside (process_clocks.py): gives it clocks of its own, static programs
- * included. The vDSO is where the kernel keeps, in every process, the functions by which programs read the clock; the
- * first bytes of these are made to jump here.
+ * Clock functions that give a running server its own clocks, even if it is linked statically.
+ *
+ * The vDSO is a small library that the kernel maps into every process, and programs read the clock through it.
+ * process_clocks.py writes this code into a server's vDSO, and makes the original functions jump here.
  *
  *     gcc @vdso.flags -o vdso.bin vdso.c
  *
- * The result is plain bytes that run wherever they are put. They begin with a jump for each function, eight bytes apart,
- * then a mark, then the settings, which are written from outside.
+ * The result is raw, position-independent code. It begins with a jump for each function, eight bytes apart. Then come
+ * a mark, and the settings, which process_clocks.py writes.
  *
- * Limits: x86-64. Sleeps, file times, and system calls that a program makes by itself go by the kernel's clock.
+ * Limits: x86-64. Sleeps, file times and direct system calls still use the kernel's clock.
  */
 
 #if !defined(__x86_64__) || !defined(__LP64__)
@@ -29,20 +30,20 @@ struct timespec { long seconds, nanoseconds; };
 struct timeval { long seconds, microseconds; };
 
 struct settings {
-    long sequence;
-    long offset;           /* of the wall clock, in ns, at the anchor */
-    long rate;             /* ppm by which it runs too fast since the anchor */
+    long sequence;         /* odd while a write is in progress */
+    long offset;           /* how far the wall clock was ahead at the anchor, in ns */
+    long rate;             /* how much too fast it has run since the anchor, in ppm */
     long anchor;           /* the kernel's wall clock when the rate was set, in ns */
-    long frozen;           /* whether the wall clock stands at: */
-    long frozen_at;
-    long monotonic;        /* whether monotonic clocks go wrong by offset and rate, too */
+    long frozen;           /* whether the wall clock stands still */
+    long frozen_at;        /* what it shows meanwhile, in ns */
+    long monotonic;        /* whether offset and rate apply to the monotonic clocks, too */
     long monotonic_anchor; /* the kernel's monotonic clock when the rate was set, in ns */
 };
 
 __asm__(".section .head, \"ax\"\n"
-        "jmp show_clock\n.balign 8\n"
-        "jmp show_day\n.balign 8\n"
-        "jmp show_time\n.balign 8\n"
+        "jmp our_clock_gettime\n.balign 8\n"
+        "jmp our_gettimeofday\n.balign 8\n"
+        "jmp our_time\n.balign 8\n"
         ".ascii \"splitbrn\"\n"
         ".globl settings\n.hidden settings\n"
         "settings: .zero 64\n"
@@ -50,7 +51,7 @@ __asm__(".section .head, \"ax\"\n"
 
 extern struct settings settings __attribute__((visibility("hidden")));
 
-static long call(long number, long a, long b, long c, long d, long e, long f) {
+static long system_call(long number, long a, long b, long c, long d, long e, long f) {
     long result;
     register long fourth __asm__("r10") = d;
     register long fifth __asm__("r8") = e;
@@ -62,8 +63,8 @@ static long call(long number, long a, long b, long c, long d, long e, long f) {
     return result;
 }
 
-/* The settings as one write left them, never half of two. */
-static void copy(struct settings *out) {
+/* Copies the settings under their seqlock: retries if a write was in progress, or happened meanwhile. */
+static void copy_settings(struct settings *out) {
     for (;;) {
         long before = __atomic_load_n(&settings.sequence, __ATOMIC_ACQUIRE);
         for (unsigned i = 0; i < sizeof *out / sizeof(long); i++)
@@ -73,8 +74,9 @@ static void copy(struct settings *out) {
     }
 }
 
-static long wrong_by(const struct settings *now, long since) {
-    return now->offset + since / MILLION * now->rate + since % MILLION * now->rate / MILLION;
+/* How far a clock is ahead, `since` ns after its anchor. The product is split so that it cannot overflow. */
+static long offset_ns(const struct settings *current, long since) {
+    return current->offset + since / MILLION * current->rate + since % MILLION * current->rate / MILLION;
 }
 
 static int is_wall(int clock) { return clock == REALTIME || clock == REALTIME_COARSE; }
@@ -83,30 +85,33 @@ static int is_monotonic(int clock) {
     return clock == MONOTONIC || clock == MONOTONIC_RAW || clock == MONOTONIC_COARSE || clock == BOOTTIME;
 }
 
-/* What a clock shows, in ns; below zero: the kernel's error. */
-static long shows(int clock) {
+/* Returns what a clock shows in ns, or the kernel's negative error code. */
+static long read_clock_ns(int clock) {
     struct timespec kernel;
-    struct settings now;
-    long error = call(SYS_clock_gettime, clock, (long)&kernel, 0, 0, 0, 0);
+    struct settings current;
+    long error = system_call(SYS_clock_gettime, clock, (long)&kernel, 0, 0, 0, 0);
     if (error < 0) return error;
     long true_ns = kernel.seconds * SECOND + kernel.nanoseconds;
-    copy(&now);
-    if (is_wall(clock)) return now.frozen ? now.frozen_at : true_ns + wrong_by(&now, true_ns - now.anchor);
-    if (is_monotonic(clock) && now.monotonic) return true_ns + wrong_by(&now, true_ns - now.monotonic_anchor);
+    copy_settings(&current);
+    if (is_wall(clock) && current.frozen) return current.frozen_at;
+    if (is_wall(clock)) return true_ns + offset_ns(&current, true_ns - current.anchor);
+    if (is_monotonic(clock) && current.monotonic)
+        return true_ns + offset_ns(&current, true_ns - current.monotonic_anchor);
     return true_ns;
 }
 
-__attribute__((visibility("hidden"), used)) int show_clock(int clock, struct timespec *out) {
-    if (!is_wall(clock) && !is_monotonic(clock)) return (int)call(SYS_clock_gettime, clock, (long)out, 0, 0, 0, 0);
-    long ns = shows(clock);
-    if (ns < 0 && ns > -4096) return (int)ns;
+__attribute__((visibility("hidden"), used)) int our_clock_gettime(int clock, struct timespec *out) {
+    if (!is_wall(clock) && !is_monotonic(clock))
+        return (int)system_call(SYS_clock_gettime, clock, (long)out, 0, 0, 0, 0);
+    long ns = read_clock_ns(clock);
+    if (ns < 0 && ns > -4096) return (int)ns; /* the range of error codes */
     out->seconds = ns / SECOND;
     out->nanoseconds = ns % SECOND;
     return 0;
 }
 
-__attribute__((visibility("hidden"), used)) int show_day(struct timeval *out, int *zone) {
-    long ns = shows(REALTIME);
+__attribute__((visibility("hidden"), used)) int our_gettimeofday(struct timeval *out, int *zone) {
+    long ns = read_clock_ns(REALTIME);
     if (out) {
         out->seconds = ns / SECOND;
         out->microseconds = ns % SECOND / 1000;
@@ -115,8 +120,8 @@ __attribute__((visibility("hidden"), used)) int show_day(struct timeval *out, in
     return 0;
 }
 
-__attribute__((visibility("hidden"), used)) long show_time(long *out) {
-    long seconds = shows(REALTIME) / SECOND;
+__attribute__((visibility("hidden"), used)) long our_time(long *out) {
+    long seconds = read_clock_ns(REALTIME) / SECOND;
     if (out) *out = seconds;
     return seconds;
 }

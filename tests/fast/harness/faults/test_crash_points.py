@@ -6,7 +6,7 @@ from unittest.mock import ANY
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.environments.docker.node_image.file_calls import FileCall, Reports
+from splitbrain.harness.environments.docker.node_image.file_calls import FileCall, StraceParser
 from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.catalogue import validate_faults
 from splitbrain.harness.faults.crash_points import GATHER_S, HOLD_S, REST_S, REST_S_MAX, CrashPoints
@@ -122,7 +122,7 @@ def in_hex(path):
 
 
 def test_interleaved_reports_of_strace_are_told_apart():
-    reports = Reports("/data", NUMBERS)
+    reports = StraceParser("/data", NUMBERS)
     renamed = FileCall("rename", "wal/#.log")
     assert list(reports.read(f"14    rename({in_hex('/data/x')}, {in_hex('/data/wal/07.log')}")) == [
         ("14", renamed, "before")

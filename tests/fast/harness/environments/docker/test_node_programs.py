@@ -14,7 +14,7 @@ import pytest
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.host import ContainerOnHost
 from splitbrain.harness.environments.docker.node_image import capture, disk_tool, process_clocks, sync_faults
-from splitbrain.harness.environments.docker.node_image.link_queue import Links, attribute, attributes
+from splitbrain.harness.environments.docker.node_image.link_queue import LinkShaper, encode_attribute, parse_attributes
 from splitbrain.harness.environments.docker.volume import count_lost_bytes
 
 MS = 1_000_000
@@ -26,9 +26,9 @@ def packet(source: str = PEER, size: int = 100) -> bytes:
     return header + bytes(size - len(header))
 
 
-def told_links(**link: Any) -> Links:
-    links = Links()
-    links.tell({PEER: link}, seed=3)
+def make_shaper(**link: Any) -> LinkShaper:
+    links = LinkShaper()
+    links.configure({PEER: link}, seed=3)
     return links
 
 
@@ -36,32 +36,32 @@ def told_links(**link: Any) -> Links:
 
 
 def test_attributes_are_read_as_they_are_written() -> None:
-    assert attributes(attribute(1, b"abc") + attribute(10, b"")) == {1: b"abc", 10: b""}
-    assert attributes(b"\x00\x00\x01\x00") == {}
+    assert parse_attributes(encode_attribute(1, b"abc") + encode_attribute(10, b"")) == {1: b"abc", 10: b""}
+    assert parse_attributes(b"\x00\x00\x01\x00") == {}
 
 
 def test_who_is_not_named_passes_at_once() -> None:
-    links = told_links(delay_ms=20)
+    links = make_shaper(delay_ms=20)
     assert links.arrive(1, packet("10.0.0.3"), 0) == [(1, True, None)]
     assert links.arrive(2, b"short", 0) == [(2, True, None)]
-    assert links.waiting() == 0
+    assert links.count_waiting() == 0
 
 
 def test_a_delay_lasts_as_long_as_it_should_and_not_longer() -> None:
-    links = told_links(delay_ms=20)
+    links = make_shaper(delay_ms=20)
     assert links.arrive(1, packet(), 5 * MS) == []
-    assert (links.due(24 * MS), links.pause_s(15 * MS)) == ([], pytest.approx(0.01))
-    assert links.due(25 * MS) == [(1, True, None)]
+    assert (links.release_due(24 * MS), links.pause_s(15 * MS)) == ([], pytest.approx(0.01))
+    assert links.release_due(25 * MS) == [(1, True, None)]
     assert links.pause_s(25 * MS) is None
 
 
 def test_jitter_stays_within_its_bounds_and_keeps_the_order() -> None:
-    links = told_links(delay_ms=20, jitter_ms=10)
+    links = make_shaper(delay_ms=20, jitter_ms=10)
     gone: dict[int, int] = {}
     for now in range(0, 400 * MS, MS // 2):
         if now < 200 * MS and now % (2 * MS) == 0:
             links.arrive(now // MS, packet(), now)
-        gone |= {number: now - number * MS for number, _, _ in links.due(now)}
+        gone |= {number: now - number * MS for number, _, _ in links.release_due(now)}
     assert list(gone) == sorted(gone)
     assert len(gone) == 100
     assert min(gone.values()) >= 10 * MS
@@ -70,7 +70,7 @@ def test_jitter_stays_within_its_bounds_and_keeps_the_order() -> None:
 
 
 def test_loss_and_damage_take_their_share_and_no_more() -> None:
-    links = told_links(loss=0.2, corrupt=0.25)
+    links = make_shaper(loss=0.2, corrupt=0.25)
     verdicts = [verdict for number in range(2000) for verdict in links.arrive(number, packet(), 0)]
     lost = sum(not on for _, on, _ in verdicts)
     damaged = [payload for _, on, payload in verdicts if payload is not None]
@@ -84,19 +84,19 @@ def test_loss_and_damage_take_their_share_and_no_more() -> None:
 
 
 def test_those_that_overtake_do_not_wait() -> None:
-    links = told_links(delay_ms=50, reorder=0.5)
+    links = make_shaper(delay_ms=50, reorder=0.5)
     at_once = sum(len(links.arrive(number, packet(), 0)) for number in range(200))
     assert 70 < at_once < 130
-    assert at_once + links.waiting() == 200
+    assert at_once + links.count_waiting() == 200
 
 
 def test_a_share_of_packets_comes_again_as_late_as_the_first_time_and_undamaged() -> None:
-    links = told_links(delay_ms=20, duplicate=0.5)
+    links = make_shaper(delay_ms=20, duplicate=0.5)
     for number in range(200):
         assert links.arrive(number, packet() + bytes([number]), number) == []
-    assert (links.copies(19 * MS), links.pause_s(0)) == ([], 0.02)
-    went = [number for number, _, _ in links.due(21 * MS)]
-    copies = links.copies(21 * MS)
+    assert (links.take_copies(19 * MS), links.pause_s(0)) == ([], 0.02)
+    went = [number for number, _, _ in links.release_due(21 * MS)]
+    copies = links.take_copies(21 * MS)
     assert went == list(range(200))
     assert 70 < len(copies) < 130
     assert links.counts["doubled"] == len(copies)
@@ -106,86 +106,87 @@ def test_a_share_of_packets_comes_again_as_late_as_the_first_time_and_undamaged(
 
 
 def test_without_a_delay_the_copy_comes_at_once() -> None:
-    links = told_links(duplicate=1.0)
+    links = make_shaper(duplicate=1.0)
     assert links.arrive(1, packet(), 5) == [(1, True, None)]
-    assert links.copies(5) == [packet()]
+    assert links.take_copies(5) == [packet()]
 
 
 def test_what_is_lost_or_held_is_not_doubled_and_what_waits_is_forgotten_when_the_link_changes() -> None:
     for shape in ({"loss": 1.0}, {"hold": True}):
-        links = told_links(duplicate=1.0, **shape)
+        links = make_shaper(duplicate=1.0, **shape)
         links.arrive(1, packet(), 0)
-        assert links.copies(10**15) == []
-    links = told_links(duplicate=1.0, delay_ms=20)
+        assert links.take_copies(10**15) == []
+    links = make_shaper(duplicate=1.0, delay_ms=20)
     links.arrive(1, packet(), 0)
-    links.tell({}, 0)
-    assert links.copies(10**15) == []
+    links.configure({}, 0)
+    assert links.take_copies(10**15) == []
 
 
 def test_a_narrow_link_lets_through_what_its_bandwidth_allows_and_loses_what_its_buffer_does_not_hold() -> None:
-    links = told_links(rate_kbit=800)  # 100 bytes take a millisecond
+    links = make_shaper(rate_kbit=800)  # 100 bytes take a millisecond
     gone = []
     for number in range(500):
         links.arrive(number, packet(), 0)
     for now in range(0, 1000 * MS, MS):
-        gone += [(now, number) for number, on, _ in links.due(now) if on]
+        gone += [(now, number) for number, on, _ in links.release_due(now) if on]
     assert links.counts["lost"] == 200
     assert len(gone) == 300
     assert gone[99][0] == pytest.approx(100 * MS, abs=2 * MS)
 
 
 def test_what_is_held_goes_on_in_order_once_it_is_released() -> None:
-    links = told_links(hold=True)
+    links = make_shaper(hold=True)
     for number in (4, 5, 6):
         assert links.arrive(number, packet(), 0) == []
-    assert (links.due(10**15), links.waiting()) == ([], 3)
-    assert links.tell({}, 0) == [(4, True, None), (5, True, None), (6, True, None)]
-    assert links.waiting() == 0
+    assert (links.release_due(10**15), links.count_waiting()) == ([], 3)
+    assert links.configure({}, 0) == [(4, True, None), (5, True, None), (6, True, None)]
+    assert links.count_waiting() == 0
 
 
 def test_what_waits_on_a_link_that_did_not_change_goes_on_waiting() -> None:
-    links = told_links(delay_ms=20)
+    links = make_shaper(delay_ms=20)
     links.arrive(1, packet(), 0)
-    assert links.tell({PEER: {"delay_ms": 20}, "10.0.0.3": {"loss": 1.0}}, 3) == []
-    assert links.tell({PEER: {"delay_ms": 30}}, 3) == [(1, True, None)]
+    assert links.configure({PEER: {"delay_ms": 20}, "10.0.0.3": {"loss": 1.0}}, 3) == []
+    assert links.configure({PEER: {"delay_ms": 30}}, 3) == [(1, True, None)]
 
 
 # ── clock and fsync ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def settings(**changed: int) -> dict[str, int]:
-    return dict.fromkeys(process_clocks.NAMES, 0) | changed
+    return dict.fromkeys(process_clocks.SETTING_NAMES, 0) | changed
 
 
 def test_a_clock_goes_on_from_where_it_is_whatever_is_changed_but_its_offset() -> None:
     now = 10**18
-    wrong = process_clocks.changed(settings(), "offset", -5 * 10**9, now, 7)
-    assert process_clocks.shown_ns(wrong, now) == now - 5 * 10**9
-    fast = process_clocks.changed(wrong, "rate", 500_000, now, 7)
+    wrong = process_clocks.change_settings(settings(), "offset", -5 * 10**9, now, 7)
+    assert process_clocks.compute_reading_ns(wrong, now) == now - 5 * 10**9
+    fast = process_clocks.change_settings(wrong, "rate", 500_000, now, 7)
     later = now + 2 * 10**9
-    assert process_clocks.shown_ns(fast, later) == later - 4 * 10**9
-    right = process_clocks.changed(fast, "rate", 0, later, 8)
-    assert process_clocks.shown_ns(right, later + 10**9) == later + 10**9 - 4 * 10**9
-    still = process_clocks.changed(right, "freeze", 1, later, 8)
-    assert process_clocks.shown_ns(still, later + 10**12) == later - 4 * 10**9
-    on = process_clocks.changed(still, "freeze", 0, later + 10**9, 9)
-    assert process_clocks.shown_ns(on, later + 10**9) == later - 4 * 10**9
-    assert process_clocks.shown_ns(process_clocks.changed(on, "offset", 0, later, 9), later) == later
+    assert process_clocks.compute_reading_ns(fast, later) == later - 4 * 10**9
+    right = process_clocks.change_settings(fast, "rate", 0, later, 8)
+    assert process_clocks.compute_reading_ns(right, later + 10**9) == later + 10**9 - 4 * 10**9
+    still = process_clocks.change_settings(right, "freeze", 1, later, 8)
+    assert process_clocks.compute_reading_ns(still, later + 10**12) == later - 4 * 10**9
+    on = process_clocks.change_settings(still, "freeze", 0, later + 10**9, 9)
+    assert process_clocks.compute_reading_ns(on, later + 10**9) == later - 4 * 10**9
+    assert process_clocks.compute_reading_ns(process_clocks.change_settings(on, "offset", 0, later, 9), later) == later
 
 
 def test_a_jump_of_a_clock_that_stands_still_is_seen() -> None:
-    still = process_clocks.changed(settings(), "freeze", 1, 10**18, 0)
-    assert process_clocks.shown_ns(process_clocks.changed(still, "offset", 5, 10**18, 0), 10**19) == 10**18 + 5
+    still = process_clocks.change_settings(settings(), "freeze", 1, 10**18, 0)
+    jumped = process_clocks.change_settings(still, "offset", 5, 10**18, 0)
+    assert process_clocks.compute_reading_ns(jumped, 10**19) == 10**18 + 5
 
 
 def test_calls_that_were_answered_for_the_kernel_are_found_in_the_trace(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sync_faults, "TRACE", tmp_path / "trace")
-    assert sync_faults.changed_calls() == []
+    assert sync_faults.list_changed_calls() == []
     lines = ("14 fsync(3) = 0", "14 fdatasync(9)  = -1 EIO (Input/output error) (INJECTED)", "15 +++ exited with 1 +++")
     (tmp_path / "trace").write_text("\n".join(lines))
-    assert sync_faults.changed_calls() == ["fdatasync(9) = -1 EIO (Input/output error) (INJECTED)"]
+    assert sync_faults.list_changed_calls() == ["fdatasync(9) = -1 EIO (Input/output error) (INJECTED)"]
 
 
 def test_calls_that_overlap_in_the_trace_are_joined(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -196,7 +197,7 @@ def test_calls_that_overlap_in_the_trace_are_joined(tmp_path: Path, monkeypatch:
         "14    <... fsync resumed>)      = 0 (INJECTED)\n"
         "15    <... fdatasync resumed>)  = 0 (INJECTED)\n"
     )
-    assert sync_faults.changed_calls() == ["fsync(3) = 0 (INJECTED)", "fdatasync(9) = 0 (INJECTED)"]
+    assert sync_faults.list_changed_calls() == ["fsync(3) = 0 (INJECTED)", "fdatasync(9) = 0 (INJECTED)"]
 
 
 # ── disks ────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -255,7 +256,7 @@ def test_what_a_loss_of_power_took_is_counted(before: dict[str, bytes], after: d
 
 
 def test_captured_packets_are_cut_and_keep_their_length() -> None:
-    record = capture.record(bytes(2000), 2000, 3 * 10**9 + 5000)
+    record = capture.encode_record(bytes(2000), 2000, 3 * 10**9 + 5000)
     assert struct.unpack_from("=IIII", record) == (3, 5, capture.SNAP_BYTES, 2000)
     assert len(record) == 16 + capture.SNAP_BYTES
 
@@ -265,11 +266,11 @@ def test_control_is_told_from_other_packets() -> None:
         ip = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 40, 0, 0, 64, protocol, 0, bytes(4), bytes(4))
         return bytes(12) + b"\x08\x00" + ip + struct.pack("!HH", source, destination)
 
-    assert capture.is_control(segment(22, 40000))
-    assert capture.is_control(segment(40000, 22))
-    assert not capture.is_control(segment(7000, 40000))
-    assert not capture.is_control(segment(22, 40000, protocol=17))
-    assert not capture.is_control(bytes(60))
+    assert capture.is_ssh(segment(22, 40000))
+    assert capture.is_ssh(segment(40000, 22))
+    assert not capture.is_ssh(segment(7000, 40000))
+    assert not capture.is_ssh(segment(22, 40000, protocol=17))
+    assert not capture.is_ssh(bytes(60))
 
 
 # ── the machine's view of containers ─────────────────────────────────────────────────────────────────────────────────

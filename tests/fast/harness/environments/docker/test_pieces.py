@@ -400,13 +400,13 @@ def test_a_node_without_logs_is_named_in_a_file(tmp_path: Path) -> None:
     ],
 )
 def test_only_probes_are_noted(datagram: bytes, noted: bool, tmp_path: Path) -> None:
-    assert probe_listener.note(datagram, tmp_path) is noted
+    assert probe_listener.record_probe(datagram, tmp_path) is noted
     assert [path.name.encode() for path in tmp_path.iterdir()] == ([datagram] if noted else [])
 
 
 def test_notes_have_a_bound(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(probe_listener, "FILES_MAX", 2)
-    assert [probe_listener.note(b"%016x" % number, tmp_path) for number in range(3)] == [True, True, False]
+    assert [probe_listener.record_probe(b"%016x" % number, tmp_path) for number in range(3)] == [True, True, False]
 
 
 # ── an engine that is not there ──────────────────────────────────────────────────────────────────────────────────────

@@ -17,10 +17,10 @@ from splitbrain.harness.environments.docker.node_image.process_clocks import (
     FUNCTIONS,
     ClockError,
     Vdso,
-    functions,
-    jump,
-    offset_in,
-    room_for,
+    encode_jump,
+    find_functions,
+    find_room,
+    measure_image_offset_ns,
 )
 
 pytestmark = pytest.mark.x86_64  # vdso.c knows no other
@@ -37,11 +37,11 @@ def own_image() -> bytes:
 
 def test_the_clock_functions_of_this_kernel_are_found_and_there_is_room_at_the_end() -> None:
     image = own_image()
-    places = functions(image)
+    places = find_functions(image)
     assert tuple(places) == FUNCTIONS
     assert len(set(places.values())) == len(FUNCTIONS)
     assert all(0 < place < len(image) for place in places.values())
-    place = room_for(image, bytes(600))
+    place = find_room(image, bytes(600))
     assert place % 16 == 0
     assert not any(image[place:])
     assert max(places.values()) < place
@@ -50,18 +50,18 @@ def test_the_clock_functions_of_this_kernel_are_found_and_there_is_room_at_the_e
 def test_a_vdso_without_room_or_without_the_functions_is_refused() -> None:
     image = own_image()
     with pytest.raises(ClockError, match="no room at its end"):
-        room_for(image, bytes(len(image)))
+        find_room(image, bytes(len(image)))
     with pytest.raises(ClockError, match="no room at its end"):
-        room_for(image[:-1] + b"\1", bytes(16))
+        find_room(image[:-1] + b"\1", bytes(16))
     with pytest.raises(ClockError, match="no __vdso_gettimeofday"):
-        functions(image.replace(b"__vdso_gettimeofday", b"__vdso_gettimeofdax"))
+        find_functions(image.replace(b"__vdso_gettimeofday", b"__vdso_gettimeofdax"))
     with pytest.raises(ClockError, match="not that of x86-64"):
-        functions(b"\x7fELF\x02" + bytes(100))
+        find_functions(b"\x7fELF\x02" + bytes(100))
 
 
 @pytest.mark.parametrize(("source", "destination"), [(100, 8000), (8000, 100), (0, 5)])
 def test_a_jump_ends_where_it_should(source: int, destination: int) -> None:
-    code = jump(source, destination)
+    code = encode_jump(source, destination)
     assert code[0] == 0xE9
     assert source + len(code) + struct.unpack("<i", code[1:])[0] == destination
 
@@ -78,7 +78,7 @@ def test_a_process_that_is_gone_or_has_no_vdso_is_told() -> None:
 
 
 def test_a_clock_function_that_was_not_replaced_shows_the_kernels_time() -> None:
-    assert offset_in(own_image(), 0) == 0
+    assert measure_image_offset_ns(own_image(), 0) == 0
 
 
 def test_a_process_is_stopped_although_one_of_its_threads_has_just_ended(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -86,7 +86,7 @@ def test_a_process_is_stopped_although_one_of_its_threads_has_just_ended(monkeyp
     with subprocess.Popen(["sleep", "60"]) as process:
         monkeypatch.setattr(process_clocks, "_threads", lambda pid: [ended, pid])
         try:
-            with process_clocks.stopped(process.pid, is_paused=False):
+            with process_clocks.stop_temporarily(process.pid, is_paused=False):
                 assert "(sleep) T" in Path(f"/proc/{process.pid}/stat").read_text()
         finally:
             process.kill()
