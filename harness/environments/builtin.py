@@ -1,4 +1,7 @@
-"""The built-in environments, as the entry points in pyproject.toml name them."""
+"""The built-in environments, which pyproject.toml lists as entry points.
+
+Classes and functions are named by strings, so that listing the environments imports neither Docker's SDK nor paramiko.
+"""
 
 from splitbrain.harness.interfaces.environment_kind import EnvironmentKind
 

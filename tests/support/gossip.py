@@ -25,15 +25,17 @@ class Gossip:
     options = ()
     port = 7100
 
-    def __init__(self, seen):
-        self.seen = seen
+    def __init__(self, observations):
+        self.observations = observations
 
     def program(self, machine, addresses, options):
-        return serve(machine, addresses, self.seen)
+        return serve(machine, addresses, self.observations)
 
 
-async def serve(machine, addresses, seen):
-    heard = set(machine.disk.read("heard").decode().split()) if "heard" in machine.disk.list() else set()
+async def serve(machine, addresses, observations):
+    heard = set()
+    if "heard" in machine.disk.list():
+        heard.update(machine.disk.read("heard").decode().split())
 
     async def handle(reader, writer):
         with contextlib.suppress(OSError):
@@ -50,10 +52,10 @@ async def serve(machine, addresses, seen):
     server = await asyncio.start_server(handle, *addresses[machine.name])
     async with server:
         while True:
-            await gossip(machine, addresses, heard, seen)
+            await gossip(machine, addresses, heard, observations)
 
 
-async def gossip(machine, addresses, heard, seen):
+async def gossip(machine, addresses, heard, observations):
     await asyncio.sleep(random.uniform(0.01, 0.1))
     word = f"{machine.name}-{uuid.uuid4().hex[:8]}-{time.time_ns() % 1000}"
     cancelled = []
@@ -79,13 +81,13 @@ async def gossip(machine, addresses, heard, seen):
             tasks = {group.create_task(send(peer)) for peer in addresses if peer != machine.name}
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             group.create_task(give_up())
-        seen.append((machine.monotonic_ns(), machine.name, word, [task.result() for task in done]))
+        observations.append((machine.monotonic_ns(), machine.name, word, [task.result() for task in done]))
     except* (OSError, TimeoutError) as errors:
         kinds = [type(error).__name__ for error in errors.exceptions]
-        seen.append((machine.monotonic_ns(), machine.name, word, kinds, list(cancelled)))
+        observations.append((machine.monotonic_ns(), machine.name, word, kinds, list(cancelled)))
 
 
-async def inject_faults(cluster, rng, seen):
+async def inject_faults(cluster, random_stream, observations):
     actions = {
         "cut": lambda node: cluster.net.cut([(node, other) for other in NODES if other != node]),
         "heal": lambda node: cluster.net.heal(),
@@ -96,20 +98,30 @@ async def inject_faults(cluster, rng, seen):
         "resume": cluster.processes.resume,
     }
     for _ in range(60):
-        await asyncio.sleep(rng.uniform(0.02, 0.2))
-        action = rng.choice(list(actions))
-        node = rng.choice(NODES)
+        await asyncio.sleep(random_stream.uniform(0.02, 0.2))
+        action = random_stream.choice(list(actions))
+        node = random_stream.choice(NODES)
         result = await actions[action](node)
         states = [await cluster.processes.state(name) for name in NODES]
-        seen.append((action, node, result, states, await cluster.net.reaches(node, "n1")))
+        observations.append((action, node, result, states, await cluster.net.reaches(node, "n1")))
 
 
 HARD = World(
-    scheduler="random", delay=DelayDistribution("heavy-tail"), loss=0.05,
-    survivors="subset", names="subset", torn="sector",
-    lying_syncs=0.1, flipped_reads=0.02, failed_writes=0.02, bad_disks=0.5, offset_ms=1000, recovery_crashes=0.3,
-    entropy="seeded", state_steps=100,
-)  # fmt: skip
+    scheduler="random",
+    delay=DelayDistribution("heavy-tail"),
+    loss=0.05,
+    survivors="subset",
+    names="subset",
+    torn="sector",
+    lying_syncs=0.1,
+    flipped_reads=0.02,
+    failed_writes=0.02,
+    bad_disks=0.5,
+    offset_ms=1000,
+    recovery_crashes=0.3,
+    entropy="seeded",
+    state_steps=100,
+)
 WORLDS = {"usual": World(entropy="seeded"), "hard": HARD, "pct": World(entropy="seeded", scheduler="pct")}
 
 
@@ -121,18 +133,18 @@ def run(seed, world="usual", **options):
 def play(environment):
     """Like `run`, in a given environment."""
     loop = environment.new_event_loop()
-    seen = []
+    observations = []
 
     async def main():
-        async with environment.cluster(Gossip(seen), NODES, {}, "run") as cluster:
-            await inject_faults(cluster, loop.streams.stream("trouble"), seen)
+        async with environment.cluster(Gossip(observations), NODES, {}, "run") as cluster:
+            await inject_faults(cluster, loop.streams.stream("trouble"), observations)
 
     loop.run_until_complete(main())
     loop.close()
-    return environment.digest(), seen
+    return environment.digest(), observations
 
 
 if __name__ == "__main__":
-    digest, seen = run(int(sys.argv[1]), *sys.argv[2:])
+    digest, observations = run(int(sys.argv[1]), *sys.argv[2:])
     print(digest)
-    print(*seen, sep="\n")
+    print(*observations, sep="\n")

@@ -1,6 +1,6 @@
-"""Nodes in memory: they understand the very commands that the environment sends, and do what the real ones would.
+"""Fake nodes in memory, which interpret the same commands that the environment sends to real ones.
 
-The tests in tests/system hold the same fault interfaces against real containers, so this twin cannot drift far.
+The tests in tests/system check the same fault interfaces against real containers, so this fake cannot drift far.
 """
 
 from __future__ import annotations
@@ -25,11 +25,16 @@ class MemoryNodes:
     """All nodes of a cluster, and the network between them.
 
     Attributes:
-        dropped: by node, the addresses whose packets it drops; heard: by node, the probes that reached it.
-        rules: by node, its whole chain; queues: by node, what its queue was told.
-        states: by node; started: every command line that was started; dead: nodes whose containers ended.
-        silent: nodes that do not answer over SSH.
-        passed: by source address and node, how many packets have arrived.
+        dropped: By node, the addresses whose packets it drops.
+        rules: By node, the rules of its chains.
+        queues: By node, the settings of its packet queue.
+        heard: By node, the probes that reached it.
+        states: By node, the state of its server.
+        started: Every node and command line that was started.
+        dead: The nodes whose containers have ended, each with the reason.
+        silent: The nodes that do not answer over SSH.
+        hiccups: The nodes that lose their connection during the next command.
+        passed: By source address and node, how many packets have arrived.
     """
 
     def __init__(self, names: Sequence[str]) -> None:
@@ -56,10 +61,10 @@ class MemoryNodes:
     def take_rules(self, node: str, text: str) -> None:
         self.rules[node] = []
         for name, table in zip(("filter", "raw"), text.split("COMMIT\n"), strict=False):
-            head, chain, *found, end = table.split("\n")
+            head, chain, *rules, end = table.split("\n")
             assert (head, chain, end) == (f"*{name}", f":{CHAIN} - [0:0]", "")
-            assert all(rule.startswith(f"-A {CHAIN} -s ") for rule in found)
-            self.rules[node] += [rule.removeprefix(f"-A {CHAIN} -s ") for rule in found]
+            assert all(rule.startswith(f"-A {CHAIN} -s ") for rule in rules)
+            self.rules[node] += [rule.removeprefix(f"-A {CHAIN} -s ") for rule in rules]
         self.dropped[node] = {rule.split()[0] for rule in self.rules[node] if rule.split()[1:] == ["-j", "DROP"]}
 
     def save_rules(self, node: str) -> str:
@@ -71,29 +76,34 @@ class MemoryNodes:
         return "\n".join(lines) + "\n"
 
     def send_probe(self, source: str, probe: str, address: str) -> None:
-        destination = next(name for name, known in self.addresses.items() if known == address)
+        destination = self._find_node(address)
         if self.addresses[source] not in self.dropped[destination]:
             self.heard[destination].add(probe)
 
     def connect(self, source: str, address: str) -> str:
-        """What becomes of a connection, of which packets travel both ways."""
-        destination = next(name for name, known in self.addresses.items() if known == address)
+        """Try a connection, which needs both directions of the link."""
+        destination = self._find_node(address)
         cut = self.addresses[source] in self.dropped[destination] or address in self.dropped[source]
         return "silent" if cut else "open"
+
+    def _find_node(self, address: str) -> str:
+        return next(name for name, known in self.addresses.items() if known == address)
 
     def serve(self, node: str, verb: str, command: list[str]) -> str:
         state = self.states[node]
         if verb == "start" and state == "stopped":
             self.started.append((node, command))
-        moves = {
+        transitions = {
             ("start", "stopped"): "running",
             ("kill", "running"): "stopped",
             ("kill", "paused"): "stopped",
             ("pause", "running"): "paused",
             ("resume", "paused"): "running",
         }
-        self.states[node] = moves.get((verb, state), state)
-        return self.states[node] + "\n" if verb == "state" else ""
+        self.states[node] = transitions.get((verb, state), state)
+        if verb == "state":
+            return self.states[node] + "\n"
+        return ""
 
 
 class MemoryRemote:
@@ -113,13 +123,13 @@ class MemoryRemote:
             raise RemoteError(self.name, shlex.join(arguments), None, "the SSH connection was lost meanwhile")
         self.connected = True
         await asyncio.sleep(0.001)  # an answer takes longer than a refusal
-        return self._do(list(arguments), stdin)
+        return self._interpret(list(arguments), stdin)
 
     async def check(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> str:
-        done = await self.run(arguments, timeout_s=timeout_s, stdin=stdin)
-        if done.status != 0:
-            raise RemoteError(self.name, shlex.join(arguments), done.status, done.errors)
-        return done.output
+        result = await self.run(arguments, timeout_s=timeout_s, stdin=stdin)
+        if result.status != 0:
+            raise RemoteError(self.name, shlex.join(arguments), result.status, result.errors)
+        return result.output
 
     def is_connected(self) -> bool:
         return self.connected
@@ -127,33 +137,37 @@ class MemoryRemote:
     def close(self) -> None:
         self.connected = False
 
-    def _do(self, words: list[Any], stdin: bytes) -> CompletedCommand:
+    def _interpret(self, words: list[Any], stdin: bytes) -> CompletedCommand:
         if words[0] == "iptables-restore":
             self.nodes.take_rules(self.name, stdin.decode())
         elif tuple(words) == SAVE:
-            return CompletedCommand(0, self.nodes.save_rules(self.name), "")
+            return _succeed(self.nodes.save_rules(self.name))
         elif tuple(words) == TELL_LINKS:
             self.nodes.queues[self.name] = json.loads(stdin)["links"]
         elif words[0] == "bash":
             self.nodes.send_probe(self.name, *words[3:])
         elif tuple(words) == SHOW_ADDRESSES:
             address = self.nodes.addresses[self.name]
-            return CompletedCommand(0, f"2: eth0    inet {address}/24 brd 10.0.0.255 scope global eth0\n", "")
+            return _succeed(f"2: eth0    inet {address}/24 brd 10.0.0.255 scope global eth0\n")
         elif tuple(words[: len(CONNECT)]) == CONNECT:
-            return CompletedCommand(
-                0, " ".join(self.nodes.connect(self.name, address) for address in words[-2::-2]), ""
-            )
+            addresses = words[-2::-2]  # every second word, from the last address backwards
+            return _succeed(" ".join(self.nodes.connect(self.name, address) for address in addresses))
         elif tuple(words[: len(SERVER)]) == SERVER:
             verb = words[len(SERVER)]
             command = json.loads(stdin)["words"] if verb == "start" else []
-            return CompletedCommand(0, self.nodes.serve(self.name, verb, command), "")
+            return _succeed(self.nodes.serve(self.name, verb, command))
         elif words[:2] == ["ls", "-A"]:
             pass
         elif words[:2] == ["test", "-e"]:
             heard = words[2].removeprefix(f"{HEARD_FOLDER}/") in self.nodes.heard[self.name]
-            return CompletedCommand(0 if heard else 1, "", "")
+            if not heard:
+                return CompletedCommand(status=1, output="", errors="")
         elif words[:2] == ["rm", "--force"]:
             self.nodes.heard[self.name].remove(words[2].removeprefix(f"{HEARD_FOLDER}/"))
         else:
-            return CompletedCommand(127, "", f"{words[0]}: not found")
-        return CompletedCommand(0, "", "")
+            return CompletedCommand(status=127, output="", errors=f"{words[0]}: not found")
+        return _succeed("")
+
+
+def _succeed(output: str) -> CompletedCommand:
+    return CompletedCommand(status=0, output=output, errors="")

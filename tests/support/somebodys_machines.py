@@ -37,7 +37,10 @@ class Machines:
 
     def flags(self) -> list[str]:
         """The options as command-line arguments."""
-        return [word for name, value in self.options.items() for word in (f"--{name.replace('_', '-')}", value)]
+        words = []
+        for name, value in self.options.items():
+            words += [f"--{name.replace('_', '-')}", value]
+        return words
 
     def shell(self, node: str, *words: str) -> str:
         return engine("exec", self.names[node], *words)
@@ -60,19 +63,19 @@ def somebodys_machines(folder: Path, nodes: Sequence[str]) -> Iterator[Machines]
         template = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
         addresses = {node: engine("inspect", "--format", template, name).strip() for node, name in names.items()}
         known_hosts = folder / "known_hosts"
-        known_hosts.write_text("".join(f"{addresses[node]} {host_key(name)}" for node, name in names.items()))
+        known_hosts.write_text("".join(f"{addresses[node]} {read_host_key(name)}" for node, name in names.items()))
         options = {
             "machines": ",".join(f"root@{address}" for address in addresses.values()),
             "ssh_key": str(folder / "key"),
             "known_hosts": str(known_hosts),
         }
-        yield Machines(names, addresses, options)
+        yield Machines(names=names, addresses=addresses, options=options)
     finally:
         subprocess.run(["docker", "rm", "--force", *names.values()], capture_output=True, timeout=60)
         subprocess.run(["docker", "network", "rm", network], capture_output=True, timeout=60)
 
 
-def host_key(container: str) -> str:
+def read_host_key(container: str) -> str:
     """Wait until sshd listens, and return its public key."""
     script = "until ss -ltn | grep -q ':22 '; do sleep 0.05; done; cat /etc/ssh/ssh_host_ed25519_key.pub"
     return engine("exec", container, "sh", "-c", script)

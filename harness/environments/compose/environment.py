@@ -39,8 +39,8 @@ from splitbrain.harness.interfaces.system import System
 
 LABEL: Final = "com.docker.compose"
 OPTIONS: Final = (
-    Option("compose_file", "docker-compose.yml", "compose: the file of the running project"),
-    Option("service", "", "compose: the services that form the cluster, with commas; empty: all"),
+    Option("compose_file", default="docker-compose.yml", help="compose: the file of the running project"),
+    Option("service", default="", help="compose: the services that form the cluster, with commas; empty: all"),
 )
 
 

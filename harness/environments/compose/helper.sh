@@ -3,12 +3,15 @@
 # Creates the iptables chain for cuts and listens for probes. Arguments: the chain's name and the probe port.
 # The harness holds stdin open. When it closes, the script removes the chain, so that no cut outlives the harness.
 set -u
-name=$1 port=$2
+name=$1
+port=$2
 
+# chain IPTABLES TABLE CALLER: creates our chain, and makes the built-in chain CALLER jump to it.
 chain() {
     "$1" -w 5 -t "$2" -N "$name" && "$1" -w 5 -t "$2" -I "$3" -j "$name"
 }
 
+# unchain IPTABLES TABLE CALLER: undoes `chain`, even if that ran partly, twice or not at all.
 unchain() {
     while "$1" -w 5 -t "$2" -D "$3" -j "$name" 2>/dev/null; do :; done
     "$1" -w 5 -t "$2" -F "$name" 2>/dev/null

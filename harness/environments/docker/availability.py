@@ -28,22 +28,34 @@ from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import System
 
 OPTIONS: Final = (
-    Option("control", "ssh", "docker: how commands reach the nodes", ("ssh", "exec", "nsenter")),
+    Option("control", default="ssh", help="docker: how commands reach the nodes", choices=("ssh", "exec", "nsenter")),
     Option(
-        "disk", "image", "docker: where nodes keep their data; loop: on a disk that can be broken", ("image", "loop")
+        "disk",
+        default="image",
+        help="docker: where nodes keep their data; loop: on a disk that can be broken",
+        choices=("image", "loop"),
     ),
-    Option("clocks", "wall", "docker: which clocks are affected by clock faults", ("wall", "all")),
+    Option("clocks", default="wall", help="docker: which clocks are affected by clock faults", choices=("wall", "all")),
     CLOCK_METHOD,
     Option(
         "links",
-        "queue",
-        "docker: how links are slowed down; netem needs the kernel module sch_netem",
-        ("queue", "netem"),
+        default="queue",
+        help="docker: how links are slowed down; netem needs the kernel module sch_netem",
+        choices=("queue", "netem"),
     ),
-    Option("port", "", "docker: name of the port that the fault port cuts; empty: peer if it exists, else client"),
-    Option("image", "", "docker: an image's name, `official` or `recipe`", metavar="IMAGE"),
-    Option("upgrade_image", "", "docker: the image that replaces node after node during the run", metavar="IMAGE"),
-    Option("capture", False, "docker: write each node's packets to nodes/<node>/packets.pcap"),
+    Option(
+        "port",
+        default="",
+        help="docker: name of the port that the fault port cuts; empty: peer if it exists, else client",
+    ),
+    Option("image", default="", help="docker: an image's name, `official` or `recipe`", metavar="IMAGE"),
+    Option(
+        "upgrade_image",
+        default="",
+        help="docker: the image that replaces node after node during the run",
+        metavar="IMAGE",
+    ),
+    Option("capture", default=False, help="docker: write each node's packets to nodes/<node>/packets.pcap"),
 )
 """The environment's options."""
 LOOP_DISK_FAULTS: Final = ("power", "disk-full", "disk-read-only", "disk-slow", "disk-hung")

@@ -80,7 +80,7 @@ class DockerFaketimeClocks:
             return describe_unreachable("its image has no C library that can load it, such as glibc 2.34")
         names = [only] if only else list(self._nodes)
         for name in names:
-            pids = await self._nodes[name].processes()
+            pids = await self._nodes[name].list_processes()
             reason = await self._control.check(name, [*FAKETIME_CLOCKS, "check", *map(str, pids)], repeatable=True)
             if reason:
                 return describe_unreachable(reason)
@@ -90,7 +90,7 @@ class DockerFaketimeClocks:
         pids = []
         for program in self._nodes[node].programs:
             if await self._nodes[node].state(program) == "running":  # a paused one cannot answer
-                pids += await self._nodes[node].processes(program)
+                pids += await self._nodes[node].list_processes(program)
         command = [*FAKETIME_CLOCKS, "show", OFFSET_FILE, *map(str, pids)]
         return int(await self._control.check(node, command, repeatable=True))
 

@@ -77,7 +77,7 @@ class DockerDisks:
         await self.mend_disk(node)
         self._broken[node] = kind
         if kind in SYNC_BREAKAGES:
-            pids = await self._nodes[node].processes()
+            pids = await self._nodes[node].list_processes()
             evidence = await self._control.check(node, [*SYNC_FAULTS, SYNC_BREAKAGES[kind], *map(str, pids)])
             return evidence.strip()
         if kind == "slow":
@@ -112,7 +112,7 @@ class DockerDisks:
 
     async def used_files(self, node: str) -> list[str]:
         server = self._nodes[node]
-        pids = await server.processes()
+        pids = await server.list_processes()
         command = [*DISK_TOOL, "used", server.folder, str(server.first_launch_ns), *map(str, pids)]
         output = await self._control.check(node, command, repeatable=True)
         return list(json.loads(output)["files"])

@@ -99,8 +99,8 @@ class DockerEnvironment(Environment):
             PlanError: The system has no port of the name that `--port` gives.
             InfrastructureError: The engine or an image is unavailable, or a container did not start.
         """
-        own = own_options(options, self.name)
-        faulty_port = system.find_faulty_port(str(own.get("port", "")))
+        docker_options = own_options(options, self.name)
+        faulty_port = system.find_faulty_port(str(docker_options.get("port", "")))
         threads = Threads()
         with ExitStack() as stack:
             stack.callback(threads.close)
@@ -108,11 +108,13 @@ class DockerEnvironment(Environment):
                 client = await threads.run(stack.enter_context, connect())
                 images = ProductImages(client, self.base_image, threads.is_leaving, self.tell)
                 node_image = await threads.run(build_node_image, client, self.base_image, threads.is_leaving, self.tell)
-                image = await threads.run(images.of_product, system, str(own.get("image", "")))
-                upgrade_image = await threads.run(_find_upgrade_image, images, system, own, image)
+                image = await threads.run(images.obtain, system, str(docker_options.get("image", "")))
+                upgrade_image = await threads.run(_find_upgrade_image, images, system, docker_options, image)
                 provision = Provision(client, threads, run_id, needs=self.needs)
                 async with _with_cleanup(provision.down):
-                    cluster = await provision.up(system, nodes, options, own, image, upgrade_image, node_image)
+                    cluster = await provision.up(
+                        system, nodes, options, docker_options, image, upgrade_image, node_image
+                    )
                     cluster.faulty_port = faulty_port
                     yield cluster
 
@@ -140,7 +142,7 @@ def _find_upgrade_image(images: ProductImages, system: System, options: Mapping[
     if len(choices) == 1:
         return first
     upgraded_system, chosen = choices[1]
-    second = images.of_product(upgraded_system, chosen)
+    second = images.obtain(upgraded_system, chosen)
     if second.digest == first.digest and not options.get("upgrade_server"):
         raise InfrastructureError(f"{first.name} and {second.name} are the same image, so there is nothing to upgrade.")
     return second

@@ -164,7 +164,7 @@ class DockerNode(SupervisedNode):
         container = str(self.containers[program].id)
         return await self._on_thread(lambda: self._client.api.stats(container, stream=False, one_shot=True))
 
-    async def processes(self, program: str = "") -> list[int]:
+    async def list_processes(self, program: str = "") -> list[int]:
         """The pids of the programs' processes, as seen in the helper container."""
         pids: list[int] = []
         for selected in self.select(program):
@@ -238,7 +238,7 @@ class DockerNode(SupervisedNode):
         await self._on_thread(self._replace_container, program, start)
         if not self._context.is_traced:
             return
-        if pids := await self.processes(program):
+        if pids := await self.list_processes(program):
             attach = [*FILE_CALLS, "attach", TRACER_STATE, self.data, NUMBERS, *map(str, pids)]
             await self._control.check(self.name, attach)
 
@@ -259,7 +259,8 @@ class DockerNode(SupervisedNode):
             return "stopped"
         if details["State"]["Paused"]:
             return "paused"
-        return "running" if await self.processes(program) else "stopped"
+        pids = await self.list_processes(program)
+        return "running" if pids else "stopped"
 
     async def _find_exit(self, program: str) -> ProgramExit | None:
         details = await self._inspect(program)

@@ -60,7 +60,7 @@ class ProductImages:
     is_abandoned: IsAbandoned
     tell: Tell
 
-    def of_product(self, product: System, chosen: str = "") -> Image:
+    def obtain(self, product: System, chosen: str = "") -> Image:
         """The image of a product.
 
         Args:
@@ -160,7 +160,7 @@ def why_no_image(product: System, chosen: str) -> str:
 
 
 def describe_image(product: System, chosen: str) -> str:
-    """Say which image `ProductImages.of_product` will take, without asking an engine or a registry."""
+    """Say which image `ProductImages.obtain` will take, without asking an engine or a registry."""
     if chosen not in ("", OFFICIAL, RECIPE):
         return chosen
     official = product.image.format(version=product.version)

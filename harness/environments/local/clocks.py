@@ -145,7 +145,9 @@ class LocalFaketimeClocks:
 
     async def why_missed(self, only: str = "") -> str:
         names = [only] if only else list(self._nodes)
-        pids = [pid for name in names for pid in self._nodes[name].list_processes()]
+        pids = []
+        for name in names:
+            pids += self._nodes[name].list_processes()
         try:
             reason = await asyncio.to_thread(faketime_clocks.why_unreachable, pids)
         except OSError as error:

@@ -19,7 +19,7 @@ class RunningEnvironment(Environment):
 
     name = "running"
     faults = frozenset[str]()
-    options = (Option("addresses", "", "running: HOST:PORT of each server, with commas"),)
+    options = (Option("addresses", default="", help="running: HOST:PORT of each server, with commas"),)
 
     def count(self, options: Mapping[str, Any]) -> int:
         return len(parse_addresses(options["addresses"]))

@@ -212,7 +212,8 @@ class SimClocks:
         self._nodes[node].clock.set_rate_ppm(ppm)
 
     async def freeze_clock(self, node: str, on: bool) -> None:
-        self._note(node, "frozen" if on else "goes on")
+        event = "frozen" if on else "goes on"
+        self._note(node, event)
         self._nodes[node].clock.freeze(on)
 
     async def monotonic_offset_ns(self, node: str) -> int:

@@ -322,7 +322,10 @@ class SimLoop(RefusingLoop):
 
     def _note_step(self, handle: ReadyHandle, process: Process | None) -> None:
         owner = getattr(handle._callback, "__self__", None)
-        what = owner.get_name() if isinstance(owner, SimTask) else describe_callback(handle._callback)
+        if isinstance(owner, SimTask):
+            what = owner.get_name()
+        else:
+            what = describe_callback(handle._callback)
         kind = "timer" if isinstance(handle, SimTimer) else "task"
         host = CONTROL if process is None else process.host
         self.note(kind, host, what)

@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import itertools
 import os
 import socket
 from collections.abc import Callable, Iterable, Mapping
@@ -110,12 +111,15 @@ class Network:
     def set_shapes(self, shapes: Mapping[HostPair, LinkShape]) -> None:
         """Shape exactly these links."""
         # Links compare their shape with PLAIN_SHAPE by identity.
-        wanted = {pair: PLAIN_SHAPE if shape == PLAIN_SHAPE else shape for pair, shape in shapes.items()}
+        wanted = dict(shapes)
+        for pair, shape in shapes.items():
+            if shape == PLAIN_SHAPE:
+                wanted[pair] = PLAIN_SHAPE
         self._set_on_all_links("shape", wanted, PLAIN_SHAPE)
 
     def _set_on_all_links(self, attribute: str, wanted: Mapping[HostPair, object], default: object) -> None:
         """Set an attribute of every link: to its value in `wanted`, or else to `default`."""
-        for host in {host for pair in wanted for host in pair}:
+        for host in set(itertools.chain.from_iterable(wanted)):
             if host == CONTROL or host not in self._hosts:
                 raise ValueError(f"{host!r} is no node whose links can be cut.")
         for pair in wanted:

@@ -184,7 +184,8 @@ class SimNode:
         # The main task, and every task that it creates, inherits this context and so belongs to the process.
         context = copy_context()
         context.run(CURRENT.set, process)
-        machine = SimMachine(self, process, MachineDisk(loop, self.disk, process, self.disk_failures))
+        disk = MachineDisk(loop, self.disk, process, self.disk_failures)
+        machine = SimMachine(self, process, disk)
         self._maybe_arm_recovery_crash(life)
         self._update_effect_hook()
         life.main = loop.create_task(
@@ -259,7 +260,8 @@ class SimNode:
     def strike(self, *, power: bool) -> None:
         """Kill the server immediately. A later `kill` or `power_off` finds it dead already."""
         if self.state() != "stopped":
-            self._log_event("power lost" if power else "killed")
+            event = "power lost" if power else "killed"
+            self._log_event(event)
             self._end(self._lives[-1], quietly=power)
 
     async def kill(self) -> None:

@@ -99,7 +99,7 @@ class Pipe:
 
     def open(self, server: SimServer) -> None:
         """Send the last message of the handshake, which makes the server accept the connection."""
-        self._send(Segment("open", [], self._loop.virtual_ns, server))
+        self._send(Segment("open", parts=[], sent_ns=self._loop.virtual_ns, server=server))
 
     def write(self, data: bytes) -> None:
         """Send bytes."""
@@ -119,7 +119,7 @@ class Pipe:
 
     def end(self) -> None:
         """Send a FIN."""
-        self._send(Segment("end", [], self._loop.virtual_ns))
+        self._send(Segment("end", parts=[], sent_ns=self._loop.virtual_ns))
 
     def reset(self) -> None:
         """Discard held segments and send a reset. It is not retransmitted, so a cut link loses it."""
@@ -131,7 +131,7 @@ class Pipe:
 
     def _reset_now(self) -> None:
         if self._forward.passage(self._port) == "open":
-            self._launch(Segment("reset", [], self._loop.virtual_ns))
+            self._launch(Segment("reset", parts=[], sent_ns=self._loop.virtual_ns))
 
     def silence(self) -> None:
         """Discard held segments and stop retransmitting."""

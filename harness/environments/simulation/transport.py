@@ -77,7 +77,8 @@ class SimTransport(asyncio.Transport):
         self.incoming = incoming
 
     def __repr__(self) -> str:
-        return f"<SimTransport {self.sequence} on {self.host}{' closed' if self.gone else ''}>"
+        closed = " closed" if self.gone else ""
+        return f"<SimTransport {self.sequence} on {self.host}{closed}>"
 
     # ── receiving ────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -185,7 +186,7 @@ class SimTransport(asyncio.Transport):
     def get_write_buffer_size(self) -> int:
         """Bytes that do not fit into the kernels' buffers."""
         queued = self.outgoing.queued_bytes
-        return queued - KERNEL_BUFFER_BYTES if queued > KERNEL_BUFFER_BYTES else 0
+        return queued - KERNEL_BUFFER_BYTES if queued > KERNEL_BUFFER_BYTES else 0  # hot path: no call of max
 
     def get_write_buffer_limits(self) -> tuple[int, int]:
         return self._low_water, self._high_water

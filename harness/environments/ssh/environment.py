@@ -32,14 +32,14 @@ from splitbrain.harness.interfaces.system import System
 THREADS_PER_MACHINE: Final = 8
 
 OPTIONS: Final = (
-    Option("machines", "", "ssh: comma-separated [USER@]HOST[:PORT], one for each node"),
-    Option("machines_file", "", "ssh: a file with one machine per line"),
-    Option("ssh_key", "", "ssh: comma-separated private key files to try first"),
-    Option("ssh_config", "", "ssh: the client's configuration; empty: ~/.ssh/config"),
-    Option("known_hosts", "", "ssh: comma-separated files of host keys; empty: ~/.ssh/known_hosts"),
-    Option("strict_host_keys", True, "ssh: refuse a machine whose host key is not known"),
-    Option("jump", "", "ssh: jump host, as [USER@]HOST[:PORT]"),
-    Option("sudo", False, "ssh: run all commands with `sudo -n`"),
+    Option("machines", default="", help="ssh: comma-separated [USER@]HOST[:PORT], one for each node"),
+    Option("machines_file", default="", help="ssh: a file with one machine per line"),
+    Option("ssh_key", default="", help="ssh: comma-separated private key files to try first"),
+    Option("ssh_config", default="", help="ssh: the client's configuration; empty: ~/.ssh/config"),
+    Option("known_hosts", default="", help="ssh: comma-separated files of host keys; empty: ~/.ssh/known_hosts"),
+    Option("strict_host_keys", default=True, help="ssh: refuse a machine whose host key is not known"),
+    Option("jump", default="", help="ssh: jump host, as [USER@]HOST[:PORT]"),
+    Option("sudo", default=False, help="ssh: run all commands with `sudo -n`"),
 )
 
 

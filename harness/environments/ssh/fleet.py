@@ -1,4 +1,7 @@
-"""Prepares, installs and cleans the machines of one run, all in parallel."""
+"""Prepares the machines of one run, copies our helper programs to them, and cleans them, all in parallel.
+
+The machines download nothing, so everything else must be installed there already.
+"""
 
 from __future__ import annotations
 
@@ -14,17 +17,22 @@ from typing import Any, Final
 
 from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.harness.environments import server
+from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
+from splitbrain.harness.environments.docker.node_image import FOLDER as NODE_FOLDER
 from splitbrain.harness.environments.ssh.connection import SshConnection
-from splitbrain.harness.environments.ssh.installation import MACHINE_SCRIPT, pack_helpers
 from splitbrain.harness.environments.ssh.login import SshSettings
 from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name
 from splitbrain.harness.environments.ssh.node import SshNode
 from splitbrain.harness.environments.supervised import SupervisedCluster, start_nodes
 from splitbrain.harness.interfaces.system import System
 
+MACHINE_SCRIPT: Final = Path(__file__).parent / "machine.sh"
+HELPERS: Final = ("probe_listener.py", "connect.py", "link_queue.py")
+"""The programs of the node image that a machine needs, besides `server.py`."""
 SETUP_S: Final = 60.0
 CLEAN_S: Final = 20.0
 REFUSED: Final = 3
@@ -48,9 +56,9 @@ class Fleet:
         """Claim every machine for `run_id`, and start the programs of `system` with `options`."""
         addresses = {node: await self._resolve_host(node) for node in self.nodes}
         control = Control(self.remotes, addresses)
-        packed = await asyncio.to_thread(pack_helpers)
+        packed = await asyncio.to_thread(_pack_helpers)
         await self._everywhere(lambda node: self._install(node, run_id, packed))
-        nodes = {name: SshNode(system, options, name, control, self.remotes[name]) for name in self.nodes}
+        nodes = {name: SshNode(system, options, name, control, remote) for name, remote in self.remotes.items()}
         await control.everywhere(self.nodes, lambda node: nodes[node].require_installed(system.executables))
         members = await self._supervision.enter_async_context(start_nodes(list(nodes.values())))
         net = IptablesNet(control, tuple(system.ports.values()))
@@ -125,6 +133,12 @@ class Fleet:
     def _format_address(self, node: str) -> str:
         host, port = self._logins[node].address
         return f"{host}:{port}"
+
+
+def _pack_helpers() -> bytes:
+    """Build a tar of the helpers, to be unpacked at the root."""
+    paths = [Path(server.__file__), *(NODE_FOLDER / name for name in HELPERS)]
+    return pack_files({path.name: path for path in paths}, prefix="opt/splitbrain/node/")
 
 
 class SshCluster(SupervisedCluster[SshNode]):

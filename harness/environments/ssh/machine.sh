@@ -1,21 +1,26 @@
 #!/bin/sh
-# Prepares a machine for a run and cleans it afterwards; sent there and run as root, verb first.
+# Prepares a machine for a run, and cleans it afterwards. The harness sends this script over SSH and runs it as root.
 #
 #     machine.sh prepare RUN CHAIN PORT    refuse a machine that is in use, make folders and the chain for cuts
-#     machine.sh listen PORT               note which probes reach this machine
-#     machine.sh clean CHAIN               end what runs, remove what was made; says "clean" when nothing is left
+#     machine.sh listen PORT               start the listener that records which probes reach this machine
+#     machine.sh clean CHAIN               kill the programs, remove the folders and chains, and print "clean"
 #
-# All that a run makes is below these four folders, and in two chains of the packet filter.
+# `prepare` exits with 3 if it refuses the machine.
+# Everything that a run creates is below these four folders, and in two chains of the packet filter.
 set -eu
-code=/opt/splitbrain data=/var/lib/splitbrain log=/var/log/splitbrain run=/run/splitbrain
+code=/opt/splitbrain
+data=/var/lib/splitbrain
+log=/var/log/splitbrain
+run=/run/splitbrain
 PATH="$PATH:/usr/sbin:/sbin"
 
-# Takes table, the chain that calls ours, and ours.
+# chain TABLE CALLER NAME: creates the chain NAME, and makes the built-in chain CALLER jump to it.
 chain() {
     iptables -w 5 -t "$1" -N "$3"
     iptables -w 5 -t "$1" -I "$2" -j "$3"
 }
 
+# unchain TABLE CALLER NAME: undoes `chain`, even if that ran partly, twice or not at all.
 unchain() {
     while iptables -w 5 -t "$1" -D "$2" -j "$3" 2>/dev/null; do :; done
     iptables -w 5 -t "$1" -F "$3" 2>/dev/null || true

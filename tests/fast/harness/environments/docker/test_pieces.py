@@ -175,7 +175,7 @@ def test_an_image_that_is_there_is_not_talked_about() -> None:
 
 def of_product(engine: Shelf, wanted: System, chosen: str = "") -> str:
     """The image that a product gets, without its digest."""
-    found = ProductImages(engine, None, lambda: False, lambda _step, _line: None).of_product(wanted, chosen)
+    found = ProductImages(engine, None, lambda: False, lambda _step, _line: None).obtain(wanted, chosen)
     return found.name.rpartition("-")[0] if found.name.startswith("splitbrain-") else found.name
 
 
@@ -195,7 +195,7 @@ def test_a_fall_back_is_announced_with_its_reason_and_is_not_remembered(caplog: 
     engine = Builder()
     for _ in range(2):
         caplog.clear()
-        image = ProductImages(engine, None, lambda: False, lambda _step, _line: None).of_product(product(v1=RECIPE))
+        image = ProductImages(engine, None, lambda: False, lambda _step, _line: None).obtain(product(v1=RECIPE))
         assert image.fall_back.startswith("registry/store:1 cannot be pulled: ")
         assert caplog.messages == [f"Testing our own build of some-store 1, because {image.fall_back}."]
     engine.registry = {"registry/store:1"}

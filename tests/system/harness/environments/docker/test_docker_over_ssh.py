@@ -16,7 +16,7 @@ from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from tests.support.containers import engine, made_by
 from tests.support.fault_evidence import assert_faults_are_proven
-from tests.support.somebodys_machines import host_key
+from tests.support.somebodys_machines import read_host_key
 
 ENGINE_SOCKET = Path("/var/run/docker.sock")
 pytestmark = [pytest.mark.docker, pytest.mark.socket]
@@ -61,7 +61,7 @@ def remote_env(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[dict[
         )
         template = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
         address = engine("inspect", "--format", template, name).strip()
-        (tmp_path / ".ssh" / "known_hosts").write_text(f"{address} {host_key(name)}")
+        (tmp_path / ".ssh" / "known_hosts").write_text(f"{address} {read_host_key(name)}")
         yield {**os.environ, "HOME": str(tmp_path), "DOCKER_HOST": f"ssh://root@{address}", "SSH_AUTH_SOCK": ""}
     finally:
         subprocess.run(["docker", "rm", "--force", name], capture_output=True, timeout=60)

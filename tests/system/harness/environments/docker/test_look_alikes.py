@@ -132,7 +132,7 @@ def test_a_product_is_valid_and_stops_gracefully_in_the_layout_of_its_official_i
     name: str, layout: str, publish: Publish, tmp_path: Path
 ) -> None:
     with connect() as client:
-        recipe = ProductImages(client, None, lambda: False, lambda *_: None).of_product(
+        recipe = ProductImages(client, None, lambda: False, lambda *_: None).obtain(
             plugins.load("systems", name), "recipe"
         )
     image = publish(layout.format(recipe=recipe.name))
