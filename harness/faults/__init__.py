@@ -1,10 +1,11 @@
-"""Faults: what is broken, at which nodes, when, and the evidence for it.
+"""Faults: what is broken, on which nodes and when, and the evidence that it took effect.
 
-- `fault`      what a fault is: it is injected and lifted, with evidence for both
-- `runner`     the frame that all faults share: choose targets, inject, prove, lift, prove again
+- `fault`      the interface of a fault: inject it, lift it, and return evidence for both
+- `runner`     the steps that all faults share: choose targets, inject, prove, lift, prove again
 - `nemesis`    injects and lifts the faults of a run, and keeps them out of each other's way
 - `catalogue`  finds kinds of faults, which are entry points, by name
 - `targets`    which nodes ("leader", "minority", ...) are hit, decided when the fault is injected
+- `leaders`    finds out which node leads
 - `partition`, `links`, `process`, `machine`, `disk`, `clock`, `membership`   the faults, one file per family
 - `schedule`   when faults are injected and lifted
 

@@ -1,4 +1,4 @@
-"""The classes of bugs that an environment cannot show, because it lacks the faults that they need."""
+"""Describes the classes of bugs that an environment cannot show, because it lacks the faults that they need."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ BUGS: Final = {
     "clock": "Bugs that need a wrong clock, such as leases that last too long,",
     CRASH_POINTS: "Bugs that need a crash between two file operations",
 }
-"""By the fault that they need."""
+"""For each fault: the bugs that need it, as the subject of a sentence."""
 
 
 def describe_blind_spots(environment: Environment, options: Mapping[str, Any]) -> list[str]:
-    """One sentence for each class of bugs that cannot be found here: why not, and how to get it.
+    """Return a sentence for each class of bugs that cannot be found here, with the reason and a remedy.
 
     Args:
         environment: Where the nodes run. It need not have started anything.
@@ -37,5 +37,5 @@ def describe_blind_spots(environment: Environment, options: Mapping[str, Any]) -
 
 
 def describe_blind_spot(fault: str, reason: str) -> str:
-    """The sentence for a key of BUGS that is missing for this reason."""
+    """Say which bugs cannot be found, because this fault (a key of BUGS) is missing for this reason."""
     return f"{BUGS[fault]} cannot be found here: {reason}."

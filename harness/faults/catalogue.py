@@ -1,9 +1,9 @@
 """Finds the kinds of faults, which are entry points, and validates the faults of a plan.
 
-[project.entry-points."splitbrain.faults"]
-kill = "splitbrain.harness.faults.process:KILL"
+A package registers a kind in its `pyproject.toml`:
 
-find_fault("clock-drift").needs     # {"clocks", "rates"}: a fault interface, and a capability of it
+    [project.entry-points."splitbrain.faults"]
+    kill = "splitbrain.harness.faults.process:KILL"
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 def find_fault(name: str) -> FaultKind:
-    """A kind of fault by its name.
+    """Look up a kind of fault by its name.
 
     Raises:
         PlanError: There is none, or something else is registered under this name.
@@ -40,7 +40,7 @@ def find_fault(name: str) -> FaultKind:
 
 
 def usable_faults() -> dict[str, FaultKind]:
-    """All kinds of faults by name, except those of products whose driver is not installed."""
+    """Return all kinds of faults by name, except those of products whose driver is not installed."""
     kinds = {}
     for name in registry.names("faults"):
         with suppress(MissingDriverError):
@@ -49,30 +49,41 @@ def usable_faults() -> dict[str, FaultKind]:
 
 
 def general_faults() -> dict[str, FaultKind]:
-    """All kinds of faults that do not belong to one system, by name."""
+    """Return all kinds of faults that do not belong to one system, by name."""
     return {name: kind for name, kind in usable_faults().items() if not kind.system}
 
 
 def available_faults(environment: Environment, options: Mapping[str, Any]) -> frozenset[str]:
-    """The general kinds of faults that an environment can inject with these options, and CRASH_POINTS if it can."""
+    """Return the general kinds of faults that an environment can inject with these options.
+
+    The result also contains CRASH_POINTS if the environment has them.
+    """
     offered = environment.faults
-    kinds = {name for name, kind in general_faults().items() if kind.needs <= offered}
-    lacking = environment.lacking(options) if isinstance(environment, Tunable) else {}
-    return frozenset((kinds | (offered & {CRASH_POINTS})) - lacking.keys())
+    available = {name for name, kind in general_faults().items() if kind.needs <= offered}
+    if CRASH_POINTS in offered:
+        available.add(CRASH_POINTS)
+    if isinstance(environment, Tunable):
+        available -= environment.lacking(options).keys()
+    return frozenset(available)
 
 
 def find_needs(plan: Plan) -> frozenset[str]:
-    """What the faults of a plan need, for `Environment.needs`."""
-    needs = {need for name in plan.nemesis for need in find_fault(name).needs}
-    return frozenset(needs | {CRASH_POINTS} if plan.traces_files else needs)
+    """Return what the faults of a plan need, for `Environment.needs`."""
+    needs: set[str] = set()
+    for name in plan.nemesis:
+        needs.update(find_fault(name).needs)
+    if plan.traces_files:
+        needs.add(CRASH_POINTS)
+    return frozenset(needs)
 
 
 def summarize_own_faults(names: Set[str]) -> dict[str, str]:
-    """The summaries of those kinds of faults that belong to one system, by name."""
+    """Return the summary of each named kind of fault that belongs to one system."""
     summaries = {}
     for name in sorted(names):
         with suppress(PlanError):  # a run from another machine may have faults that are not installed here
-            if (kind := find_fault(name)).system:
+            kind = find_fault(name)
+            if kind.system:
                 summaries[name] = kind.summary
     return summaries
 
@@ -94,35 +105,44 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
     """Refuse a plan with a fault that its environment cannot inject, before anything starts.
 
     Args:
-        plan: Names the faults.
         offered: What the environment and the system let faults do, as in `FaultKind.needs`.
-        lacking: Faults that the environment cannot inject here and now: by kind, why and what to do.
+        lacking: The kinds of faults that the environment cannot inject on this machine, each with the reason.
 
     Raises:
         PlanError: The environment or the system lacks something that a fault needs.
     """
     for name in plan.nemesis:
-        kind = find_fault(name)
-        missing = sorted(kind.needs - offered, key=lambda need: (need not in INTERFACES, need))
-        if "membership" in missing:
-            raise PlanError(f"{plan.system} does not change its members, which the fault {name} needs.")
-        if missing and kind.system and missing[0] == f"system {kind.system}":
-            raise PlanError(f"The fault {name} only works with the system {kind.system}, not with {plan.system}.")
-        if name in lacking:
-            raise PlanError(f"The {plan.on} environment cannot inject {name}: {lacking[name]}.")
-        if missing:
-            control = f", because it does not control {missing[0]}" if missing[0] in INTERFACES else ""
-            raise PlanError(f"The {plan.on} environment cannot inject {name}{control}.")
-        if name == "partition" and plan.nodes == 1 and plan.faults is None:
-            raise PlanError("A single node cannot be cut off from others, so partition cannot be injected.")
-        if plan.nodes == 1 and plan.faults is None and name == find_fail_over(plan.system):
-            raise PlanError(f"The fault {name} promotes another node, so it needs --nodes 2 or more.")
-    if plan.traces_files and (CRASH_POINTS in lacking or CRASH_POINTS not in offered):
+        _validate_needs(plan, name, offered, lacking)
+        if plan.nodes == 1 and plan.faults is None:
+            if name == "partition":
+                raise PlanError("A single node cannot be cut off from others, so partition cannot be injected.")
+            if name == find_fail_over(plan.system):
+                raise PlanError(f"The fault {name} promotes another node, so it needs --nodes 2 or more.")
+    has_crash_points = CRASH_POINTS in offered and CRASH_POINTS not in lacking
+    if plan.traces_files and not has_crash_points:
         reason = lacking.get(CRASH_POINTS, "it cannot trace the servers")
         raise PlanError(f"The {plan.on} environment has no crash points, and cannot watch files: {reason}.")
 
 
+def _validate_needs(plan: Plan, name: str, offered: Set[str], lacking: Mapping[str, str]) -> None:
+    kind = find_fault(name)
+    # Whole fault interfaces sort first: if one is missing, that explains why its capabilities are missing too.
+    missing = sorted(kind.needs - offered, key=lambda need: (need not in INTERFACES, need))
+    if "membership" in missing:
+        raise PlanError(f"{plan.system} does not change its members, which the fault {name} needs.")
+    if missing and kind.system and missing[0] == f"system {kind.system}":
+        raise PlanError(f"The fault {name} only works with the system {kind.system}, not with {plan.system}.")
+    if name in lacking:
+        raise PlanError(f"The {plan.on} environment cannot inject {name}: {lacking[name]}.")
+    if missing and missing[0] in INTERFACES:
+        raise PlanError(f"The {plan.on} environment cannot inject {name}, because it does not control {missing[0]}.")
+    if missing:
+        raise PlanError(f"The {plan.on} environment cannot inject {name}.")
+
+
 def system_faults(system: System) -> frozenset[str]:
-    """The entries of `FaultKind.needs` that a system satisfies."""
-    own = frozenset({f"system {system.name}"})
-    return own | {"membership"} if isinstance(system, ChangesMembers) else own
+    """Return the entries of `FaultKind.needs` that a system satisfies."""
+    satisfied = {f"system {system.name}"}
+    if isinstance(system, ChangesMembers):
+        satisfied.add("membership")
+    return frozenset(satisfied)

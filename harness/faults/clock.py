@@ -1,22 +1,31 @@
 """Clock faults: wall clocks jump, drift or freeze. Monotonic clocks are not affected.
 
-The evidence is each clock's measured offset; drift shows in two readings, LOOK_S apart. The other nodes' clocks are
-read as well: if all of them move alike, it was not the node's own clock that was changed.
+The evidence is each clock's measured offset. Drift shows in two readings, READING_INTERVAL_S apart. The other nodes'
+clocks are read as well: if all of them move alike, the fault did not change the node's own clock.
 
-A jump has any order of magnitude, because what breaks at 50 ms need not break at 5 s, and the other way round (some
-systems refuse large steps). A system that measures its timeouts on a monotonic clock notices none of this.
+Jumps range over several orders of magnitude, because what breaks at 50 ms need not break at 5 s, and the other way
+round (some systems refuse large steps). A system that measures its timeouts on a monotonic clock notices none of this.
 """
 
 from __future__ import annotations
 
 import asyncio
-import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, on_each_node, repeat_until_lifted
+from splitbrain.harness.faults.fault import (
+    Evidence,
+    Fault,
+    FaultContext,
+    FaultKind,
+    Nodes,
+    describe_nodes,
+    draw_log_uniform,
+    on_each_node,
+    repeat_until_lifted,
+)
 from splitbrain.harness.interfaces.protocols import Clocks, DriftsClocks
 
 MILLISECOND_NS: Final = 1_000_000
@@ -25,7 +34,7 @@ COMMON_SHARE: Final = 0.5
 """Probability that all targets jump by the same offset, as if they shared a faulty time server."""
 TOLERANCE_MS: Final = 10
 """How far an offset that is read back may be from the one that was set; smaller than any jump."""
-LOOK_S: Final = 0.3
+READING_INTERVAL_S: Final = 0.3
 RATES_PPM: Final = (100_000, 1_000_000)
 """Range of the speed-up. A slow clock loses half as much, so it runs at half speed or faster."""
 FROZEN_PPM: Final = -1_000_000
@@ -39,13 +48,17 @@ class Jump:
     """Shifts wall clocks by up to several seconds, either independently or all by the same offset."""
 
     def __init__(self, context: FaultContext) -> None:
-        self._clocks, self._random, self._nodes = context.interface(Clocks), context.random, context.cluster.nodes
+        self._clocks = context.interface(Clocks)
+        self._random = context.random
+        self._nodes = context.cluster.nodes
         self._offset_ms = context.planned.offset_ms
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        common = self._draw_ns() if self._random.random() < COMMON_SHARE else None
-        offsets = {node: self._draw_ns() if common is None else common for node in nodes}
-        return await self._set(offsets, format_offsets(offsets))
+        if self._random.random() < COMMON_SHARE:
+            offsets = dict.fromkeys(nodes, self._choose_offset_ns())
+        else:
+            offsets = {node: self._choose_offset_ns() for node in nodes}
+        return await self._set(offsets, detail=format_offsets(offsets))
 
     async def lift(self, nodes: Nodes) -> Evidence:
         return await self._set(dict.fromkeys(nodes, 0))
@@ -61,14 +74,16 @@ class Jump:
         if others:
             text += f"; others: {format_offsets(others)}"
         proven = all(is_near(changed[node], offset) for node, offset in offsets.items())
-        return Evidence(text, proven, detail, {"clocks_ms": clocks_ms({**after, **before}, after)})
+        first_readings = {**after, **before}  # the other nodes were read only once
+        return Evidence(text, proven=proven, detail=detail, figures={"clocks_ms": clocks_ms(first_readings, after)})
 
-    def _draw_ns(self) -> int:
-        """The offset in the plan; else a random one, uniform over orders of magnitude."""
+    def _choose_offset_ns(self) -> int:
+        """Return the offset in the plan, or else draw one."""
         if self._offset_ms is not None:
             return round(self._offset_ms * 1e6)
-        size_ms = math.exp(self._random.uniform(*map(math.log, JUMP_MS)))
-        return int(self._random.choice((-1, 1)) * size_ms * MILLISECOND_NS)
+        size_ms = draw_log_uniform(self._random, JUMP_MS)
+        sign = self._random.choice((-1, 1))
+        return int(sign * size_ms * MILLISECOND_NS)
 
 
 @dataclass(frozen=True)
@@ -91,9 +106,9 @@ class DriftSample:
 
     def fits(self, ppm: int) -> bool:
         """Whether the clock drifted measurably, and by an amount consistent with `ppm`."""
-        low_ms, high_ms = sorted((self.least_ms * ppm / 1_000_000, self.most_ms * ppm / 1_000_000))
-        is_wrong = abs(self.gained_ms) > TOLERANCE_MS
-        return is_wrong and low_ms - TOLERANCE_MS <= self.gained_ms <= high_ms + TOLERANCE_MS
+        expected_ms = (self.least_ms * ppm / 1_000_000, self.most_ms * ppm / 1_000_000)
+        has_drifted = abs(self.gained_ms) > TOLERANCE_MS
+        return has_drifted and min(expected_ms) - TOLERANCE_MS <= self.gained_ms <= max(expected_ms) + TOLERANCE_MS
 
 
 class WrongRate:
@@ -101,7 +116,9 @@ class WrongRate:
 
     def __init__(self, context: FaultContext) -> None:
         self._freezes = context.kind == "clock-freeze"
-        self._clocks, self._random, self._nodes = context.interface(DriftsClocks), context.random, context.cluster.nodes
+        self._clocks = context.interface(DriftsClocks)
+        self._random = context.random
+        self._nodes = context.cluster.nodes
 
     async def inject(self, nodes: Nodes) -> Evidence:
         ppm = FROZEN_PPM if self._freezes else self._draw_ppm()
@@ -110,18 +127,23 @@ class WrongRate:
         samples, other_samples = await asyncio.gather(
             on_each_node(nodes, self._measure_drift), on_each_node(others, self._measure_drift)
         )
-        all_alike = bool(other_samples) and all(sample.fits(ppm) for sample in other_samples)
-        text = ", ".join(
-            f"{node} gained {sample.gained_ms:+.0f} ms in {sample.least_ms:.0f} to {sample.most_ms:.0f} ms"
-            for node, sample in zip(nodes, samples, strict=True)
+        others_drift_too = bool(other_samples) and all(sample.fits(ppm) for sample in other_samples)
+        proven = all(sample.fits(ppm) for sample in samples) and not others_drift_too
+
+        gains = []
+        for sample in samples:
+            gains.append(f"gained {sample.gained_ms:+.0f} ms in {sample.least_ms:.0f} to {sample.most_ms:.0f} ms")
+        comparison = "all other clocks moved alike" if others_drift_too else "the other clocks did not move like that"
+        rate = "stand still" if self._freezes else f"{ppm:+d} ppm"
+        samples_by_node = dict(zip([*nodes, *others], [*samples, *other_samples], strict=True))
+        first = {node: sample.first_ns for node, sample in samples_by_node.items()}
+        last = {node: sample.last_ns for node, sample in samples_by_node.items()}
+        return Evidence(
+            f"{describe_nodes(nodes, gains)}; {comparison}",
+            proven=proven,
+            detail=f"{' '.join(nodes)} {rate}",
+            figures={"clocks_ms": clocks_ms(first, last)},
         )
-        text += "; all other clocks moved alike" if all_alike else "; the other clocks did not move like that"
-        detail = f"{' '.join(nodes)} {'stand still' if self._freezes else f'{ppm:+d} ppm'}"
-        by_node = dict(zip([*nodes, *others], [*samples, *other_samples], strict=True))
-        first = {node: sample.first_ns for node, sample in by_node.items()}
-        last = {node: sample.last_ns for node, sample in by_node.items()}
-        proven = all(sample.fits(ppm) for sample in samples) and not all_alike
-        return Evidence(text, proven, detail, {"clocks_ms": clocks_ms(first, last)})
 
     async def lift(self, nodes: Nodes) -> Evidence:
         before = await read_offsets(self._clocks, nodes)
@@ -140,14 +162,21 @@ class WrongRate:
         began_s = loop.time()
         first_ns = await self._clocks.offset_ns(node)
         first_read_s = loop.time()
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(READING_INTERVAL_S)
         slept_s = loop.time()
         last_ns = await self._clocks.offset_ns(node)
-        return DriftSample(first_ns, last_ns, (slept_s - first_read_s) * 1000, (loop.time() - began_s) * 1000)
+        return DriftSample(
+            first_ns=first_ns,
+            last_ns=last_ns,
+            least_ms=(slept_s - first_read_s) * 1000,
+            most_ms=(loop.time() - began_s) * 1000,
+        )
 
     def _draw_ppm(self) -> int:
-        fast = math.exp(self._random.uniform(*map(math.log, RATES_PPM)))
-        return int(fast if self._random.random() < 0.5 else -fast / 2)
+        speed_up_ppm = draw_log_uniform(self._random, RATES_PPM)
+        if self._random.random() < 0.5:
+            return int(speed_up_ppm)
+        return int(-speed_up_ppm / 2)
 
 
 class Strobe:
@@ -157,13 +186,14 @@ class Strobe:
     """
 
     def __init__(self, context: FaultContext) -> None:
-        self._clocks, self._random = context.interface(Clocks), context.random
+        self._clocks = context.interface(Clocks)
+        self._random = context.random
         self._task: asyncio.Task[None] | None = None
         self._ended = False
         self._jumps = 0
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        size_ms = math.exp(self._random.uniform(*map(math.log, STROBE_MS))) * self._random.choice((-1, 1))
+        size_ms = draw_log_uniform(self._random, STROBE_MS) * self._random.choice((-1, 1))
         offset_ns = int(size_ms * MILLISECOND_NS)
         self._ended = False
         self._jumps = 0
@@ -173,7 +203,7 @@ class Strobe:
         self._task = repeat_until_lifted(self._repeat(nodes, offset_ns))
         text = f"read back: {format_offsets(away)}, then {format_offsets(back)}"
         detail = f"{' '.join(nodes)} back and forth by {size_ms:+.0f} ms"
-        return Evidence(text, proven, detail, {"clocks_ms": clocks_ms(away, back)})
+        return Evidence(text, proven=proven, detail=detail, figures={"clocks_ms": clocks_ms(away, back)})
 
     async def lift(self, nodes: Nodes) -> Evidence:
         self._ended = True
@@ -181,8 +211,9 @@ class Strobe:
         self._task = None
         if task is not None:
             await task
-        evidence = await reset_clocks(self._clocks, nodes, await read_offsets(self._clocks, nodes))
-        return Evidence(f"{self._jumps} jumps; {evidence.text}", evidence.proven, figures=evidence.figures)
+        before = await read_offsets(self._clocks, nodes)
+        evidence = await reset_clocks(self._clocks, nodes, before)
+        return Evidence(f"{self._jumps} jumps; {evidence.text}", proven=evidence.proven, figures=evidence.figures)
 
     async def _jump(self, nodes: Nodes, offset_ns: int) -> Offsets:
         """Set the clocks, and read them back."""
@@ -203,7 +234,8 @@ class Strobe:
 
 async def read_offsets(clocks: Clocks, nodes: Nodes) -> Offsets:
     """Read all these clocks at once."""
-    return dict(zip(nodes, await on_each_node(nodes, clocks.offset_ns), strict=True))
+    offsets_ns = await on_each_node(nodes, clocks.offset_ns)
+    return dict(zip(nodes, offsets_ns, strict=True))
 
 
 async def reset_clocks(clocks: Clocks, nodes: Nodes, before: Offsets) -> Evidence:
@@ -211,16 +243,15 @@ async def reset_clocks(clocks: Clocks, nodes: Nodes, before: Offsets) -> Evidenc
 
     Args:
         clocks: The fault interface. Rates must be back to normal already.
-        nodes: The nodes to reset.
-        before: Their offsets during the fault, in nanoseconds, for the evidence.
+        before: The offsets during the fault, for the evidence.
     """
     await on_each_node(nodes, lambda node: clocks.set_offset_ns(node, 0))
     first = await read_offsets(clocks, nodes)
-    await asyncio.sleep(LOOK_S)
+    await asyncio.sleep(READING_INTERVAL_S)
     last = await read_offsets(clocks, nodes)
     proven = all(is_near(offset, 0) for offset in [*first.values(), *last.values()])
     text = f"stood at {format_offsets(before)}; read back: {format_offsets(last)}"
-    return Evidence(text, proven, figures={"clocks_ms": clocks_ms(before, last)})
+    return Evidence(text, proven=proven, figures={"clocks_ms": clocks_ms(before, last)})
 
 
 def is_near(offset_ns: int, wanted_ns: int) -> bool:
@@ -229,12 +260,15 @@ def is_near(offset_ns: int, wanted_ns: int) -> bool:
 
 
 def clocks_ms(first: Offsets, last: Offsets) -> dict[str, list[float]]:
-    """Offsets as they are stored in the history: by node, the first and the last one, in ms.
+    """Convert offsets to the form in which the history stores them: by node, the first and the last one, in ms.
 
     >>> clocks_ms({"n1": 0}, {"n1": 1_500_000})
     {'n1': [0.0, 1.5]}
     """
-    return {node: [round(offsets[node] / MILLISECOND_NS, 3) for offsets in (first, last)] for node in sorted(last)}
+    stored = {}
+    for node in sorted(last):
+        stored[node] = [round(first[node] / MILLISECOND_NS, 3), round(last[node] / MILLISECOND_NS, 3)]
+    return stored
 
 
 def format_offsets(offsets: Offsets) -> str:
@@ -242,7 +276,11 @@ def format_offsets(offsets: Offsets) -> str:
     return ", ".join(f"{node} {round(offset / MILLISECOND_NS):+d} ms" for node, offset in offsets.items())
 
 
-CLOCK: Final = FaultKind("let wall clocks jump", {"clocks"}, Jump, slot="clock")
-CLOCK_DRIFT: Final = FaultKind("let wall clocks run fast or slow", {"clocks", "rates"}, WrongRate, slot="clock")
-CLOCK_FREEZE: Final = FaultKind("let wall clocks stand still", {"clocks", "rates"}, WrongRate, slot="clock")
-CLOCK_STROBE: Final = FaultKind("let wall clocks jump back and forth", {"clocks"}, Strobe, slot="clock")
+def _clock_fault(summary: str, make: Callable[[FaultContext], Fault], *capabilities: str) -> FaultKind:
+    return FaultKind(summary, needs={"clocks", *capabilities}, make=make, slot="clock")
+
+
+CLOCK: Final = _clock_fault("let wall clocks jump", Jump)
+CLOCK_DRIFT: Final = _clock_fault("let wall clocks run fast or slow", WrongRate, "rates")
+CLOCK_FREEZE: Final = _clock_fault("let wall clocks stand still", WrongRate, "rates")
+CLOCK_STROBE: Final = _clock_fault("let wall clocks jump back and forth", Strobe)

@@ -1,9 +1,10 @@
 """Crash points: faults that strike just before or after a server renames, syncs, truncates or deletes a file.
 
 On real processes, a tracer holds the calling thread at the call (`Files`). The trigger is then announced, and the
-nemesis injects the fault as it would any other. If it is busy, the server is released and the next such call counts.
-After a crash, the cluster gets a moment to serve before the next.
-In the simulation, `schedule/watch.py` fires these triggers.
+nemesis injects the fault as it would any other. If the nemesis is busy, the server is released, and its next such call
+counts. After a crash, the cluster gets time to serve clients before the next one.
+
+In the simulation, `schedule/triggers.py` fires these triggers.
 
 Limits: on real processes, each node counts its own calls towards `Trigger.count`.
 """
@@ -29,11 +30,11 @@ HOLD_S: Final = 0.5
 """How long a server is held for a nemesis that is busy, and how long the crash point then stays disarmed."""
 GATHER_S: Final = 0.3
 """Before all nodes crash, the first waits this long for the others to reach the same call. Otherwise they would repair
-what it loses."""
+the data that it loses."""
 REST_S: Final = 0.7
 """After a crash, the next one waits until the cluster has acknowledged writes for this long."""
 REST_S_MAX: Final = 5.0
-"""A cluster that stays silent for so long gets the next crash all the same."""
+"""If the cluster acknowledges no write for this long, the next crash comes anyway."""
 POLL_S: Final = 0.005
 
 
@@ -42,12 +43,12 @@ class CrashPoint:
     """The progress of one planned fault.
 
     Attributes:
+        armed_ns: The time in the history from which calls count; None once the fault has happened.
         hits_all: Whether the fault hits all nodes.
-        held: The nodes that wait at its call.
-        armed_ns: From when on calls count, since the history began; None once the fault has happened.
-        firing: Held while a node waits for the fault.
+        held: The nodes that are held at its call.
+        firing: Locked while a node waits for the fault.
         is_taken: Whether the nemesis has begun to inject the fault.
-        settled: Set when it has finished or refused that, or has turned to another fault, which may kill the server.
+        settled: Set when the nemesis has injected or refused it, or has begun another fault, which may kill the server.
     """
 
     trigger: Trigger
@@ -84,18 +85,21 @@ class CrashPoints:
         self._points: dict[int, CrashPoint] = {}
         for index, fault in enumerate(faults):
             if fault.after is not None and fault.after.is_file_call:
-                hits_all = split_target(fault.target)[0] == "all"
-                self._points[index] = CrashPoint(fault.after, armed_ns=round(fault.at_s * 1e9), hits_all=hits_all)
+                target, _ = split_target(fault.target)
+                armed_ns = round(fault.at_s * 1e9)
+                self._points[index] = CrashPoint(trigger=fault.after, armed_ns=armed_ns, hits_all=target == "all")
         self._injecting: CrashPoint | None = None
         self._resting_until_ns = 0
         self._nodes: Sequence[str] = ()
 
     @asynccontextmanager
     async def armed(self, nodes: Sequence[str]) -> AsyncIterator[None]:
-        """Fire the triggers while inside. Afterwards no server is held."""
+        """Fire the triggers while the block runs. Afterwards no server is held."""
         self._nodes = nodes
         is_over = asyncio.Event()
-        tasks = [asyncio.create_task(self._follow(node, is_over)) for node in nodes if self._points]
+        tasks = []
+        if self._points:
+            tasks = [asyncio.create_task(self._follow(node, is_over)) for node in nodes]
         try:
             yield
         except BaseException:
@@ -107,29 +111,36 @@ class CrashPoints:
         await asyncio.gather(*tasks)
 
     def on_event(self, op: Op) -> None:
-        """Follow what the nemesis does, and whether the cluster serves."""
+        """Follow what the nemesis does, and whether the cluster acknowledges writes."""
         if op.type == "ok" and is_write(op):
-            self._resting_until_ns = min(self._resting_until_ns, self._now_ns() + round(REST_S * 1e9))
+            self._resting_until_ns = min(self._resting_until_ns, self._ns_from_now(REST_S))
         if op.process != NEMESIS or not op.f.startswith("start-"):
             return
         if op.type == "invoke":
-            self._injecting = self._points.get(op.value["planned"])
-            for point in self._points.values():
-                if point is self._injecting:
-                    point.is_taken = True
-                    point.settled.clear()
-                else:
-                    point.settled.set()
+            self._note_injection_begun(op.value["planned"])
         elif self._injecting is not None:
             if op.type != "fail":
                 self._injecting.armed_ns = None
-                self._resting_until_ns = self._now_ns() + round(REST_S_MAX * 1e9)
+                self._resting_until_ns = self._ns_from_now(REST_S_MAX)
             self._injecting.settled.set()
 
+    def _note_injection_begun(self, index: int) -> None:
+        self._injecting = self._points.get(index)
+        for point in self._points.values():
+            if point is self._injecting:
+                point.is_taken = True
+                point.settled.clear()
+            else:
+                point.settled.set()
+
+    def _ns_from_now(self, seconds: float) -> int:
+        return self._now_ns() + round(seconds * 1e9)
+
     async def _follow(self, node: str, is_over: asyncio.Event) -> None:
+        """Keep telling a node's tracer where to stop, and fire when it does. The last round disarms the tracer."""
         armed: Mapping[int, Trigger] = {}
         while armed or not is_over.is_set():
-            wanted = {} if is_over.is_set() else self._select(node)
+            wanted = {} if is_over.is_set() else self._select_armed(node)
             held: Sequence[int] = ()
             if wanted or armed:
                 with suppress(InfrastructureError):  # whoever needs an unreachable node reports it
@@ -142,8 +153,8 @@ class CrashPoints:
                 self._points[index].held.discard(node)
             await asyncio.sleep(POLL_S)
 
-    def _select(self, node: str) -> dict[int, Trigger]:
-        """The crash points that a node has to stop at now."""
+    def _select_armed(self, node: str) -> dict[int, Trigger]:
+        """Return the crash points at which a node has to stop now, by the index of their fault."""
         selected = {}
         for index, point in self._points.items():
             if self._is_armed(point) and point.trigger.matches_node(node, self._leader()):
@@ -151,44 +162,49 @@ class CrashPoints:
         return selected
 
     def _is_armed(self, point: CrashPoint) -> bool:
-        return point.armed_ns is not None and max(point.armed_ns, self._resting_until_ns) <= self._now_ns()
+        if point.armed_ns is None:
+            return False
+        return self._now_ns() >= max(point.armed_ns, self._resting_until_ns)
 
     async def _fire(self, index: int, node: str) -> None:
         """Offer a held server to the nemesis. Another node that has reached the same point stays held meanwhile."""
         point = self._points[index]
         async with point.firing:
-            await self._gather(point)
+            await self._wait_for_other_nodes(point)
             if not self._is_armed(point):
                 return
             point.is_taken = False
             point.settled.clear()
             self._announce_event(TRIGGERED, {"planned": index, "node": node})
-            if point.trigger.delay_s:
+            if point.trigger.delay_s:  # the fault comes later, so the server need not be held
                 point.armed_ns = None
                 return
             with suppress(TimeoutError):
                 await asyncio.wait_for(point.settled.wait(), HOLD_S)
-            if point.is_taken:
+            if point.is_taken:  # an injection that has begun gets as long as it needs
                 await point.settled.wait()
-            if point.armed_ns is not None:
+            if point.armed_ns is not None:  # the fault has not happened: try again later
                 self._announce_event(WITHDRAWN, {"planned": index})
-                point.armed_ns = self._now_ns() + round(HOLD_S * 1e9)
+                point.armed_ns = self._ns_from_now(HOLD_S)
 
-    async def _gather(self, point: CrashPoint) -> None:
+    async def _wait_for_other_nodes(self, point: CrashPoint) -> None:
+        """If the fault hits all nodes at once, give the others up to GATHER_S to reach the same call."""
         if not point.hits_all or point.trigger.node or point.trigger.delay_s:
             return
-        end_ns = self._now_ns() + round(GATHER_S * 1e9)
-        while self._is_armed(point) and len(point.held) < len(self._nodes) and self._now_ns() < end_ns:  # noqa: ASYNC110 - polls the nodes
+        end_ns = self._ns_from_now(GATHER_S)
+        while self._is_armed(point) and self._now_ns() < end_ns:
+            if len(point.held) >= len(self._nodes):
+                return
             await asyncio.sleep(POLL_S)
 
-    def _announce_event(self, what: str, value: Mapping[str, object]) -> None:
-        self._announce(Op(process=NEMESIS, type="info", f=what, time=self._now_ns(), value=value))
+    def _announce_event(self, f: str, value: Mapping[str, object]) -> None:
+        self._announce(Op(process=NEMESIS, type="info", f=f, time=self._now_ns(), value=value))
 
 
 @asynccontextmanager
 async def counting_file_calls(cluster: Cluster, operations: list[FileOperation]) -> AsyncIterator[None]:
-    """Count the file calls of all servers while inside, and then add them to `operations`, rarest first."""
-    counts = Counter[tuple[str, str]]()
+    """Count the file calls of all servers during the block. Then append them to `operations`, rarest first."""
+    counts = Counter[tuple[str, str]]()  # by (event, file)
 
     def count_simulated(_node: str, event: str, path: str) -> None:
         if event in FILE_CALLS:
@@ -200,7 +216,7 @@ async def counting_file_calls(cluster: Cluster, operations: list[FileOperation])
         cluster.listen(count_simulated)
     yield
     if cluster.files is not None:
-        for of_node in await on_each_node(cluster.nodes, cluster.files.count):
-            counts.update({(operation.event, operation.file): operation.count for operation in of_node})
-    for (event, file), count in sorted(counts.items(), key=lambda item: (item[1], item[0])):
+        for node_operations in await on_each_node(cluster.nodes, cluster.files.count):
+            counts.update({(operation.event, operation.file): operation.count for operation in node_operations})
+    for count, (event, file) in sorted((count, call) for call, count in counts.items()):
         operations.append(FileOperation(event=event, file=file, count=count))

@@ -1,33 +1,43 @@
-"""Disks that fail: full, read-only, slow, hung, with errors, with an fsync that does nothing; and damaged files.
+"""Disk faults: disks that are full, read-only, slow or hung, an fsync that fails or does nothing, and damaged files.
 
-Evidence is what the environment measured. It raises if the fault did not take effect or is not lifted. A fault is not
-proven on a disk where the server uses no file.
+The evidence is what the environment measured. The environment raises an error if a fault did not take effect or was
+not lifted. A fault is not proven on a disk where the server uses no file.
 
-Damage cannot be lifted. So all damage of a run hits the same nodes, a minority, and every piece of data stays intact on
-a majority (`nodes_to_damage`).
+Damage to files cannot be undone. So all damage of a run hits the same minority of nodes, and every piece of data stays
+intact on a majority (`nodes_to_damage`).
 """
 
 from __future__ import annotations
 
 import glob
-import math
 from collections.abc import Sequence
 from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, describe_nodes, on_each_node
+from splitbrain.harness.faults.fault import (
+    Evidence,
+    FaultContext,
+    FaultKind,
+    Nodes,
+    describe_nodes,
+    draw_log_uniform,
+    on_each_node,
+)
 from splitbrain.harness.interfaces.protocols import BreaksDisks, Disks, FindsUsedFiles, Processes
 from splitbrain.harness.randomness.streams import Streams
 
 DAMAGES: Final = {"truncate": 4096, "bitflip": 8}
-"""How files are damaged, and how many bytes of them at most."""
+"""The ways to damage a file, each with the largest number of bytes that it affects."""
 NEEDS: Final = frozenset({"processes", "disks", "breakages"})
 UNUSED: Final = "no server uses a file in its data folder"
 
 
 async def is_unused(disks: Disks, nodes: Nodes) -> bool:
     """Whether it is known that none of these servers keeps anything on its disk."""
-    return isinstance(disks, FindsUsedFiles) and not any(await on_each_node(nodes, disks.used_files))
+    if not isinstance(disks, FindsUsedFiles):
+        return False
+    used_files = await on_each_node(nodes, disks.used_files)
+    return not any(used_files)
 
 
 class BrokenDisk:
@@ -35,7 +45,8 @@ class BrokenDisk:
 
     def __init__(self, context: FaultContext) -> None:
         self._breakage = context.kind.removeprefix("disk-")
-        self._disks, self._processes = context.interface(BreaksDisks), context.interface(Processes)
+        self._disks = context.interface(BreaksDisks)
+        self._processes = context.interface(Processes)
 
     async def inject(self, nodes: Nodes) -> Evidence:
         if await is_unused(self._disks, nodes):
@@ -56,17 +67,22 @@ class Corruption:
     """Damages files while their server is down. Lifting it starts the server; the damage stays."""
 
     def __init__(self, context: FaultContext) -> None:
-        self._disks, self._processes = context.interface(BreaksDisks), context.interface(Processes)
+        self._disks = context.interface(BreaksDisks)
+        self._processes = context.interface(Processes)
         self._random = context.random
         self.may_hit = frozenset(nodes_to_damage(context.cluster.nodes, context.plan.seed))
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        used = await on_each_node(nodes, self._find_used)  # before the kill, which closes the files
+        used_files = await on_each_node(nodes, self._find_used_files)  # before the kill, which closes the files
         await on_each_node(nodes, self._processes.kill)
-        damages = [await self._damage(node, files) for node, files in zip(nodes, used, strict=True)]
-        damage = describe_nodes(nodes, damages)
-        text = f"{damage}; the server had this file open, or had written it" if any(used) else damage
-        return Evidence(text, proven=True, detail=damage)
+        damages = []
+        for node, files in zip(nodes, used_files, strict=True):
+            damages.append(await self._damage(node, files))
+        detail = describe_nodes(nodes, damages)
+        text = detail
+        if any(used_files):
+            text += "; the server had this file open, or had written it"
+        return Evidence(text, proven=True, detail=detail)
 
     async def lift(self, nodes: Nodes) -> Evidence:
         """Start the servers. A server may legitimately refuse damaged files and stop."""
@@ -75,29 +91,39 @@ class Corruption:
         text = f"started, now {describe_nodes(nodes, states)}; the damage stays"
         return Evidence(text, proven=set(states) <= {"running", "stopped"})
 
-    async def _find_used(self, node: str) -> Sequence[str]:
-        return await self._disks.used_files(node) if isinstance(self._disks, FindsUsedFiles) else ()
+    async def _find_used_files(self, node: str) -> Sequence[str]:
+        if not isinstance(self._disks, FindsUsedFiles):
+            return ()
+        return await self._disks.used_files(node)
 
-    async def _damage(self, node: str, used: Sequence[str]) -> str:
-        path = "*"  # a simulated disk holds only what its server wrote
+    async def _damage(self, node: str, used_files: Sequence[str]) -> str:
+        """Damage one file of a node, and return what was done."""
+        pattern = "*"  # a simulated disk holds only what its server wrote
         if isinstance(self._disks, FindsUsedFiles):
-            if not used:
+            if not used_files:
                 raise InfrastructureError(f"{node}: its server uses no file in its data folder, so none was damaged.")
-            path = glob.escape(self._random.choice(used))
+            pattern = glob.escape(self._random.choice(used_files))
         kind = self._random.choice(tuple(DAMAGES))
-        amount = max(1, int(math.exp(self._random.uniform(0, math.log(DAMAGES[kind])))))
-        return await self._disks.corrupt(node, path, kind, amount, self._random.getrandbits(31))
+        amount = int(draw_log_uniform(self._random, (1, DAMAGES[kind])))
+        seed = self._random.getrandbits(31)
+        return await self._disks.corrupt(node, pattern, kind, amount, seed)
 
 
 def nodes_to_damage(nodes: Sequence[str], seed: int) -> tuple[str, ...]:
-    """The only nodes of a run whose files may be damaged: a minority."""
-    return tuple(sorted(Streams(seed).stream("faults/harmed").sample(list(nodes), (len(nodes) - 1) // 2)))
+    """Return the only nodes of a run whose files may be damaged: the largest minority, chosen by the run's seed."""
+    random = Streams(seed).stream("faults/harmed")
+    minority = random.sample(list(nodes), (len(nodes) - 1) // 2)
+    return tuple(sorted(minority))
 
 
-DISK_FULL: Final = FaultKind("fill disks", NEEDS, BrokenDisk, holds=True)
-DISK_READ_ONLY: Final = FaultKind("make disks refuse writes", NEEDS, BrokenDisk, holds=True)
-DISK_SLOW: Final = FaultKind("make disks slow", NEEDS, BrokenDisk, holds=True)
-DISK_HUNG: Final = FaultKind("make disks answer nothing", NEEDS, BrokenDisk, holds=True)
-DISK_ERROR: Final = FaultKind("make fsync fail", NEEDS, BrokenDisk, holds=True)
-DISK_LYING_FSYNC: Final = FaultKind("make fsync do nothing", NEEDS, BrokenDisk, holds=True)
-CORRUPT: Final = FaultKind("truncate files or flip bits in them", NEEDS, Corruption, holds=True)
+def _disk_fault(summary: str) -> FaultKind:
+    return FaultKind(summary, needs=NEEDS, make=BrokenDisk, holds=True)
+
+
+DISK_FULL: Final = _disk_fault("fill disks")
+DISK_READ_ONLY: Final = _disk_fault("make disks refuse writes")
+DISK_SLOW: Final = _disk_fault("make disks slow")
+DISK_HUNG: Final = _disk_fault("make disks answer nothing")
+DISK_ERROR: Final = _disk_fault("make fsync fail")
+DISK_LYING_FSYNC: Final = _disk_fault("make fsync do nothing")
+CORRUPT: Final = FaultKind("truncate files or flip bits in them", needs=NEEDS, make=Corruption, holds=True)

@@ -1,17 +1,23 @@
-"""What a fault is: it changes nodes, and measures that they changed.
+"""The interface of a fault: it changes nodes, and measures that they changed.
 
     class Louder:
-        async def inject(self, nodes): ...; return Evidence("n1 at 11", proven=True)
-        async def lift(self, nodes): ...; return Evidence("n1 at 5", proven=True)
+        async def inject(self, nodes):
+            ...
+            return Evidence("n1 at volume 11", proven=True)
 
-    LOUDER = FaultKind("nodes are louder", {"processes"}, lambda context: Louder())
+        async def lift(self, nodes):
+            ...
+            return Evidence("n1 at volume 5", proven=True)
 
-`runner` does what all faults share.
+    LOUDER = FaultKind("nodes are louder", needs={"processes"}, make=lambda context: Louder())
+
+`runner.py` chooses the nodes, and records the evidence.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol, TypeVar, runtime_checkable
@@ -26,8 +32,8 @@ Answer = TypeVar("Answer")
 Interface = TypeVar("Interface")
 Nodes = Sequence[str]
 INTERFACES: Final = ("net", "processes", "disks", "clocks")
-REPEATED: Final = "repeated fault"
-"""Name of the background tasks of repeating faults, such as a crash loop."""
+REPEATING_TASK_NAME: Final = "repeated fault"
+"""The name of the background tasks of repeating faults, such as a crash loop."""
 
 
 @dataclass(frozen=True)
@@ -38,7 +44,8 @@ class Evidence:
         text: The measurement as text.
         proven: Whether it shows that the fault took effect, or that it is gone.
         detail: What exactly was done, if that was drawn at random.
-        figures: Further fields of the completion, for programs: `clocks_ms` has offsets by node, first and last.
+        figures: More fields for the completion, which programs read. For example, `clocks_ms` has each node's first and
+            last clock offset.
     """
 
     text: str
@@ -58,7 +65,7 @@ class Fault(Protocol):
         """Inject it on all these nodes. Raises `NotNow` only before anything was changed."""
 
     async def lift(self, nodes: Nodes) -> Evidence:
-        """Undo whatever of it is in force. After `NotNow` it is called again later."""
+        """Undo as much of it as is in force. If this raises `NotNow`, it is called again later."""
 
 
 @runtime_checkable
@@ -72,7 +79,7 @@ class ChoosesTargets(Protocol):
     scene: Scene
 
     def choose_targets(self) -> Nodes:
-        """The nodes at which the fault is aimed now. Raises `NotNow` if there are none."""
+        """Return the nodes at which the fault is aimed now. Raises `NotNow` if there are none."""
 
 
 @runtime_checkable
@@ -84,7 +91,7 @@ class SparesNodes(Protocol):
 
 @dataclass(frozen=True)
 class FaultContext:
-    """What a fault is made from.
+    """The arguments from which `FaultKind.make` creates a fault.
 
     Attributes:
         kind: The name under which the kind is registered.
@@ -104,9 +111,9 @@ class FaultContext:
     probed: set[str] = field(default_factory=set)
 
     def interface(self, protocol: type[Interface]) -> Interface:
-        """The fault interface of the cluster that implements a protocol, such as `Net` or `ShapesLinks`.
+        """Return the fault interface of the cluster that implements a protocol, such as `Net` or `ShapesLinks`.
 
-        The plan was validated, so there is one.
+        There is always one, because `resolve` has refused plans whose environment lacks it.
         """
         cluster = self.cluster
         processes = cluster.processes
@@ -148,8 +155,11 @@ class FaultKind:
 
     @property
     def system(self) -> str:
-        """The system that it belongs to; "" for all."""
-        return next((need.removeprefix("system ") for need in self.needs if need.startswith("system ")), "")
+        """The system that it belongs to; "" if it works with all systems."""
+        for need in self.needs:
+            if need.startswith("system "):
+                return need.removeprefix("system ")
+        return ""
 
     @property
     def sets_links(self) -> bool:
@@ -158,21 +168,28 @@ class FaultKind:
 
 
 def repeat_until_lifted(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-    """Start the background task of a repeating fault. `end_repeated` cancels it if the fault is never lifted."""
-    return asyncio.create_task(work, name=REPEATED)
+    """Start the background task of a repeating fault. If the run fails, `cancel_repeating_faults` ends it."""
+    return asyncio.create_task(work, name=REPEATING_TASK_NAME)
 
 
-async def end_repeated() -> None:
-    """End the tasks of faults that were never lifted, because the run failed."""
-    tasks = [task for task in asyncio.all_tasks() if task.get_name() == REPEATED]
+async def cancel_repeating_faults() -> None:
+    """Cancel the tasks of repeating faults that were never lifted, because the run failed."""
+    tasks = [task for task in asyncio.all_tasks() if task.get_name() == REPEATING_TASK_NAME]
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def on_each_node(nodes: Nodes, ask: Callable[[str], Awaitable[Answer]]) -> list[Answer]:
-    """Call `ask` for all nodes concurrently, and return the results in node order."""
-    return list(await asyncio.gather(*(ask(node) for node in nodes)))
+async def on_each_node(nodes: Nodes, action: Callable[[str], Awaitable[Answer]]) -> list[Answer]:
+    """Call `action` for all nodes concurrently, and return the results in node order."""
+    calls = [action(node) for node in nodes]
+    return list(await asyncio.gather(*calls))
+
+
+def draw_log_uniform(random: Random, bounds: tuple[float, float]) -> float:
+    """Draw a number between two positive bounds, so that each order of magnitude is equally likely."""
+    low, high = bounds
+    return math.exp(random.uniform(math.log(low), math.log(high)))
 
 
 def describe_nodes(nodes: Nodes, states: Iterable[object]) -> str:

@@ -1,10 +1,12 @@
-"""Follows who leads during a run, so that faults can be aimed without asking first. The first way that works is used:
+"""Tracks which node leads, so that a fault can be aimed without asking first.
+
+It uses the first of these sources that works:
 
     log       in the simulation, the line that the system writes when it is elected
     status    the system's `status`, or `--leader-command`
     traffic   the node that takes part in nearly all traffic between the nodes: followers hardly talk to each other
     answers   the only node that acknowledges writes
-    turns     no leader can be seen; faults target each node in turn
+    turns     no leader can be seen, so faults target each node in turn
 
 Each change is an event of the history (`LEADER_SEEN`).
 
@@ -12,7 +14,7 @@ Each change is an event of the history (`LEADER_SEEN`).
 >>> find_hubs(star)
 ['n2']
 
-Limits: an inferred leader is a guess. A wrong guess costs a fault its aim.
+Limits: an inferred leader is a guess. If it is wrong, a fault hits the wrong node.
 """
 
 from __future__ import annotations
@@ -31,12 +33,13 @@ from splitbrain.harness.history.functions import is_write
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFilters, Traffic
 
-Look = Callable[[], Awaitable[Situation]]
+FindSituation = Callable[[], Awaitable[Situation]]
+"""Asks the cluster which node leads, and what the cluster is doing."""
 Links = Mapping[Cut, Traffic]
 
 POLL_S: Final = 0.05
 CALM_POLL_S: Final = 0.15
-"""Between two looks at the traffic while no new leader is expected. Each look starts a program on every node."""
+"""The pause between two traffic samples while no new leader is expected. Each one starts a program on every node."""
 POLL_S_MAX: Final = 0.5
 LEARN_S: Final = 2.0
 """How long to look for a first leader before faults take the nodes in turn."""
@@ -46,72 +49,76 @@ PACKETS_MIN: Final = 12
 """Fewer packets may be a request for votes."""
 CLEAR_PACKETS: Final = 40
 CLEAR_RATIO: Final = 1.3
-"""Of a pair with so many packets, the node that sends this many times as many bytes leads, whoever led before."""
+"""If a pair has exchanged so many packets, and one sends this many times as many bytes as the other, that one leads."""
 HUB_SHARE: Final = 0.85
 """A leader takes part in all packets, apart from some gossip. In a mesh of three, each node has two thirds."""
 WRITES_MIN: Final = 5
 """How many writes in a row one node must acknowledge to count as the leader."""
 ANSWERS_S: Final = 1.0
-"""How long the traffic gets to show a first leader. It is the better sign, since a client may ask only one node."""
+"""How long to rely on traffic alone at first. It is better evidence than answers, as a client may ask only one node."""
 NO_TRAFFIC: Final = Traffic(packets=0, bytes=0)
 
 
 class Leaders:
-    """Knows who leads a cluster.
+    """Tracks the leader of one cluster.
 
     Args:
-        cluster: The nodes.
-        ask: Asks the system.
-        elected: The regular expression of the log line of a new leader; "" if the log is not to be read.
+        ask: Asks the system who leads.
+        elected: A regular expression for the log line of a new leader; "" to ignore the logs.
 
     Attributes:
         leader: The node that was last seen to lead.
-        known_by: See the module docstring; "" until something is known.
+        known_by: The source of that knowledge (see the module docstring); "" until something is known.
     """
 
-    def __init__(self, cluster: Cluster, ask: Look, elected: str = "") -> None:
+    def __init__(self, cluster: Cluster, ask: FindSituation, elected: str = "") -> None:
         self.leader: str | None = None
         self.known_by = ""
         self._cluster = cluster
         self._ask = ask
-        self._elected = elected
-        self._logged: str | None = None
-        self._announce: Callable[[Op], None] | None = None
-        self._latest: Situation | None = None
-        self._samples: deque[tuple[float, Links]] = deque()
-        self._acknowledgers: deque[str | None] = deque(maxlen=WRITES_MIN)
-        self._silenced: dict[str, Set[str]] = {}
-        self._changes = 0
-        self._expects_leader = True
+        self._election_pattern = elected
+        self._logged_leader: str | None = None
+        self._announce: Callable[[Op], None] | None = None  # set while `follow` is active
+        self._latest: Situation | None = None  # the result of the last poll
+
+        # For inferring the leader.
+        self._samples: deque[tuple[float, Links]] = deque()  # (time, total traffic so far), oldest first
+        self._acknowledgers: deque[str | None] = deque(maxlen=WRITES_MIN)  # the nodes of the latest successful writes
+        self._silenced: dict[str, Set[str]] = {}  # fault → the nodes that it has killed or paused
+        self._fault_changes = 0  # how often a fault has been injected or lifted
+        self._expects_leader = True  # at the start and after a fault, until a new leader is seen
+
         if elected and isinstance(cluster, ObservesNodes):
             cluster.listen(self._read_log)
 
     async def situation(self) -> Situation:
-        """The answer of the last poll, which takes no time. Without one, the system is asked."""
+        """Return the result of the last poll, without waiting. If nothing polls, ask the system."""
         if self.known_by == "turns":
             return Situation(None, is_known=False)
         return self._latest or await self._ask()
 
     @asynccontextmanager
     async def follow(self, announce: Callable[[Op], None], *, is_optional: bool = False) -> AsyncIterator[None]:
-        """While inside, call `announce` with an event for each new leader.
+        """Call `announce` with an event for each new leader while the block runs.
 
         Args:
-            announce: Records the event.
             is_optional: Do nothing if the system can be asked who leads.
         """
         polling = None
-        if self._logged is not None:
+        if self._logged_leader is not None:
             # Polling would send messages, and so change the simulation.
             self._announce = announce
-            self._note(self._logged, "log")
-        elif not (first := await self._ask()).is_known or not is_optional:
-            if not first.is_known:
+            self._note(self._logged_leader, "log")
+        else:
+            first = await self._ask()
+            can_ask = first.is_known
+            if not can_ask:
                 await self._measure_traffic()  # this installs the counters, which must not race with a cut
-            self._announce = announce
-            self._latest = Situation(first.leader)
-            self._note(first.leader, "status")
-            polling = asyncio.create_task(self._poll(can_ask=first.is_known), name="follow the leader")
+            if not (can_ask and is_optional):
+                self._announce = announce
+                self._latest = Situation(first.leader)
+                self._note(first.leader, "status")
+                polling = asyncio.create_task(self._poll(can_ask=can_ask), name="follow the leader")
         try:
             yield
         finally:
@@ -129,8 +136,10 @@ class Leaders:
         if is_write(op):
             self._acknowledgers.append(op.node)
         elif op.process == NEMESIS and isinstance(op.value, dict):
-            self._changes += 1
-            self._expects_leader = op.f.startswith("start-") or self._expects_leader
+            self._fault_changes += 1
+            if op.f.startswith("start-"):
+                self._expects_leader = True
+            # What was measured before this fault began or ended says nothing about the leader after it.
             self._samples.clear()
             self._acknowledgers.clear()
             if op.f in {f"start-{kind}" for kind in KILLING | PAUSING}:
@@ -139,18 +148,19 @@ class Leaders:
                 self._silenced.pop(op.value.get("fault", ""), None)
 
     def _note(self, leader: str | None, known_by: str) -> None:
-        is_news = leader not in (None, self.leader) or (known_by == "turns" and self.known_by != "turns")
-        if is_news and self._announce is not None:
-            self.leader = leader
-            self.known_by = known_by
-            self._expects_leader = False
-            self._announce(
-                Op(process=NEMESIS, type="info", f=LEADER_SEEN, value={"node": leader, "known_by": known_by})
-            )
+        """Announce a new leader, or that faults take turns from now on. `leader` is None if none was seen."""
+        is_new_leader = leader is not None and leader != self.leader
+        begins_turns = known_by == "turns" and self.known_by != "turns"
+        if self._announce is None or not (is_new_leader or begins_turns):
+            return
+        self.leader = leader
+        self.known_by = known_by
+        self._expects_leader = False
+        self._announce(Op(process=NEMESIS, type="info", f=LEADER_SEEN, value={"node": leader, "known_by": known_by}))
 
     def _read_log(self, node: str, event: str, text: str) -> None:
-        if event == "log" and re.search(self._elected, text):
-            self._logged = node
+        if event == "log" and re.search(self._election_pattern, text):
+            self._logged_leader = node
             self._note(node, "log")
 
     async def _poll(self, *, can_ask: bool) -> None:
@@ -171,11 +181,14 @@ class Leaders:
                     return  # under faults, a system without a leader would seem to have one
             pause_s = POLL_S if can_ask or self._expects_leader else CALM_POLL_S
             # Poll less often if polling is slow, so that it does not starve the servers.
-            await asyncio.sleep(min(POLL_S_MAX, max(pause_s, 2 * (loop.time() - asked_s))))
+            poll_took_s = loop.time() - asked_s
+            await asyncio.sleep(min(POLL_S_MAX, max(pause_s, 2 * poll_took_s)))
 
     async def _infer(self, *, may_use_answers: bool) -> None:
-        writers = set(self._acknowledgers)
-        only_writer = writers.pop() if len(writers) == 1 and len(self._acknowledgers) == WRITES_MIN else None
+        """Guess the leader from traffic or from answers. Once one of the two has shown a leader, use only that."""
+        only_writer = None
+        if len(self._acknowledgers) == WRITES_MIN and len(set(self._acknowledgers)) == 1:
+            only_writer = self._acknowledgers[0]
         if self.known_by != "answers":
             links = await self._measure_traffic()
             self._note(choose_hub(links, self.leader, only_writer), "traffic")
@@ -183,21 +196,24 @@ class Leaders:
             self._note(only_writer, "answers")
 
     async def _measure_traffic(self) -> Links:
-        """The most recent traffic between running servers that is enough to judge by; {} if there is too little."""
+        """Return the latest traffic between running servers that is enough to judge by; {} if there is too little."""
         net = self._cluster.net
         if not isinstance(net, ReadsFilters):
             return {}
-        changes = self._changes
+        fault_changes_before = self._fault_changes
         totals = await net.count_traffic()
-        if changes != self._changes:
+        if self._fault_changes != fault_changes_before:
             return {}  # a fault began or ended meanwhile
+
         now_s = asyncio.get_running_loop().time()
         earlier_samples = list(reversed(self._samples))
         self._samples.append((now_s, totals))
         while len(self._samples) > 1 and now_s - self._samples[0][0] > WINDOW_S:
             self._samples.popleft()
+
         # The kernel of a dead or paused server still answers packets.
         silenced = {node for nodes in self._silenced.values() for node in nodes}
+        # Go back one sample at a time, until the traffic since then is enough.
         for _, earlier in earlier_samples:
             links = _subtract(totals, earlier, silenced)
             if any(traffic.packets < 0 for traffic in links.values()):
@@ -208,6 +224,7 @@ class Leaders:
 
 
 def _subtract(totals: Links, earlier: Links, silenced: Set[str]) -> Links:
+    """Return the traffic since an earlier sample, on the links without a silenced end."""
     links = {}
     for link, total in totals.items():
         if silenced.isdisjoint(link):
@@ -235,26 +252,36 @@ def choose_hub(links: Links, leader: str | None, only_writer: str | None) -> str
         only_writer: The node that has acknowledged all recent writes, if there is one.
     """
     hubs = find_hubs(links)
-    if len(hubs) <= 1:
-        return hubs[0] if hubs else None
-    # Only a pair talks, as when one of three nodes is cut off. Its leader may still keep the third node alive.
-    outside = {hub: _count_packets(links, hub, without=hubs) for hub in hubs}
-    talkers = [hub for hub in hubs if outside[hub] >= PACKETS_MIN / 2]
-    if len(talkers) == 1:
-        return talkers[0]
+    if not hubs:
+        return None
+    if len(hubs) == 1:
+        return hubs[0]
+
+    # Only a pair talks, as when one of three nodes is cut off. The leader may still send heartbeats to the third.
+    talking_to_others = [hub for hub in hubs if _count_packets_outside(links, hub, hubs) >= PACKETS_MIN / 2]
+    if len(talking_to_others) == 1:
+        return talking_to_others[0]
+
     # A leader sends entries, and gets short confirmations.
     first, second = hubs
     sent = links.get((first, second), NO_TRAFFIC)
     received = links.get((second, first), NO_TRAFFIC)
-    louder = first if sent.bytes >= received.bytes else second
-    is_clear = max(sent.bytes, received.bytes) >= CLEAR_RATIO * min(sent.bytes, received.bytes)
-    if is_clear and sent.packets + received.packets >= CLEAR_PACKETS and only_writer not in hubs:
-        return louder
+    larger_sender = first if sent.bytes >= received.bytes else second
+    is_lopsided = max(sent.bytes, received.bytes) >= CLEAR_RATIO * min(sent.bytes, received.bytes)
+    has_many_packets = sent.packets + received.packets >= CLEAR_PACKETS
+    if is_lopsided and has_many_packets and only_writer not in hubs:
+        return larger_sender
     if leader in hubs:
         return leader
-    return only_writer if only_writer in hubs else louder
+    if only_writer in hubs:
+        return only_writer
+    return larger_sender
 
 
-def _count_packets(links: Links, node: str, without: list[str]) -> int:
-    """The packets between a node and those that are not in `without`."""
-    return sum(traffic.packets for link, traffic in links.items() if node in link and not set(link) <= set(without))
+def _count_packets_outside(links: Links, hub: str, hubs: list[str]) -> int:
+    """Count the packets between a hub and the nodes that are not hubs."""
+    count = 0
+    for link, traffic in links.items():
+        if hub in link and any(end not in hubs for end in link):
+            count += traffic.packets
+    return count

@@ -9,14 +9,13 @@ released.
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import median
 from typing import Final, Protocol, runtime_checkable
 
 from msgspec.structs import asdict
 
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
+from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, draw_log_uniform
 from splitbrain.harness.interfaces.protocols import ClogsLinks, Cut, LinkShape, Net, ShapesLinks
 
 RoundTrips = Sequence[float | None]
@@ -39,21 +38,24 @@ KINDS: Final = {
     "packet-duplicate": "duplicate",
     "packet-corrupt": "corrupt",
 }
-"""The field that each kind of fault sets; the kind "packet" sets any of them, or two."""
+"""The field that each kind of fault sets. The kind "packet" sets one or two of them, at random."""
 PROBES: Final = 30
 """If a link loses a tenth of all packets in each direction, 30 round trips all succeed once in 500 times."""
-BATCH: Final = 6
+PROBES_PER_BATCH: Final = 6
+PROBE_BYTES: Final = 84
+"""The size of a ping, with its headers."""
 PROBED_LINKS: Final = 2
+"""How many of a fault's links are measured."""
 BURSTS_MAX: Final = 3
 BURST_DELAYS: Final = 1.5
 """How long a burst lasts, in delays of the link: longer than one, so that late answers arrive before the last probe."""
-SWIZZLE_S: Final = (0.05, 0.6)
-PROBE_BYTES: Final = 84
-TRIES: Final = 4
-SEEN: Final = 0.5
-"""What share of the requested delay must show in the median."""
+PROBE_TRIES: Final = 4
+VISIBLE_SHARE: Final = 0.5
+"""The share of the requested delay that must show in the median."""
 CALM_MS: Final = 5.0
 """By how much the median of an undisturbed link may vary."""
+SWIZZLE_PAUSE_S: Final = (0.05, 0.6)
+"""Range of the time between two steps of a swizzle."""
 
 
 @runtime_checkable
@@ -74,43 +76,55 @@ class ShapedLinks:
     """Slow, lossy or bandwidth-limited links."""
 
     def __init__(self, context: FaultContext) -> None:
-        self._kind, self._random, self._nodes = context.kind, context.random, context.cluster.nodes
+        self._kind = context.kind
+        self._random = context.random
+        self._nodes = context.cluster.nodes
         self._net = context.interface(ShapesLinks)
+        # What was measured before the fault, on the links that are probed.
         self._before: dict[Cut, RoundTrips] = {}
-        self._duplicates_before: dict[Cut, int] = {}
+        self._duplicates_before: dict[Cut, int] = {}  # empty unless the fault duplicates or reorders packets
 
     async def inject(self, nodes: Nodes) -> Evidence:
         links = links_of(nodes, self._nodes)
-        shape = self._draw()
-        self._before = await self._measure((await passing(self._net, links))[:PROBED_LINKS])
-        measures_order = shape.duplicate or shape.reorder
-        self._duplicates_before = (
-            {link: (await self._burst(link, shape))[0] for link in self._before} if measures_order else {}
-        )
+        shape = self._draw_shape()
+        open_links = await find_open_links(self._net, links)
+        self._before = await self._measure(open_links[:PROBED_LINKS])
+        self._duplicates_before = {}
+        if shape.duplicate or shape.reorder:
+            for link in self._before:
+                duplicates, _ = await self._send_burst(link, shape)
+                self._duplicates_before[link] = duplicates
+
         await self._net.shape(dict.fromkeys(links, shape))
-        during = await self._measure_until_seen(shape)
-        order, order_fits = await self._measure_order(shape)
-        proven = order_fits and all(shows(shape, self._before[link], during[link]) for link in during)
-        text = f"{format_round_trips(during)}{order}; before: {format_round_trips(self._before)}"
-        set_fields = ", ".join(f"{name} {value:g}" for name, value in asdict(shape).items() if value)
-        return Evidence(text, proven, f"{' '.join(nodes)}: {set_fields}")
+
+        during = await self._measure_until_visible(shape)
+        order_text, order_matches = await self._measure_order(shape)
+        text = f"{format_round_trips(during)}{order_text}; before: {format_round_trips(self._before)}"
+        settings = ", ".join(f"{name} {value:g}" for name, value in asdict(shape).items() if value)
+        proven = order_matches and self._all_match(shape, during)
+        return Evidence(text, proven=proven, detail=f"{' '.join(nodes)}: {settings}")
 
     async def lift(self, nodes: Nodes) -> Evidence:
         await self._net.shape({})
-        links = await passing(self._net, links_of(nodes, self._nodes))
-        after = await self._measure(links[:PROBED_LINKS])
-        order, order_fits = await self._measure_order(LinkShape())
-        calm = order_fits and all(is_calm(self._before.get(link, [0.0]), after[link]) for link in after)
-        return Evidence(f"{format_round_trips(after)}{order}", calm)
+        open_links = await find_open_links(self._net, links_of(nodes, self._nodes))
+        after = await self._measure(open_links[:PROBED_LINKS])
+        order_text, order_matches = await self._measure_order(LinkShape())
+        all_calm = all(is_calm(self._before.get(link, [0.0]), after[link]) for link in after)
+        return Evidence(f"{format_round_trips(after)}{order_text}", proven=order_matches and all_calm)
 
-    def _draw(self) -> LinkShape:
-        """A shape of this kind, as far as the environment supports it."""
+    def _draw_shape(self) -> LinkShape:
+        """Draw a shape of this kind, from the fields that the environment supports."""
         if self._kind in KINDS:
             return self._draw_field(KINDS[self._kind])
         supported = [name for name in RANGES if name in self._net.shapes()]
-        names = self._random.sample(supported, self._random.randint(1, min(2, len(supported))))
-        drawn = [asdict(self._draw_field(name)) for name in names]
-        return LinkShape(**{name: max(shape[name] for shape in drawn) for name in drawn[0]})
+        count = self._random.randint(1, min(2, len(supported)))
+        names = self._random.sample(supported, count)
+        # Merge the shapes. A field that a shape doesn't set is 0, so the maximum is the drawn value.
+        shapes = [asdict(self._draw_field(name)) for name in names]
+        merged = {}
+        for name in shapes[0]:
+            merged[name] = max(shape[name] for shape in shapes)
+        return LinkShape(**merged)
 
     def _draw_field(self, name: str) -> LinkShape:
         """Draw one field and its companion: a delay may come with jitter, and reordering needs a delay."""
@@ -119,76 +133,95 @@ class ShapedLinks:
         value = self._draw_value(name)
         if name != "delay_ms":
             return LinkShape(**{name: value})
-        jitter_ms = value * self._random.choice((0.0, 0.2)) if "jitter_ms" in self._net.shapes() else 0.0
+        jitter_ms = 0.0
+        if "jitter_ms" in self._net.shapes():
+            jitter_ms = value * self._random.choice((0.0, 0.2))
         return LinkShape(delay_ms=value, jitter_ms=jitter_ms)
 
     def _draw_value(self, name: str) -> float:
-        """A value in the field's range, uniform over orders of magnitude, with two digits."""
-        return float(f"{math.exp(self._random.uniform(*map(math.log, RANGES[name]))):.2g}")
+        """Draw a value in the field's range, rounded to two significant digits."""
+        value = draw_log_uniform(self._random, RANGES[name])
+        return float(f"{value:.2g}")
+
+    def _all_match(self, shape: LinkShape, during: Mapping[Cut, RoundTrips]) -> bool:
+        return all(matches_shape(shape, self._before[link], during[link]) for link in during)
 
     async def _measure(self, links: Iterable[Cut], count: int = PROBES) -> dict[Cut, RoundTrips]:
         links = list(links)
         trips = await asyncio.gather(*(self._net.round_trip_ms(*link, count) for link in links))
         return dict(zip(links, trips, strict=True))
 
-    async def _measure_until_seen(self, shape: LinkShape) -> dict[Cut, RoundTrips]:
-        """Measure in batches until the shape shows, since every lost probe takes seconds."""
+    async def _measure_until_visible(self, shape: LinkShape) -> dict[Cut, RoundTrips]:
+        """Measure in batches, and stop as soon as the shape shows, because every lost probe takes seconds."""
         trips: dict[Cut, RoundTrips] = {link: [] for link in self._before}
-        for _ in range(PROBES // BATCH):
-            for link, more in (await self._measure(trips, BATCH)).items():
-                trips[link] = [*trips[link], *more]
-            if all(shows(shape, self._before[link], trips[link]) for link in trips):
+        for _ in range(PROBES // PROBES_PER_BATCH):
+            batch = await self._measure(trips, PROBES_PER_BATCH)
+            for link, new_trips in batch.items():
+                trips[link] = [*trips[link], *new_trips]
+            if self._all_match(shape, trips):
                 break
         return trips
 
     async def _measure_order(self, shape: LinkShape) -> tuple[str, bool]:
         """Count duplicated and reordered packets. Returns the counts as text, and whether they match the shape."""
         text = ""
-        fits = True
-        for link, before in self._duplicates_before.items():
-            duplicates = overtook = sent = 0
+        matches = True
+        for link, duplicates_before in self._duplicates_before.items():
+            sent = 0
+            duplicates = 0
+            overtakers = 0
             for _ in range(BURSTS_MAX):
-                more, late = await self._burst(link, shape)
-                duplicates = duplicates + more
-                overtook = overtook + late
-                sent = sent + PROBES
-                if (duplicates or not shape.duplicate) and (overtook or not shape.reorder):
+                new_duplicates, new_overtakers = await self._send_burst(link, shape)
+                sent += PROBES
+                duplicates += new_duplicates
+                overtakers += new_overtakers
+                lacks_duplicates = shape.duplicate and not duplicates
+                lacks_overtakers = shape.reorder and not overtakers
+                if not lacks_duplicates and not lacks_overtakers:
                     break
-            text += f"; {link[0]}→{link[1]} of {sent} probes {duplicates} came again, {overtook} overtook"
-            fits = fits and (duplicates > 0 if shape.duplicate else not duplicates or before > 0)
-            fits = fits and (overtook > 0 or not shape.reorder)
-        return text, fits
+            # Duplicates that the shape doesn't ask for are acceptable only if the link had some before the fault.
+            has_stray_duplicates = duplicates and not shape.duplicate and not duplicates_before
+            if lacks_duplicates or lacks_overtakers or has_stray_duplicates:
+                matches = False
+            source, destination = link
+            text += f"; {source}→{destination} of {sent} probes {duplicates} came again, {overtakers} overtook"
+        return text, matches
 
-    async def _burst(self, link: Cut, shape: LinkShape) -> tuple[int, int]:
-        """Send a burst of probes, and count the duplicated and the reordered ones."""
+    async def _send_burst(self, link: Cut, shape: LinkShape) -> tuple[int, int]:
+        """Send a burst of probes. Returns how many answers were duplicates, and how many overtook another."""
         if not isinstance(self._net, ProbesOrder):
             return 0, 0
         answers = await self._net.echoes(*link, PROBES, BURST_DELAYS * shape.delay_ms)
-        return len(answers) - len(set(answers)), count_overtaking(answers)
+        duplicates = len(answers) - len(set(answers))
+        return duplicates, count_overtaking(answers)
 
 
 class Clog:
     """Links that hold back all messages, and deliver them at once when they are released."""
 
     def __init__(self, context: FaultContext) -> None:
-        self._nodes, self._random = context.cluster.nodes, context.random
+        self._nodes = context.cluster.nodes
+        self._random = context.random
         self._net = context.interface(ClogsLinks)
-        self._probed: Sequence[Cut] = ()
+        self._probed_links: Sequence[Cut] = ()
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        links = links_of(nodes, self._nodes)
-        self._probed = (await passing(self._net, links))[: 2 * PROBED_LINKS]
-        await self._net.clog(links)
-        reached = await self._probe()
-        return Evidence(f"{len(reached)} links probed, {sum(reached)} pass", not any(reached))
+        await self._choose_probed_links(nodes)
+        await self._net.clog(links_of(nodes, self._nodes))
+        passed = await self._probe()
+        return Evidence(f"{len(passed)} links probed, {sum(passed)} pass", proven=not any(passed))
 
     async def lift(self, nodes: Nodes) -> Evidence:
         await self._net.clog(())
-        reached = await self._probe()
-        return Evidence(f"{len(reached)} links probed, {sum(reached)} pass again", all(reached))
+        passed = await self._probe()
+        return Evidence(f"{len(passed)} links probed, {sum(passed)} pass again", proven=all(passed))
+
+    async def _choose_probed_links(self, nodes: Nodes) -> None:
+        open_links = await find_open_links(self._net, links_of(nodes, self._nodes))
+        self._probed_links = open_links[: 2 * PROBED_LINKS]  # each in both directions
 
     async def _probe(self) -> list[bool]:
-        return await asyncio.gather(*(reaches(self._net, link) for link in self._probed))
+        return await asyncio.gather(*(any_probe_arrives(self._net, link) for link in self._probed_links))
 
 
 class Swizzle(Clog):
@@ -199,56 +232,67 @@ class Swizzle(Clog):
 
     async def inject(self, nodes: Nodes) -> Evidence:
         order = self._random.sample(list(nodes), len(nodes))
-        self._probed = (await passing(self._net, links_of(nodes, self._nodes)))[: 2 * PROBED_LINKS]
+        await self._choose_probed_links(nodes)
         await self._clog_in_steps([order[: count + 1] for count in range(len(order))])
-        reached = await self._probe()
-        return Evidence(f"{len(reached)} links probed, {sum(reached)} pass", not any(reached), ", ".join(order))
+        passed = await self._probe()
+        text = f"{len(passed)} links probed, {sum(passed)} pass"
+        return Evidence(text, proven=not any(passed), detail=", ".join(order))
 
     async def lift(self, nodes: Nodes) -> Evidence:
         order = self._random.sample(list(nodes), len(nodes))
         await self._clog_in_steps([order[count + 1 :] for count in range(len(order))])
-        reached = await self._probe()
-        text = f"released {', '.join(order)}; {len(reached)} links probed, {sum(reached)} pass"
-        return Evidence(text, all(reached))
+        passed = await self._probe()
+        text = f"released {', '.join(order)}; {len(passed)} links probed, {sum(passed)} pass"
+        return Evidence(text, proven=all(passed))
 
     async def _clog_in_steps(self, steps: Sequence[Nodes]) -> None:
+        """At each step, exactly the links of that step's nodes are clogged."""
         for number, nodes in enumerate(steps):
-            if number:
-                await asyncio.sleep(self._random.uniform(*SWIZZLE_S))
+            if number > 0:
+                await asyncio.sleep(self._random.uniform(*SWIZZLE_PAUSE_S))
             await self._net.clog(links_of(nodes, self._nodes))
 
     async def _probe(self) -> list[bool]:
-        return [await reaches(self._net, link) for link in self._probed]
+        return [await any_probe_arrives(self._net, link) for link in self._probed_links]
 
 
-async def passing(net: Net, links: Sequence[Cut]) -> list[Cut]:
-    """The links over which traffic passes both ways.
+async def find_open_links(net: Net, links: Sequence[Cut]) -> list[Cut]:
+    """Return the links over which traffic passes both ways. `links` must contain both directions of each.
 
     Raises:
         NotNow: There is none: another fault cuts them all, or an end of each has no power.
     """
-    reached = dict(zip(links, await asyncio.gather(*(reaches(net, link) for link in links)), strict=True))
-    free = [link for link in links if reached[link] and reached[link[1], link[0]]]
-    if not free:
-        raise NotNow(f"nothing passes between {' '.join(dict.fromkeys(source for source, _ in links))} now")
-    return free
+    answers = await asyncio.gather(*(any_probe_arrives(net, link) for link in links))
+    passes = dict(zip(links, answers, strict=True))
+    open_links = []
+    for source, destination in links:
+        if passes[source, destination] and passes[destination, source]:
+            open_links.append((source, destination))
+    if not open_links:
+        nodes = dict.fromkeys(source for source, _ in links)
+        raise NotNow(f"nothing passes between {' '.join(nodes)} now")
+    return open_links
 
 
-async def reaches(net: Net, link: Cut) -> bool:
-    """Whether one of several probes arrives, since a lossy link may drop some."""
-    for _ in range(TRIES):
+async def any_probe_arrives(net: Net, link: Cut) -> bool:
+    """Probe a link several times, since a lossy link may drop some probes."""
+    for _ in range(PROBE_TRIES):
         if await net.reaches(*link):
             return True
     return False
 
 
 def links_of(nodes: Nodes, all_nodes: Nodes) -> list[Cut]:
-    """The links between these nodes and all others, both ways."""
-    pairs = [(node, other) for node in nodes for other in all_nodes if other != node]
-    return list(dict.fromkeys(link for a, b in pairs for link in ((a, b), (b, a))))
+    """Return the links between these nodes and all others, in both directions, each once."""
+    links = []
+    for node in nodes:
+        for other in all_nodes:
+            if other != node:
+                links += [(node, other), (other, node)]
+    return list(dict.fromkeys(links))
 
 
-def shows(shape: LinkShape, before: RoundTrips, during: RoundTrips) -> bool:
+def matches_shape(shape: LinkShape, before: RoundTrips, during: RoundTrips) -> bool:
     """Whether the round trips over a link are consistent with a shape.
 
     Args:
@@ -263,12 +307,17 @@ def shows(shape: LinkShape, before: RoundTrips, during: RoundTrips) -> bool:
         # The burst of numbered probes must still show packets that overtake others.
         return True
     answered = [trip for trip in during if trip is not None]
-    one_way_ms = shape.delay_ms + (PROBE_BYTES * 8 / shape.rate_kbit if shape.rate_kbit else 0.0)
-    if not answered or not one_way_ms:
+    added_one_way_ms = shape.delay_ms
+    if shape.rate_kbit:
+        added_one_way_ms += PROBE_BYTES * 8 / shape.rate_kbit
+    if not answered or not added_one_way_ms:  # there is no delay to measure
         return bool(lost) or bool(answered and shape.duplicate)
-    # If many packets overtake others, few of them are delayed: then the slowest shows the delay, and not the median.
-    typical_ms = max(answered) if shape.reorder and shape.reorder >= SEEN / 2 else median(answered)
-    return typical_ms - _median(before) >= SEEN * 2 * one_way_ms - 2 * shape.jitter_ms
+
+    # If many packets overtake others, few are delayed. Then the slowest shows the delay, and the median does not.
+    many_overtake = shape.reorder >= VISIBLE_SHARE / 2
+    typical_ms = max(answered) if many_overtake else median(answered)
+    least_increase_ms = VISIBLE_SHARE * 2 * added_one_way_ms - 2 * shape.jitter_ms
+    return typical_ms - _median(before) >= least_increase_ms
 
 
 def is_calm(before: RoundTrips, after: RoundTrips) -> bool:
@@ -282,17 +331,21 @@ def _median(trips: RoundTrips) -> float:
 
 
 def count_overtaking(answers: Sequence[int]) -> int:
-    """How many answers arrived before one of an earlier probe.
+    """Count the answers that arrived before that of an earlier probe. Duplicates are ignored.
 
     >>> count_overtaking([1, 3, 2, 2, 4])
     1
     """
-    first = list(dict.fromkeys(answers))
-    return sum(any(later < number for later in first[index + 1 :]) for index, number in enumerate(first))
+    arrivals = list(dict.fromkeys(answers))
+    count = 0
+    for index, number in enumerate(arrivals):
+        if any(later < number for later in arrivals[index + 1 :]):
+            count += 1
+    return count
 
 
 def format_round_trips(measured: Mapping[Cut, RoundTrips]) -> str:
-    """The median of each link, and how many probes were lost."""
+    """Format the median of each link, and how many of its probes were lost."""
     texts = []
     for (source, destination), trips in measured.items():
         lost = sum(trip is None for trip in trips)
@@ -302,7 +355,7 @@ def format_round_trips(measured: Mapping[Cut, RoundTrips]) -> str:
 
 
 def _shaping_kind(summary: str) -> FaultKind:
-    return FaultKind(summary, {"net", "shapes"}, ShapedLinks, slot="shape")
+    return FaultKind(summary, needs={"net", "shapes"}, make=ShapedLinks, slot="shape")
 
 
 PACKET: Final = _shaping_kind("disturb packets in any of the ways below, or in two at once")
@@ -313,11 +366,11 @@ PACKET_REORDER: Final = _shaping_kind("let packets overtake others")
 PACKET_DUPLICATE: Final = _shaping_kind("deliver packets twice")
 PACKET_CORRUPT: Final = _shaping_kind("damage packets on their way")
 CLOG: Final = FaultKind(
-    "hold back all messages on a link, then deliver them at once", {"net", "clogs"}, Clog, slot="cut"
+    "hold back all messages on a link, then deliver them at once", needs={"net", "clogs"}, make=Clog, slot="cut"
 )
 SWIZZLE: Final = FaultKind(
     "clog the links of one node after another, and release them in another order",
-    {"net", "clogs"},
-    Swizzle,
+    needs={"net", "clogs"},
+    make=Swizzle,
     slot="cut",
 )

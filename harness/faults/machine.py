@@ -6,7 +6,15 @@ import math
 from collections.abc import Mapping
 from typing import Final
 
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, describe_nodes, on_each_node
+from splitbrain.harness.faults.fault import (
+    Evidence,
+    FaultContext,
+    FaultKind,
+    Nodes,
+    describe_nodes,
+    draw_log_uniform,
+    on_each_node,
+)
 from splitbrain.harness.interfaces.protocols import FreezesMachines, LimitsProcesses, Processes, TellsLimits
 
 CPU_SHARES: Final = (0.02, 0.3)
@@ -26,27 +34,29 @@ class SlowCpu:
     """Limits a whole machine to a share of one core."""
 
     def __init__(self, context: FaultContext) -> None:
-        self._processes, self._random = context.interface(LimitsProcesses), context.random
+        self._processes = context.interface(LimitsProcesses)
+        self._random = context.random
         self._throttled_ms: dict[str, float] = {}
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        share = math.exp(self._random.uniform(*map(math.log, CPU_SHARES)))
+        share = draw_log_uniform(self._random, CPU_SHARES)
         await on_each_node(nodes, lambda node: self._processes.limit_cpu(node, share))
         limits = await read_limits(self._processes, nodes)
         self._throttled_ms = _select_limit(limits, "throttled_ms")
         shares = _select_limit(limits, "cpu_share")
         text = ", ".join(f"{node} has {actual:.0%} of a core" for node, actual in shares.items())
         proven = bool(shares) and all(abs(actual - share) <= TOLERANCE * share for actual in shares.values())
-        return Evidence(text or NO_EVIDENCE, proven, detail=f"{' '.join(nodes)} {share:.0%} of a core")
+        return Evidence(text or NO_EVIDENCE, proven=proven, detail=f"{' '.join(nodes)} {share:.0%} of a core")
 
     async def lift(self, nodes: Nodes) -> Evidence:
-        throttled_ms = _select_limit(await read_limits(self._processes, nodes), "throttled_ms")
+        limits_before = await read_limits(self._processes, nodes)
         await on_each_node(nodes, lambda node: self._processes.limit_cpu(node, 0))
-        times = ", ".join(
-            f"{node} was throttled for {total_ms - self._throttled_ms.get(node, 0.0):.0f} ms"
-            for node, total_ms in throttled_ms.items()
-        )
-        return _prove_lifted(times, await read_limits(self._processes, nodes), "cpu_share")
+        texts = []
+        for node, total_ms in _select_limit(limits_before, "throttled_ms").items():
+            throttled_ms = total_ms - self._throttled_ms.get(node, 0.0)
+            texts.append(f"{node} was throttled for {throttled_ms:.0f} ms")
+        limits_after = await read_limits(self._processes, nodes)
+        return _prove_lifted(", ".join(texts), limits_after, "cpu_share")
 
 
 class LittleMemory:
@@ -56,29 +66,30 @@ class LittleMemory:
         self._processes = context.interface(LimitsProcesses)
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        used = await read_limits(self._processes, nodes)
-        wanted = {
-            node: math.ceil(used[node]["memory_used_mib"]) + SPARE_MIB
-            if "memory_used_mib" in used.get(node, {})
-            else MEMORY_MIB
-            for node in nodes
-        }
-        await on_each_node(nodes, lambda node: self._processes.limit_memory(node, wanted[node]))
-        limits = _select_limit(await read_limits(self._processes, nodes), "memory_mib")
-        text = ", ".join(f"{node} has {limit:.0f} MiB" for node, limit in limits.items())
-        proven = bool(limits) and all(abs(limit - wanted[node]) <= 1 for node, limit in limits.items())
-        return Evidence(
-            text or NO_EVIDENCE, proven, detail=describe_nodes(nodes, [f"{wanted[node]} MiB" for node in nodes])
-        )
+        limits_before = await read_limits(self._processes, nodes)
+        wanted_mib = {}
+        for node in nodes:
+            used_mib = limits_before.get(node, {}).get("memory_used_mib")
+            wanted_mib[node] = MEMORY_MIB if used_mib is None else math.ceil(used_mib) + SPARE_MIB
+        await on_each_node(nodes, lambda node: self._processes.limit_memory(node, wanted_mib[node]))
+
+        limits_after = await read_limits(self._processes, nodes)
+        actual_mib = _select_limit(limits_after, "memory_mib")
+        text = ", ".join(f"{node} has {limit:.0f} MiB" for node, limit in actual_mib.items())
+        proven = bool(actual_mib) and all(abs(limit - wanted_mib[node]) <= 1 for node, limit in actual_mib.items())
+        detail = ", ".join(f"{node} {wanted_mib[node]} MiB" for node in nodes)
+        return Evidence(text or NO_EVIDENCE, proven=proven, detail=detail)
 
     async def lift(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, lambda node: self._processes.limit_memory(node, 0))
-        before = await on_each_node(nodes, self._processes.state)
+        states_before = await on_each_node(nodes, self._processes.state)
         await on_each_node(nodes, self._processes.start)
-        states = describe_nodes(nodes, [f"was {state}" for state in before])
-        evidence = _prove_lifted(states, await read_limits(self._processes, nodes), "memory_mib")
-        running = set(await on_each_node(nodes, self._processes.state)) == {"running"}
-        return Evidence(evidence.text, evidence.proven and running)
+
+        text = describe_nodes(nodes, [f"was {state}" for state in states_before])
+        limits = await read_limits(self._processes, nodes)
+        evidence = _prove_lifted(text, limits, "memory_mib")
+        states_after = await on_each_node(nodes, self._processes.state)
+        return Evidence(evidence.text, proven=evidence.proven and set(states_after) == {"running"})
 
 
 class Freeze:
@@ -89,23 +100,27 @@ class Freeze:
 
     async def inject(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, self._processes.freeze)
-        return await self._read(nodes, frozen=True)
+        return await self._prove(nodes, frozen=True)
 
     async def lift(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, self._processes.thaw)
-        return await self._read(nodes, frozen=False)
+        return await self._prove(nodes, frozen=False)
 
-    async def _read(self, nodes: Nodes, *, frozen: bool) -> Evidence:
-        flags = _select_limit(await read_limits(self._processes, nodes), "frozen")
-        text = ", ".join(f"{node} {'stands still' if stands_still else 'runs'}" for node, stands_still in flags.items())
-        return Evidence(text or NO_EVIDENCE, bool(flags) and all(bool(value) == frozen for value in flags.values()))
+    async def _prove(self, nodes: Nodes, *, frozen: bool) -> Evidence:
+        limits = await read_limits(self._processes, nodes)
+        if not limits:
+            return Evidence(NO_EVIDENCE, proven=False)
+        are_frozen = [bool(flag) for flag in _select_limit(limits, "frozen").values()]
+        states = ["stands still" if is_frozen else "runs" for is_frozen in are_frozen]
+        return Evidence(describe_nodes(nodes, states), proven=set(are_frozen) == {frozen})
 
 
 async def read_limits(processes: Processes, nodes: Nodes) -> Limits:
-    """The limits in force on each node; {} if the environment cannot measure them."""
+    """Read the limits in force on each node; {} if the environment cannot measure them."""
     if not isinstance(processes, TellsLimits):
         return {}
-    return dict(zip(nodes, await on_each_node(nodes, processes.limits), strict=True))
+    limits = await on_each_node(nodes, processes.limits)
+    return dict(zip(nodes, limits, strict=True))
 
 
 def _select_limit(limits: Limits, name: str) -> dict[str, float]:
@@ -113,7 +128,7 @@ def _select_limit(limits: Limits, name: str) -> dict[str, float]:
 
 
 def _prove_lifted(text: str, limits: Limits, name: str) -> Evidence:
-    """Evidence that no node has the limit `name` any more."""
+    """Return `text` as evidence, which is proven if no node has the limit `name` any more."""
     if not limits:
         return Evidence(NO_EVIDENCE, proven=False)
     limited = [node for node, limit in _select_limit(limits, name).items() if limit]
@@ -122,9 +137,9 @@ def _prove_lifted(text: str, limits: Limits, name: str) -> Evidence:
 
 
 CPU: Final = FaultKind(
-    "limit nodes to a share of a core", {"processes", "limits"}, SlowCpu, slot="cpu", hits_programs=True
+    "limit nodes to a share of a core", needs={"processes", "limits"}, make=SlowCpu, slot="cpu", hits_programs=True
 )
 MEMORY: Final = FaultKind(
-    "leave nodes little memory", {"processes", "limits"}, LittleMemory, holds=True, hits_programs=True
+    "leave nodes little memory", needs={"processes", "limits"}, make=LittleMemory, holds=True, hits_programs=True
 )
-FREEZE: Final = FaultKind("stop everything on a node", {"processes", "freezes"}, Freeze, holds=True)
+FREEZE: Final = FaultKind("stop everything on a node", needs={"processes", "freezes"}, make=Freeze, holds=True)

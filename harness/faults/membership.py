@@ -29,18 +29,20 @@ class Membership:
         node = nodes[0]
         loop = asyncio.get_running_loop()
         refusal = await self._system.remove_node(self._cluster, node)
-        deadline_s = loop.time() + (WAIT_S if refusal is None else 0.0)
+        wait_s = WAIT_S if refusal is None else 0.0
+        deadline_s = loop.time() + wait_s
         members = await self._system.members(self._cluster)
         while loop.time() < deadline_s and (members is None or node in members):
             await asyncio.sleep(POLL_S)
             members = await self._system.members(self._cluster)
+
         text = "there is no leader" if members is None else f"members: {' '.join(members)}"
+        is_removed = members is not None and node not in members
         if refusal is not None:
             text = f"{refusal}; {text}"
-        proven = members is not None and node not in members
-        if refusal is not None and not proven:
-            raise NotNow(text)
-        return Evidence(text, proven, detail=f"without {node}")
+            if not is_removed:
+                raise NotNow(text)
+        return Evidence(text, proven=is_removed, detail=f"without {node}")
 
     async def lift(self, nodes: Nodes) -> Evidence:
         """Add the node, and try again until a leader accepts that.
@@ -48,23 +50,24 @@ class Membership:
         Raises:
             InfrastructureError: The node is still not a member after WAIT_S.
         """
+        node = nodes[0]
         refusal = None
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + WAIT_S
         while loop.time() < deadline_s:
             members = await self._system.members(self._cluster)
-            if members is not None and nodes[0] in members:
-                return Evidence(f"members: {' '.join(members)}", proven=True)
-            if members is not None:
-                refusal = await self._system.add_node(self._cluster, nodes[0])
+            if members is not None:  # there is a leader
+                if node in members:
+                    return Evidence(f"members: {' '.join(members)}", proven=True)
+                refusal = await self._system.add_node(self._cluster, node)
             await asyncio.sleep(POLL_S)
-        raise InfrastructureError(f"{nodes[0]} could not be added again: {refusal or 'there is no leader'}.")
+        raise InfrastructureError(f"{node} could not be added again: {refusal or 'there is no leader'}.")
 
 
-def _membership(context: FaultContext) -> Membership:
+def _make_membership(context: FaultContext) -> Membership:
     return Membership(context.cluster, registry.load("systems", context.plan.system))
 
 
 MEMBERSHIP: Final = FaultKind(
-    "remove nodes from the cluster and add them again", {"membership"}, _membership, slot="members"
+    "remove nodes from the cluster and add them again", needs={"membership"}, make=_make_membership, slot="members"
 )

@@ -6,7 +6,7 @@ Each fault has a runner with a random stream of its own, so what one of them dra
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.encounters import Encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext, FaultKind
+from splitbrain.harness.faults.leaders import FindSituation
 from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import NO_ROLES, VOTER, Scene, needs_leader, resolve_cuts
@@ -28,25 +29,23 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import THERE, PlannedFault, split_target
 from splitbrain.harness.randomness.streams import Streams
 
-Look = Callable[[], Awaitable[Situation]]
-Holder = Callable[[], str | None]
-"""Which node serves the client that holds a lock."""
+FindLockHolder = Callable[[], str | None]
+"""Returns the node that serves the client that holds a lock."""
 HEAD_START_S: Final = 0.02
-"""On real nodes, a fault of an episode waits this long, so that it strikes amid the clients' rush (`timing.py`)."""
+"""On real nodes, a fault of an episode waits this long, so that it strikes during the clients' burst (`timing.py`)."""
 
 
 class FaultNemesis:
     """Injects and lifts planned faults. An operation names one by its index in the list: `{"planned": 3}`.
 
-    A start may also name the "node" that the target `THERE` means, or say which cue the fault has "missed".
+    The value of a start may have two more fields. "node" is the node that the target `THERE` stands for. "missed" says
+    which cue never came; such a fault is not injected.
 
     Args:
-        situation: Asks the cluster who leads, and what it is doing.
-        holder: Which node serves the client that holds a lock.
         head_start_s: How long each fault of an episode waits before it strikes.
 
     Attributes:
-        turn: Held while a fault is injected or lifted. A rolling upgrade holds it while it replaces a node.
+        lock: Held while a fault is injected or lifted. A rolling upgrade holds it while it replaces a node.
     """
 
     def __init__(
@@ -54,215 +53,275 @@ class FaultNemesis:
         plan: Plan,
         faults: Sequence[PlannedFault],
         cluster: Cluster,
-        situation: Look,
-        holder: Holder = lambda: None,
+        find_situation: FindSituation,
+        find_lock_holder: FindLockHolder = lambda: None,
         head_start_s: float = 0.0,
     ) -> None:
-        self.turn = asyncio.Lock()
-        self._head_start_s = head_start_s
+        self.lock = asyncio.Lock()
         self._plan = plan
         self._faults = faults
         self._cluster = cluster
-        self._situation = situation
-        self._holder = holder
-        self._runners: dict[int, FaultRunner] = {}
+        self._find_situation = find_situation
+        self._find_lock_holder = find_lock_holder
+        self._head_start_s = head_start_s
+
+        self._runners: dict[int, FaultRunner] = {}  # by index in `faults`
         self._encounters: dict[FaultRunner, Encounters] = {}
-        self._lifted_s: float | None = None
-        self._probed: set[str] = set()
-        self._turn = -1
-        self._leaders: tuple[str | None, str | None] = (None, None)
-        """The current and the previous leader, as far as they are known."""
+        self._probed: set[str] = set()  # see `FaultContext.probed`
+        self._last_lifted_s: float | None = None
+        self._leader: str | None = None
+        self._old_leader: str | None = None
+        self._stand_in_index = -1
 
     async def invoke(self, op: Op) -> Op:
-        async with self.turn:
+        async with self.lock:
             return await self._start_or_stop(op)
 
     def find_occupied(self) -> frozenset[str]:
-        """The nodes whose programs, disks or membership a fault controls now. Nobody else may restart them."""
-        return _nodes_hit_by(runner for runner in self._runners.values() if runner.context.kind not in NETWORK | CLOCK)
-
-    async def _start_or_stop(self, op: Op) -> Op:
-        index = op.value["planned"]
-        starts = op.f.startswith("start-")
-        if "missed" in op.value:
-            return op.fail(f"no-target: {op.value['missed']}")
-        if starts:
-            self._runners[index] = self._new_runner(index, op.value.get("node"))
-        runner = self._runners.get(index)
-        if runner is None:
-            return op.fail(NOTHING_TO_LIFT)
-        others = [other for other in self._runners.values() if other is not runner and other.active is not None]
-        if frozen := _nodes_hit_by(other for other in others if other.context.kind == "freeze"):
-            return op.fail(f"not-now: {' '.join(sorted(frozen))} stands still, so no fault can be changed")
-        completion = await (self._inject if starts else self._lift)(runner, op, others)
-        if completion.type != "ok":
-            return completion
-        value = {**completion.value, "planned": index}
-        if episode := self._faults[index].episode:
-            value["episode"] = episode
-        return replace(completion, value=value)
+        """Return the nodes whose programs, disks or membership a fault controls now. Nobody else may restart them."""
+        runners = self._runners.values()
+        return _nodes_hit_by(runner for runner in runners if runner.context.kind not in NETWORK | CLOCK)
 
     def overdue_ops(self, struck: Iterable[tuple[int, str]]) -> list[Op]:
-        """Operations that record and prove faults which a trigger injected just before the main phase ended.
+        """Return operations that record and prove the faults which a trigger injected as the main phase ended.
 
         Args:
             struck: Each fault's index in the list, and the node that it hit.
         """
-        return [
-            Op(process=NEMESIS, f=f"start-{self._faults[index].kind}", value={"planned": index, "node": node})
-            for index, node in struck
-            if index not in self._runners
-        ]
+        ops = []
+        for index, node in struck:
+            if index not in self._runners:
+                kind = self._faults[index].kind
+                ops.append(Op(process=NEMESIS, f=f"start-{kind}", value={"planned": index, "node": node}))
+        return ops
 
     def lifting_ops(self) -> list[Op]:
-        """Operations that lift all active faults, ordered so that each can be proven."""
+        """Return operations that lift all active faults, ordered so that each can be proven."""
         indexes = [index for index, runner in self._runners.items() if runner.active is not None]
         indexes.sort(key=lambda index: lifting_order(self._runners[index].kind))
-        return [
-            Op(process=NEMESIS, f=f"stop-{self._faults[index].kind}", value={"planned": index}) for index in indexes
-        ]
+        ops = []
+        for index in indexes:
+            kind = self._faults[index].kind
+            ops.append(Op(process=NEMESIS, f=f"stop-{kind}", value={"planned": index}))
+        return ops
 
     async def heal(self) -> None:
         """Lift everything, without evidence."""
         for runner in self._runners.values():
             await runner.heal()
 
-    def _new_runner(self, index: int, node: str | None) -> FaultRunner:
-        """Create the runner of a fault. `node` is where its trigger fired, if it has one."""
+    async def _start_or_stop(self, op: Op) -> Op:
+        index = op.value["planned"]
+        is_start = op.f.startswith("start-")
+        if "missed" in op.value:
+            return op.fail(f"no-target: {op.value['missed']}")
+        if is_start:
+            self._runners[index] = self._create_runner(index, op.value.get("node"))
+        runner = self._runners.get(index)
+        if runner is None:
+            return op.fail(NOTHING_TO_LIFT)
+
+        others = [other for other in self._runners.values() if other is not runner and other.active is not None]
+        frozen_nodes = _nodes_hit_by(other for other in others if other.context.kind == "freeze")
+        if frozen_nodes:
+            return op.fail(f"not-now: {' '.join(sorted(frozen_nodes))} stands still, so no fault can be changed")
+
+        if is_start:
+            completion = await self._inject(runner, op, others)
+        else:
+            completion = await self._lift(runner, op, others)
+        if completion.type != "ok":
+            return completion
+        value = {**completion.value, "planned": index}
+        episode = self._faults[index].episode
+        if episode:
+            value["episode"] = episode
+        return replace(completion, value=value)
+
+    def _create_runner(self, index: int, trigger_node: str | None) -> FaultRunner:
+        """Create the runner of a fault. `trigger_node` is the node that the target `THERE` stands for, if any."""
         fault = self._faults[index]
         kind = find_fault(fault.kind)
         target, program = split_target(kind.target or fault.target)
         if target == THERE:
-            target = node or (LEADER if fault.episode else "none")  # the fault before it may have been deleted
+            # In an episode, THERE is where the previous fault hit. That fault may have been deleted from the list.
+            fallback = LEADER if fault.episode else "none"
+            target = trigger_node or fallback
         if not kind.hits_programs or not isinstance(self._cluster.processes, RunsPrograms):
             program = ""
-        random = Streams(fault.draw).stream(f"faults/{fault.kind}")
-        context = FaultContext(fault.kind, fault, target, self._plan, self._cluster, random, program, self._probed)
+        context = FaultContext(
+            kind=fault.kind,
+            planned=fault,
+            target=target,
+            plan=self._plan,
+            cluster=self._cluster,
+            random=Streams(fault.draw).stream(f"faults/{fault.kind}"),
+            program=program,
+            probed=self._probed,
+        )
         return FaultRunner(f"{fault.kind}-{index + 1}", kind, context)
 
     async def _inject(self, runner: FaultRunner, op: Op, others: Sequence[FaultRunner]) -> Op:
-        """Inject the fault, and record which roles the nodes had, and in which phase the cluster was."""
+        """Inject the fault. Record which roles its nodes had, and in which phase the cluster was."""
+        planned = runner.context.planned
+
+        # Rivals change the same setting. Two of them may share the network only if their links are known to differ.
         slot = runner.kind.slot
         rivals = [other for other in others if slot and other.kind.slot == slot]
         has_exact_cuts = isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
         if rivals and runner.kind.sets_links and not has_exact_cuts:
             return op.fail(f"in-force: {rivals[0].name} is not lifted yet")
-        if self._head_start_s and runner.context.planned.episode:
+        if self._head_start_s and planned.episode:
             await asyncio.sleep(self._head_start_s)
-        situation = await self._look(runner.context.planned)
-        now_s = asyncio.get_running_loop().time()
-        lifted_ago_s = None if self._lifted_s is None else now_s - self._lifted_s
-        leader = situation.leader
-        aim = replace(runner.context.planned, target=runner.context.target, after=None)
-        if not situation.is_known and needs_leader(aim):
-            leader = self._take_turn(runner, others)
-        roles = self._update_roles(leader, situation.lease_holder, others)
-        scene = _build_scene(self._cluster, others, leader, roles, _nodes_hit_by(rivals))
-        if has_exact_cuts and (rival := _find_rival(runner, rivals, scene)) is not None:
-            return op.fail(f"in-force: {rival.name} is not lifted yet")
+
+        # Aim.
+        situation = await self._find_situation_before(planned)
+        lifted_ago_s = None
+        if self._last_lifted_s is not None:
+            lifted_ago_s = asyncio.get_running_loop().time() - self._last_lifted_s
+        leader = self._choose_leader(runner, situation, others)
+        self._note_leader(leader)
+        roles = self._find_roles(leader, situation.lease_holder, others)
+        scene = _build_scene(self._cluster, others, leader=leader, roles=roles, taken=_nodes_hit_by(rivals))
+        if has_exact_cuts:
+            rival = _find_rival_on_same_link(runner, rivals, scene)
+            if rival is not None:
+                return op.fail(f"in-force: {rival.name} is not lifted yet")
+
+        # Inject, and begin to count how often the servers run into the fault.
         encounters = Encounters(self._cluster, runner.kind.needs)
-        injected = await runner.inject(op, scene)
+        completion = await runner.inject(op, scene)
         if runner.active is None:
-            return injected
-        injected = _with_crash_point(injected, runner, op.value.get("node"))
+            return completion
+        completion = _with_crash_point(completion, runner, op.value.get("node"))
         self._encounters[runner] = encounters
         if isinstance(runner.fault, Partition) and runner.fault.probing is not None:
+            # Our own probes are still running, and must not count as the servers' traffic.
             runner.fault.after_probes = partial(encounters.injected, runner.active["nodes"])
         else:
             await encounters.injected(runner.active["nodes"])
-        if not situation.is_known:
-            return injected
-        hit = [situation.role(node, roles.get(OLD_LEADER)) for node in injected.value["nodes"]]
-        return replace(injected, value={**injected.value, "roles": hit, "phase": situation.phase(lifted_ago_s)})
 
-    async def _look(self, fault: PlannedFault) -> Situation:
-        """Ask just before a fault is aimed, so that the leader still leads. A crash point cannot wait for that."""
-        is_held = self._cluster.files is not None and fault.after is not None and fault.after.is_file_call
-        if is_held and split_target(fault.target)[0] in (THERE, "all"):
-            return Situation(leader=None, is_known=False)
-        return await self._situation()
+        if not situation.is_known:
+            return completion
+        roles_hit = [situation.role(node, roles.get(OLD_LEADER)) for node in completion.value["nodes"]]
+        value = {**completion.value, "roles": roles_hit, "phase": situation.phase(lifted_ago_s)}
+        return replace(completion, value=value)
 
     async def _lift(self, runner: FaultRunner, op: Op, others: Sequence[FaultRunner]) -> Op:
         """Lift the fault, and record whether the servers ran into it, if that can be counted."""
         encounters = self._encounters.get(runner)
-        reached = None
+        encountered = None
         if encounters is not None and runner.active is not None:
-            reached = await encounters.until_now(runner.active["nodes"])
-        lifted = await runner.lift(op, _build_scene(self._cluster, others))
-        if lifted.type != "ok":
-            return lifted
-        self._lifted_s = asyncio.get_running_loop().time()
-        return lifted if reached is None else replace(lifted, value=with_evidence(lifted.value, reached))
+            encountered = await encounters.until_now(runner.active["nodes"])
+        completion = await runner.lift(op, _build_scene(self._cluster, others))
+        if completion.type != "ok":
+            return completion
+        self._last_lifted_s = asyncio.get_running_loop().time()
+        if encountered is None:
+            return completion
+        return replace(completion, value=with_evidence(completion.value, encountered))
 
-    def _take_turn(self, runner: FaultRunner, others: Sequence[FaultRunner]) -> str:
-        """The node that stands in for a leader that nobody can see. Each fault that aims at it takes the next one."""
+    async def _find_situation_before(self, fault: PlannedFault) -> Situation:
+        """Ask the cluster just before a fault is aimed, so that the answer is still true when it strikes.
+
+        At a crash point, a server is held in a file call and cannot wait. So skip the question if the target allows it.
+        """
+        is_crash_point = self._cluster.files is not None and fault.after is not None and fault.after.is_file_call
+        target, _ = split_target(fault.target)
+        if is_crash_point and target in (THERE, "all"):
+            return Situation(leader=None, is_known=False)
+        return await self._find_situation()
+
+    def _choose_leader(self, runner: FaultRunner, situation: Situation, others: Sequence[FaultRunner]) -> str | None:
+        """Return the leader. If the fault needs one and it cannot be known, the nodes take turns standing in for it."""
+        aimed_fault = replace(runner.context.planned, target=runner.context.target, after=None)
+        if situation.is_known or not needs_leader(aimed_fault):
+            return situation.leader
+        # A fault that aims at another role, while other faults are active, keeps their stand-in.
         if runner.context.target == LEADER or not others:
-            self._turn += 1
-        return self._cluster.nodes[self._turn % len(self._cluster.nodes)]
+            self._stand_in_index += 1
+        nodes = self._cluster.nodes
+        return nodes[self._stand_in_index % len(nodes)]
 
-    def _update_roles(
+    def _note_leader(self, leader: str | None) -> None:
+        if leader is not None and leader != self._leader:
+            self._old_leader = self._leader
+            self._leader = leader
+
+    def _find_roles(
         self, leader: str | None, lease_holder: str | None, others: Sequence[FaultRunner]
     ) -> Mapping[str, str]:
-        """Note who leads now. Returns the nodes with other roles."""
-        now, before = self._leaders
-        if leader not in (None, now):
-            self._leaders = now, before = leader, now
-        hit = _nodes_hit_by(others)
-        voter = next((node for node in self._cluster.nodes if node != leader and node not in hit), None)
-        roles = {OLD_LEADER: before, VOTER: voter, LOCK_HOLDER: self._holder(), LEASE_HOLDER: lease_holder}
+        """Return the node of each role other than leader. A role that no node has is left out."""
+        hit_nodes = _nodes_hit_by(others)
+        healthy_followers = [node for node in self._cluster.nodes if node != leader and node not in hit_nodes]
+        roles = {
+            OLD_LEADER: self._old_leader,
+            VOTER: healthy_followers[0] if healthy_followers else None,
+            LOCK_HOLDER: self._find_lock_holder(),
+            LEASE_HOLDER: lease_holder,
+        }
         return {role: node for role, node in roles.items() if node is not None}
 
 
-def _with_crash_point(injected: Op, runner: FaultRunner, node: str | None) -> Op:
-    """If the fault has waited for a file call of this node, say so in the record of its injection and its lifting."""
+def _with_crash_point(completion: Op, runner: FaultRunner, trigger_node: str | None) -> Op:
+    """If the fault waited for a file call, say so in its completion, and in `runner.active` for when it is lifted."""
     trigger = runner.context.planned.after
     if trigger is None or not trigger.is_file_call:
-        return injected
+        return completion
     assert runner.active is not None
-    where = "" if runner.active["nodes"] == [node] else f" on {node}"
-    words = {"crash_point": trigger.describe(), "detail": f"{runner.active['detail']}, {trigger.describe()}{where}"}
-    runner.active |= words
-    return replace(injected, value={**injected.value, **words})
+    crash_point = trigger.describe()
+    detail = f"{runner.active['detail']}, {crash_point}"
+    if runner.active["nodes"] != [trigger_node]:
+        detail += f" on {trigger_node}"
+    fields = {"crash_point": crash_point, "detail": detail}
+    runner.active |= fields
+    return replace(completion, value={**completion.value, **fields})
 
 
 def _nodes_hit_by(runners: Iterable[FaultRunner]) -> frozenset[str]:
-    """The nodes that these faults hit."""
-    return frozenset(node for runner in runners if runner.active is not None for node in runner.active["nodes"])
+    nodes: set[str] = set()
+    for runner in runners:
+        if runner.active is not None:
+            nodes.update(runner.active["nodes"])
+    return frozenset(nodes)
 
 
 def _build_scene(
     cluster: Cluster,
     others: Sequence[FaultRunner],
+    *,
     leader: str | None = None,
     roles: Mapping[str, str] = NO_ROLES,
     taken: frozenset[str] = frozenset(),
 ) -> Scene:
-    """What a fault has to know about the cluster and the other faults in force."""
+    """Collect what a fault has to know about the cluster and the other active faults."""
     held = _nodes_hit_by(other for other in others if other.kind.holds)
     offline = _nodes_hit_by(other for other in others if other.context.kind == "power")
     if held:
         offline |= cluster.offline
-    return Scene(leader, held, offline, roles, taken)
+    return Scene(leader=leader, held=held, offline=offline, roles=roles, taken=taken)
 
 
-def _find_rival(runner: FaultRunner, rivals: Sequence[FaultRunner], scene: Scene) -> FaultRunner | None:
-    """A fault in force on one of the links that this one is to cut; a fault whose links are not known counts, too."""
+def _find_rival_on_same_link(runner: FaultRunner, rivals: Sequence[FaultRunner], scene: Scene) -> FaultRunner | None:
+    """Return an active fault on a link that this partition is to cut. A fault with unknown links counts too."""
     assert isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
-    wanted = resolve_cuts(runner.fault.exact_cuts, runner.fault.nodes, scene)
-    if isinstance(wanted, str):  # no node has this role: the fault itself will refuse
+    cuts = resolve_cuts(runner.fault.exact_cuts, runner.fault.nodes, scene)
+    if isinstance(cuts, str):  # no node has this role: the fault itself will refuse
         return None
-    links = {frozenset(cut) for cut in wanted}
+    links = {frozenset(cut) for cut in cuts}  # without direction
     for rival in rivals:
-        cuts = rival.fault.cuts if isinstance(rival.fault, Partition) else ()
-        if not cuts or links & {frozenset(cut) for cut in cuts}:
+        if not isinstance(rival.fault, Partition) or not rival.fault.cuts:
+            return rival
+        if any(frozenset(cut) in links for cut in rival.fault.cuts):
             return rival
     return None
 
 
 def lifting_order(kind: FaultKind) -> tuple[bool, bool, bool, bool]:
-    """Sort key that puts a fault before those whose evidence it would hide.
-
-    Nothing can be changed on a frozen node, and no probe passes a node without power or a cut link. Members come last,
-    because they need a leader.
-    """
-    return "freezes" not in kind.needs, not kind.holds, kind.slot != "cut", kind.slot == "members"
+    """Return a sort key that puts a fault before those whose evidence it would hide. False sorts first."""
+    return (
+        "freezes" not in kind.needs,  # first freezes: nothing can be changed on a frozen node
+        not kind.holds,  # then process faults: no probe reaches a node without power
+        kind.slot != "cut",  # then partitions: no probe passes a cut link
+        kind.slot == "members",  # membership changes come last: they need a leader
+    )

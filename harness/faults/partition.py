@@ -4,9 +4,9 @@ Evidence comes from probes, which send real traffic over a link. A probe says no
 power: silence would not prove the cut, and a healed link would stay silent. Such links are not probed, and a partition
 without a single link to probe is neither made nor lifted.
 
-On real nodes a probe waits a second for silence, which a cut of a second cannot afford. There the evidence is the rules
-that the kernel reports, and the servers' packets that they drop (`encounters.py`). Only the first cut of a run is
-probed, in the background.
+On real nodes, a probe waits a second for silence, which is too slow for a cut that lasts only a second. There the
+evidence is the filter rules that the kernel reports, and the servers' packets that these rules drop (`encounters.py`).
+Only the first cut of each kind is also probed, in the background.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_lifted
-from splitbrain.harness.faults.shapes import Shape, draw, exactly
+from splitbrain.harness.faults.shapes import Shape, draw_shape, shape_from_cuts
 from splitbrain.harness.faults.targets import Scene, resolve, resolve_cuts
 from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ProbesPorts, ReadsFilters
 
@@ -57,44 +57,50 @@ class Partition:
     def choose_targets(self) -> Nodes:
         """Choose which links to cut now; returns the nodes that are cut off."""
         shape = self._choose_shape()
-        self.cuts, self._detail = shape.cuts, shape.detail
+        self.cuts = shape.cuts
+        self._detail = shape.detail
         if not self._links_with_power():
             raise NotNow(f"no link can be cut and probed: {shape.detail}")
         return shape.nodes
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        probes = self._links_with_power()
+        links = self._links_with_power()
         await self._net.cut(self.cuts)
-        if isinstance(filters := self._context.cluster.net, ReadsFilters):
-            return await self._read_back_cut(filters, probes)
-        passing, _ = await self._probe(probes)
+        filters = self._context.cluster.net
+        if isinstance(filters, ReadsFilters):
+            return await self._prove_cut_by_filters(filters, links)
+        passing, _ = await self._probe(links)
         if passing:
             return Evidence(f"still passing: {_format_links(passing)}", proven=False, detail=self._detail)
-        text = f"{len(probes)} cut links probed, nothing passes ({_format_links(probes[:2])}…)"
+        text = f"{len(links)} cut links probed, nothing passes ({_format_links(links[:2])}…)"
         return Evidence(text, proven=True, detail=self._detail)
 
     async def lift(self, nodes: Nodes) -> Evidence:
-        probes = self._links_with_power()
-        if not probes:
+        links = self._links_with_power()
+        if not links:
             # Healing now could never be proven. The caller tries again, and by then the power may be back.
             raise NotNow("every cut link has an end without power")
         filters = self._context.cluster.net
         if not isinstance(filters, ReadsFilters):
             await self._net.heal()
-            return await self._probe_healed(probes)
+            return await self._probe_healed(links)
+
         figures = await self._end_probes()
         await self._net.heal()
-        blocked = await filters.read_cuts({destination for _, destination in probes})
-        if left := [link for link in probes if link in blocked]:
-            return Evidence(f"still blocked: {_format_links(left)}", proven=False, figures=figures)
-        if self.probing is None:
-            return Evidence(f"the packet filters pass all {len(probes)} links again", proven=True)
-        healed = await self._probe_healed(probes)
-        return Evidence(healed.text, healed.proven, figures=figures)
-
-    async def _read_back_cut(self, filters: ReadsFilters, links: Sequence[Cut]) -> Evidence:
         blocked = await filters.read_cuts({destination for _, destination in links})
-        if passing := [link for link in links if link not in blocked]:
+        still_blocked = [link for link in links if link in blocked]
+        if still_blocked:
+            return Evidence(f"still blocked: {_format_links(still_blocked)}", proven=False, figures=figures)
+        if self.probing is None:
+            return Evidence(f"the packet filters pass all {len(links)} links again", proven=True)
+        healed = await self._probe_healed(links)
+        return Evidence(healed.text, proven=healed.proven, figures=figures)
+
+    async def _prove_cut_by_filters(self, filters: ReadsFilters, links: Sequence[Cut]) -> Evidence:
+        """Read the kernel's rules back. If no cut of this kind has been probed yet, also start probes."""
+        blocked = await filters.read_cuts({destination for _, destination in links})
+        passing = [link for link in links if link not in blocked]
+        if passing:
             return Evidence(f"still passing: {_format_links(passing)}", proven=False, detail=self._detail)
         if self._context.kind not in self._context.probed:
             self.probing = repeat_until_lifted(self._probe_cut(links))
@@ -124,12 +130,13 @@ class Partition:
         self._context.probed.add(self._context.kind)
         return {}
 
-    async def _probe_healed(self, probes: Sequence[Cut]) -> Evidence:
-        _, silent = await self._probe(probes)
+    async def _probe_healed(self, links: Sequence[Cut]) -> Evidence:
+        _, silent = await self._probe(links)
         for _ in range(HEAL_RETRIES):  # a lossy link, which is another fault, may have dropped the first probe
             _, silent = await self._probe(silent)
-        text = f"still silent: {_format_links(silent)}" if silent else f"{len(probes)} links probed, all pass again"
-        return Evidence(text, proven=not silent)
+        if silent:
+            return Evidence(f"still silent: {_format_links(silent)}", proven=False)
+        return Evidence(f"{len(links)} links probed, all pass again", proven=True)
 
     def _choose_shape(self) -> Shape:
         context = self._context
@@ -138,28 +145,36 @@ class Partition:
             cuts = resolve_cuts(self.exact_cuts, self.nodes, scene)
             if isinstance(cuts, str):
                 raise NotNow(f"the cluster has no {cuts}")
-            return exactly(cuts, self.nodes)
+            return shape_from_cuts(cuts, self.nodes)
         shape = context.planned.partition
         is_random = context.target == "random"
         if shape == "auto":
             shape = "random-halves" if is_random else "isolate"
         if is_random:  # leaves the choice to the shape
-            return draw(shape, self.nodes, (), context.random)
+            return draw_shape(shape, self.nodes, (), context.random)
         targets = resolve(context.target, self.nodes, scene.leader, context.random, scene.roles)
         if not targets:
             raise NotNow(f"the cluster has no {context.target}")
-        return draw(shape, self.nodes, targets, context.random)
+        return draw_shape(shape, self.nodes, targets, context.random)
 
     def _links_with_power(self) -> list[Cut]:
-        """The cut links that a probe can say something about."""
-        silent = self.scene.dark | self.scene.struck if self._between_servers else self.scene.dark
-        return [link for link in self.cuts if not silent.intersection(link)]
+        """Return the cut links that a probe can say something about."""
+        unreachable = self.scene.offline
+        if self._between_servers:
+            unreachable |= self.scene.held
+        return [link for link in self.cuts if unreachable.isdisjoint(link)]
 
     async def _probe(self, links: Sequence[Cut]) -> tuple[list[Cut], list[Cut]]:
         """Probe all links at once. Returns those on which traffic arrives, and those that stay silent."""
-        arrived = await asyncio.gather(*(self._net.reaches(*link) for link in links))
-        results = list(zip(links, arrived, strict=True))
-        return [link for link, passes in results if passes], [link for link, passes in results if not passes]
+        answers = await asyncio.gather(*(self._net.reaches(*link) for link in links))
+        passing = []
+        silent = []
+        for link, has_arrived in zip(links, answers, strict=True):
+            if has_arrived:
+                passing.append(link)
+            else:
+                silent.append(link)
+        return passing, silent
 
 
 def _format_links(links: Sequence[Cut]) -> str:
@@ -179,7 +194,7 @@ class ResetNet:
         await self._net.resets(())
 
     async def reaches(self, source: str, destination: str) -> bool:
-        """Probes with a datagram, which a reset does not let through either."""
+        """Probe with a datagram, which a reset does not let through either."""
         return await self._net.reaches(source, destination)
 
 
@@ -187,9 +202,10 @@ class PortNet:
     """A `Net` that cuts only the port of the servers: half the time by reset, half the time by silence."""
 
     def __init__(self, context: FaultContext) -> None:
-        self._net, self._random = context.interface(CutsPorts), context.random
+        self._net = context.interface(CutsPorts)
+        self._random = context.random
         cluster = context.cluster
-        self._port = cluster.faulty_port or cluster.address(cluster.nodes[0])[1]
+        self._port = cluster.faulty_port or cluster.address(cluster.nodes[0])[1]  # an address is (host, port)
 
     async def cut(self, cuts: Iterable[Cut]) -> None:
         await self._net.cut_port(cuts, self._port, reset=self._random.random() < 0.5)
@@ -198,22 +214,22 @@ class PortNet:
         await self._net.cut_port((), self._port)
 
     async def reaches(self, source: str, destination: str) -> bool:
-        """Probes by a connection to the port. If the environment cannot do that, any traffic counts."""
+        """Probe with a connection to the port. If the environment cannot do that, any traffic counts."""
         if not isinstance(self._net, ProbesPorts):
             return await self._net.reaches(source, destination)
         return await self._net.connects(source, destination, self._port) == "open"
 
 
-PARTITION: Final = FaultKind("cut links between nodes, one way or both", {"net"}, Partition, slot="cut")
+PARTITION: Final = FaultKind("cut links between nodes, one way or both", needs={"net"}, make=Partition, slot="cut")
 RESET: Final = FaultKind(
     "reset connections between nodes",
-    {"net", "ports"},
-    lambda context: Partition(context, ResetNet(context)),
+    needs={"net", "ports"},
+    make=lambda context: Partition(context, ResetNet(context)),
     slot="cut",
 )
 PORT: Final = FaultKind(
     "cut only the port of the servers",
-    {"net", "ports"},
-    lambda context: Partition(context, PortNet(context), between_servers=True),
+    needs={"net", "ports"},
+    make=lambda context: Partition(context, PortNet(context), between_servers=True),
     slot="cut",
 )

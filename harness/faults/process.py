@@ -6,7 +6,8 @@ Evidence is the state that the operating system reports.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+import itertools
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
 from splitbrain.harness.base.errors import InfrastructureError
@@ -25,6 +26,7 @@ from splitbrain.harness.interfaces.protocols import Disks, Processes, ProcessSta
 
 UPTIME_S: Final = (0.2, 1.5)
 """Range of the time between two restarts of a crash loop or a rolling restart."""
+POLL_S: Final = 0.05
 
 
 class Silenced:
@@ -66,9 +68,10 @@ class Stop(Silenced):
 
     def __init__(self, context: FaultContext) -> None:
         processes = context.interface(StopsProcesses)
-        super().__init__(processes, processes.stop, processes.start, "stopped")
+        super().__init__(processes, silence=processes.stop, resume=processes.start, state="stopped")
 
     async def _describe_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[bool]) -> Evidence:
+        """`results` says for each server whether it had to be killed."""
         if not any(results) or not evidence.proven:
             return evidence
         endings = ["did not exit when asked, and was killed" if was_killed else "stopped" for was_killed in results]
@@ -82,12 +85,14 @@ class PowerFailure(Silenced):
     def __init__(self, context: FaultContext) -> None:
         processes = context.interface(Processes)
         self._disks = context.interface(Disks)
-        super().__init__(processes, self._disks.power_off, processes.start, "stopped")
+        super().__init__(processes, silence=self._disks.power_off, resume=processes.start, state="stopped")
 
     async def _describe_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[int]) -> Evidence:
+        """`results` says how many bytes each node has lost."""
         if not any(results) and await is_unused(self._disks, nodes):
             return Evidence(f"{evidence.text}; {UNUSED}, so this was only a kill", proven=False)
-        return Evidence(f"{evidence.text}; bytes lost: {', '.join(map(str, results))}", evidence.proven)
+        bytes_lost = ", ".join(str(count) for count in results)
+        return Evidence(f"{evidence.text}; bytes lost: {bytes_lost}", proven=evidence.proven)
 
 
 class Restart:
@@ -106,28 +111,30 @@ class Restart:
 
     async def _restart(self, node: str) -> str:
         await self._processes.kill(node)
-        killed = await self._processes.state(node)
+        state_after_kill = await self._processes.state(node)
         await self._processes.start(node)
-        return f"{killed}, then {await self._processes.state(node)}"
+        state_after_start = await self._processes.state(node)
+        return f"{state_after_kill}, then {state_after_start}"
 
 
 class RepeatedRestart:
-    """Restart servers until the fault is lifted: all of them each time, or one after another.
+    """Restarts servers until the fault is lifted: all of them each time, or one after another.
 
     The first restart happens during the injection, which proves it. The others are counted, and reported at the end.
     """
 
     def __init__(self, context: FaultContext) -> None:
-        self._together, self._random = context.kind == "crash-loop", context.random
-        self._once = Restart(context)
+        self._restarts_all_at_once = context.kind == "crash-loop"
+        self._random = context.random
+        self._single_restart = Restart(context)
         self._task: asyncio.Task[None] | None = None
         self._ended = False
-        self._counts: dict[str, int] = {}
+        self._restart_counts: dict[str, int] = {}
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        self._counts = dict.fromkeys(nodes, 0)
+        self._restart_counts = dict.fromkeys(nodes, 0)
         self._ended = False
-        evidence = await self._restart(nodes if self._together else nodes[:1])
+        evidence = await self._restart(nodes, turn=0)
         self._task = repeat_until_lifted(self._repeat(nodes))
         return evidence
 
@@ -137,61 +144,53 @@ class RepeatedRestart:
         self._task = None
         if task is not None:
             await task
-        evidence = await self._once.lift(nodes)
-        counts = describe_nodes(nodes, self._counts.values())
-        return Evidence(f"{evidence.text}; restarts: {counts}", evidence.proven)
+        evidence = await self._single_restart.lift(nodes)
+        counts = describe_nodes(nodes, self._restart_counts.values())
+        return Evidence(f"{evidence.text}; restarts: {counts}", proven=evidence.proven)
 
-    async def _restart(self, nodes: Nodes) -> Evidence:
-        evidence = await self._once.inject(nodes)
+    async def _restart(self, nodes: Nodes, turn: int) -> Evidence:
+        """Restart all nodes, or the one whose turn it is."""
+        if not self._restarts_all_at_once:
+            nodes = [nodes[turn % len(nodes)]]
+        evidence = await self._single_restart.inject(nodes)
         for node in nodes:
-            self._counts[node] += 1
+            self._restart_counts[node] += 1
         return evidence
 
     async def _repeat(self, nodes: Nodes) -> None:
-        async for turn in self._turns():
+        for turn in itertools.count(1):
+            await self._sleep_unless_ended(self._random.uniform(*UPTIME_S))
+            if self._ended:
+                return
             try:
-                await self._restart(nodes if self._together else [nodes[turn % len(nodes)]])
+                await self._restart(nodes, turn)
             except InfrastructureError:  # lifting finds out what is wrong, and reports it
                 return
 
-    async def _turns(self) -> AsyncIterator[int]:
-        """Yield 1, 2, 3, ... at random intervals, and stop soon after the fault is lifted."""
-        turn = 0
-        while True:
-            turn += 1
-            left_s = self._random.uniform(*UPTIME_S)
-            while left_s > 0 and not self._ended:
-                await asyncio.sleep(min(left_s, 0.05))
-                left_s -= 0.05
-            if self._ended:
-                return
-            yield turn
+    async def _sleep_unless_ended(self, left_s: float) -> None:
+        while left_s > 0 and not self._ended:
+            await asyncio.sleep(min(left_s, POLL_S))
+            left_s -= POLL_S
 
 
 async def prove_state(processes: Processes, nodes: Nodes, wanted: ProcessState) -> Evidence:
-    """Check that servers are in the expected state.
-
-    Args:
-        processes: The fault interface to ask.
-        nodes: The nodes to check.
-        wanted: The state that counts as evidence.
-    """
-    actual = await on_each_node(nodes, processes.state)
-    return Evidence(describe_nodes(nodes, actual), proven=set(actual) == {wanted})
+    """Return each server's state as evidence, which is proven if all of them are in the `wanted` state."""
+    states = await on_each_node(nodes, processes.state)
+    return Evidence(describe_nodes(nodes, states), proven=set(states) == {wanted})
 
 
 def _kill(context: FaultContext) -> Silenced:
     processes = context.interface(Processes)
-    return Silenced(processes, processes.kill, processes.start, "stopped")
+    return Silenced(processes, silence=processes.kill, resume=processes.start, state="stopped")
 
 
 def _pause(context: FaultContext) -> Silenced:
     processes = context.interface(Processes)
-    return Silenced(processes, processes.pause, processes.resume, "paused")
+    return Silenced(processes, silence=processes.pause, resume=processes.resume, state="paused")
 
 
 def _process_fault(summary: str, make: Callable[[FaultContext], Fault], *capabilities: str) -> FaultKind:
-    return FaultKind(summary, {"processes", *capabilities}, make, holds=True, hits_programs=True)
+    return FaultKind(summary, needs={"processes", *capabilities}, make=make, holds=True, hits_programs=True)
 
 
 KILL: Final = _process_fault("kill servers, then start them", _kill)
@@ -201,5 +200,5 @@ RESTART: Final = _process_fault("kill servers and start them at once", Restart)
 ROLLING_RESTART: Final = _process_fault("restart servers one after another", RepeatedRestart)
 CRASH_LOOP: Final = _process_fault("restart servers again and again", RepeatedRestart)
 POWER: Final = FaultKind(
-    "cut the power: data that was never fsynced is lost", {"processes", "disks"}, PowerFailure, holds=True
+    "cut the power: data that was never fsynced is lost", needs={"processes", "disks"}, make=PowerFailure, holds=True
 )

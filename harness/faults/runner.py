@@ -1,4 +1,4 @@
-"""The frame of every fault: choose targets, inject, prove, lift, prove again.
+"""The steps that all faults share: choose targets, inject, prove, lift, and prove again.
 
 A fault that could not be injected does not abort the run: it is recorded as unproven, and lifted all the same.
 """
@@ -30,7 +30,7 @@ class FaultRunner:
         name: Name of the fault in the history: "partition-3".
         kind: What the fault needs, and with which other faults it collides.
         context: The arguments from which the fault was created.
-        fault: What it does.
+        fault: The object that changes the nodes.
         active: The fault in force, as recorded in the history; None if it is not in force.
     """
 
@@ -49,10 +49,14 @@ class FaultRunner:
         """
         try:
             nodes = self._choose_targets(scene)
-            kind = self.context.kind
-            self.active = {"fault": self.name, "kind": kind, "nodes": list(nodes), "detail": " ".join(nodes)}
-            if program := self.context.program:
-                self.active["program"] = program
+            self.active = {
+                "fault": self.name,
+                "kind": self.context.kind,
+                "nodes": list(nodes),
+                "detail": " ".join(nodes),
+            }
+            if self.context.program:
+                self.active["program"] = self.context.program
             evidence = await self.fault.inject(nodes)
         except NotNow as reason:
             self.active = None
@@ -67,30 +71,31 @@ class FaultRunner:
         return _build_completion(op, self.active, evidence)
 
     async def lift(self, op: Op, scene: Scene) -> Op:
-        """Undo the fault, and prove that it is gone. What could not be lifted stays in force."""
-        fault = self.active
-        if fault is None:
+        """Undo the fault, and prove that it is gone. A fault that could not be lifted stays active."""
+        record = self.active
+        if record is None:
             return op.fail("nothing-to-lift")
         if isinstance(self.fault, ChoosesTargets):
             self.fault.scene = scene
         try:
-            evidence = await self.fault.lift(fault["nodes"])
+            evidence = await self.fault.lift(record["nodes"])
         except NotNow as reason:
             return op.fail(f"not-now: {reason}")
         except InfrastructureError as error:
             return op.info(f"not-lifted: {error}")
         self.active = None
-        return _build_completion(op, fault, evidence)
+        return _build_completion(op, record, evidence)
 
     async def heal(self) -> None:
-        """Lift what is in force, without evidence."""
-        fault = self.active
+        """Lift the fault if it is active, without evidence."""
+        record = self.active
+        if record is None:
+            return
         self.active = None
-        if fault is not None:
-            if isinstance(self.fault, ChoosesTargets):
-                self.fault.scene = Scene()
-            with contextlib.suppress(NotNow):
-                await self.fault.lift(fault["nodes"])
+        if isinstance(self.fault, ChoosesTargets):
+            self.fault.scene = Scene()
+        with contextlib.suppress(NotNow):
+            await self.fault.lift(record["nodes"])
 
     def _choose_targets(self, scene: Scene) -> Nodes:
         if isinstance(self.fault, ChoosesTargets):
@@ -104,13 +109,17 @@ class FaultRunner:
             targets = tuple(node for node in targets if node in self.fault.may_hit)
             if not targets:
                 raise NotNow(f"this fault may only hit {' '.join(sorted(self.fault.may_hit))}")
-        taken = scene.taken | scene.struck if self.kind.needs_process else scene.taken
-        free = tuple(node for node in targets if node not in taken)
+        unavailable = scene.taken
+        if self.kind.needs_process:
+            unavailable |= scene.held
+        free = tuple(node for node in targets if node not in unavailable)
         if not free:
             raise NotNow(f"another fault holds {' '.join(targets)}")
         return free
 
 
-def _build_completion(op: Op, fault: Mapping[str, Any], evidence: Evidence) -> Op:
-    text = f"{fault['program']}: {evidence.text}" if "program" in fault else evidence.text
-    return op.ok(value={**fault, "proven": evidence.proven, "evidence": text, **evidence.figures})
+def _build_completion(op: Op, record: Mapping[str, Any], evidence: Evidence) -> Op:
+    text = evidence.text
+    if "program" in record:
+        text = f"{record['program']}: {text}"
+    return op.ok(value={**record, "proven": evidence.proven, "evidence": text, **evidence.figures})

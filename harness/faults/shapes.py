@@ -1,7 +1,7 @@
 """Partition shapes: which one-way links to cut, and how to describe the result.
 
 >>> from splitbrain.harness.randomness.streams import Streams
->>> shape = draw("isolate", ("n1", "n2", "n3"), ("n1",), Streams(0).stream("faults"))
+>>> shape = draw_shape("isolate", ("n1", "n2", "n3"), ("n1",), Streams(0).stream("faults"))
 >>> shape.detail, sorted(shape.cuts)[:2]
 ('n1 | n2 n3', [('n1', 'n2'), ('n1', 'n3')])
 """
@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from itertools import combinations
+from itertools import combinations, product
 from typing import Final
 
 from splitbrain.harness.interfaces.protocols import Cut
@@ -39,7 +39,7 @@ class Shape:
     cuts: tuple[Cut, ...]
 
 
-def draw(kind: str, nodes: Sequence[str], aimed: Sequence[str], random: Random) -> Shape:
+def draw_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random: Random) -> Shape:
     """Draw a partition.
 
     - halves: the first half against the rest, in cluster order with the targets first.
@@ -55,81 +55,107 @@ def draw(kind: str, nodes: Sequence[str], aimed: Sequence[str], random: Random) 
     Args:
         kind: One of the names above.
         nodes: All nodes, in cluster order.
-        aimed: The targets, possibly none. They end up on the smaller side if the kind allows it.
-        random: The source of all choices.
+        targets: The nodes to aim at, possibly none. They end up on the smaller side if the kind allows it.
     """
-    if kind == "isolate" and len(aimed) == len(nodes):
-        return replace(_blocks(nodes, nodes, len(nodes)), nodes=tuple(nodes))
-    if kind == "isolate":
-        return _split(nodes, aimed or random.sample(nodes, 1))
-    if kind == "one-way":
-        return _one_way(nodes, aimed or random.sample(nodes, 1), deaf=random.random() < 0.5)
-    if kind in ("mute", "deaf"):
-        return _one_way(nodes, aimed or random.sample(nodes, 1), deaf=kind == "deaf")
-    rest = [node for node in nodes if node not in aimed]
+    if kind == "isolate" and len(targets) == len(nodes):
+        each_alone = _split_into_blocks(nodes, order=nodes, count=len(nodes))
+        return replace(each_alone, nodes=tuple(nodes))
+
+    # These shapes separate the targets from all other nodes.
+    if kind in ("isolate", "one-way", "mute", "deaf"):
+        targets = targets or random.sample(nodes, 1)
+        if kind == "isolate":
+            return _split_in_two(nodes, targets)
+        if kind == "one-way":
+            kind = "deaf" if random.random() < 0.5 else "mute"
+        return _cut_one_way(nodes, targets, deaf=kind == "deaf")
+
+    # The other shapes arrange all nodes, with the targets first.
+    others = [node for node in nodes if node not in targets]
     if kind != "halves":
-        random.shuffle(rest)
-    order = [node for node in nodes if node in aimed] + rest
+        random.shuffle(others)
+    order = [node for node in nodes if node in targets] + others
     if kind == "blocks":
-        return _blocks(nodes, order, random.randint(min(3, len(nodes)), len(nodes)))
+        count = random.randint(min(3, len(nodes)), len(nodes))
+        return _split_into_blocks(nodes, order, count)
     if kind == "bridge":
-        return _bridge(nodes, order[0], order[1:])
+        return _build_bridge(nodes, middle=order[0], others=order[1:])
     if kind == "majorities-ring":
-        return _majorities_ring(nodes, order)
-    return _split(nodes, order[: len(nodes) // 2])
+        return _build_majorities_ring(nodes, order)
+    return _split_in_two(nodes, order[: len(nodes) // 2])
 
 
-def exactly(cuts: Iterable[Cut], nodes: Sequence[str]) -> Shape:
-    """The partition of exactly these cuts."""
-    wanted = tuple(cuts)
-    cutters = {source for source, _ in wanted}
+def shape_from_cuts(cuts: Iterable[Cut], nodes: Sequence[str]) -> Shape:
+    """Return the partition that consists of exactly these cuts. Its nodes are the sources of the cuts."""
+    cuts = tuple(cuts)
+    sources = {source for source, _ in cuts}
     return Shape(
-        tuple(node for node in nodes if node in cutters),
-        ", ".join(f"{source}→{destination}" for source, destination in wanted),
-        wanted,
+        nodes=tuple(node for node in nodes if node in sources),
+        detail=", ".join(f"{source}→{destination}" for source, destination in cuts),
+        cuts=cuts,
     )
 
 
-def _split(nodes: Sequence[str], side: Iterable[str]) -> Shape:
-    left = [node for node in nodes if node in set(side)]
-    right = [node for node in nodes if node not in left]
-    return Shape(tuple(left), f"{' '.join(left)} | {' '.join(right)}", _both_ways(left, right))
+def _split_in_two(nodes: Sequence[str], side: Sequence[str]) -> Shape:
+    left = [node for node in nodes if node in side]
+    right = [node for node in nodes if node not in side]
+    return Shape(nodes=tuple(left), detail=_format_groups([left, right]), cuts=_cut_both_ways(left, right))
 
 
-def _blocks(nodes: Sequence[str], order: Sequence[str], count: int) -> Shape:
+def _split_into_blocks(nodes: Sequence[str], order: Sequence[str], count: int) -> Shape:
     """Deal the nodes round-robin into `count` groups. The first group holds the first target, if there is one."""
-    blocks = [[node for node in nodes if node in order[index::count]] for index in range(count)]
-    cuts = (cut for a, b in combinations(blocks, 2) for cut in _both_ways(a, b))
-    return Shape(tuple(blocks[0]), " | ".join(" ".join(block) for block in blocks), tuple(cuts))
+    blocks = []
+    for index in range(count):
+        members = order[index::count]
+        blocks.append([node for node in nodes if node in members])
+    cuts: list[Cut] = []
+    for left, right in combinations(blocks, 2):
+        cuts += _cut_both_ways(left, right)
+    return Shape(nodes=tuple(blocks[0]), detail=_format_groups(blocks), cuts=tuple(cuts))
 
 
-def _one_way(nodes: Sequence[str], aimed: Sequence[str], deaf: bool) -> Shape:
-    targets = [node for node in nodes if node in aimed]
-    others = [node for node in nodes if node not in aimed]
+def _cut_one_way(nodes: Sequence[str], targets: Sequence[str], *, deaf: bool) -> Shape:
+    """Cut the links to the targets if they are to be `deaf`, and else the links from them."""
+    targets = tuple(node for node in nodes if node in targets)  # in cluster order
+    others = [node for node in nodes if node not in targets]
+    outgoing = tuple(product(targets, others))
     if deaf:
-        return Shape(tuple(targets), f"{' '.join(targets)} cannot hear", tuple((o, n) for n in targets for o in others))
-    return Shape(tuple(targets), f"no node hears {' '.join(targets)}", tuple((n, o) for n in targets for o in others))
+        incoming = tuple((other, target) for target, other in outgoing)
+        return Shape(nodes=targets, detail=f"{' '.join(targets)} cannot hear", cuts=incoming)
+    return Shape(nodes=targets, detail=f"no node hears {' '.join(targets)}", cuts=outgoing)
 
 
-def _bridge(nodes: Sequence[str], middle: str, others: Sequence[str]) -> Shape:
+def _build_bridge(nodes: Sequence[str], middle: str, others: Sequence[str]) -> Shape:
     half = len(others) // 2
     left = [node for node in nodes if node in others[:half]]
     right = [node for node in nodes if node in others[half:]]
-    return Shape((middle,), f"{' '.join(left)} | {' '.join(right)}, both see {middle}", _both_ways(left, right))
+    detail = f"{_format_groups([left, right])}, both see {middle}"
+    return Shape(nodes=(middle,), detail=detail, cuts=_cut_both_ways(left, right))
 
 
-def _majorities_ring(nodes: Sequence[str], order: Sequence[str]) -> Shape:
-    """Each node keeps its nearest neighbours around a ring, as many as a majority needs."""
-    # With five nodes, reach is 1: each node sees itself and two neighbours, which is three of five.
+def _build_majorities_ring(nodes: Sequence[str], order: Sequence[str]) -> Shape:
+    """Put the nodes on a ring. Each keeps its links to as many of its nearest neighbours as a majority needs."""
     count = len(order)
-    reach = (count // 2 + 1) // 2
-    ring = combinations(enumerate(order), 2)
-    apart = [(a, b) for (i, a), (j, b) in ring if min((i - j) % count, (j - i) % count) > max(reach, 1)]
-    if count == 3:  # A ring of three has only neighbours: the smallest one is a chain.
-        apart = [(order[0], order[2])]
-    cuts = tuple(cut for a, b in apart for cut in ((a, b), (b, a)))
-    return Shape(tuple(nodes), f"ring of majorities {' '.join(order)}", cuts)
+    # With five nodes, the reach is 1: each node sees itself and two neighbours, which is three of five.
+    reach = max(1, (count // 2 + 1) // 2)
+    cuts: list[Cut] = []
+    if count == 3:
+        # In a ring of three, all nodes are neighbours. So open the ring into a chain.
+        cuts += _cut_both_ways([order[0]], [order[2]])
+    for first, second in combinations(range(count), 2):
+        distance = min(second - first, count - (second - first))
+        if distance > reach:
+            cuts += _cut_both_ways([order[first]], [order[second]])
+    return Shape(nodes=tuple(nodes), detail=f"ring of majorities {' '.join(order)}", cuts=tuple(cuts))
 
 
-def _both_ways(left: Iterable[str], right: Sequence[str]) -> tuple[Cut, ...]:
-    return tuple(cut for a in left for b in right for cut in ((a, b), (b, a)))
+def _cut_both_ways(left: Sequence[str], right: Sequence[str]) -> tuple[Cut, ...]:
+    cuts = []
+    for left_node, right_node in product(left, right):
+        cuts += [(left_node, right_node), (right_node, left_node)]
+    return tuple(cuts)
+
+
+def _format_groups(groups: Iterable[Sequence[str]]) -> str:
+    """Format groups of nodes like "n1 | n2 n3"."""
+    return " | ".join(" ".join(group) for group in groups)

@@ -1,4 +1,4 @@
-"""Which nodes a fault hits. Resolved when the fault fires, because "the leader" moves.
+"""Decides which nodes a fault hits. A target is resolved when the fault is injected, because the leader changes.
 
 A target may end in the name of a program, as "leader:sentinel" does. The fault then hits only that program.
 
@@ -29,22 +29,22 @@ class Scene:
 
     Attributes:
         leader: The current leader; None if there is none, or if it does not matter.
-        struck: Nodes whose process another fault has stopped: a second fault there could be neither proven nor lifted.
-        dark: Nodes without power. No traffic to or from them arrives, whether or not the link is cut.
+        held: Nodes whose process another fault has stopped. A second fault there could be neither proven nor lifted.
+        offline: Nodes without power. No traffic to or from them arrives, whether or not the link is cut.
         roles: The node of each other known role, such as "old-leader".
         taken: Nodes that are hit by another fault with the same `FaultKind.slot`.
     """
 
     leader: str | None = None
-    struck: frozenset[str] = frozenset()
-    dark: frozenset[str] = frozenset()
+    held: frozenset[str] = frozenset()
+    offline: frozenset[str] = frozenset()
     roles: Mapping[str, str] = field(default_factory=lambda: NO_ROLES)
     taken: frozenset[str] = frozenset()
 
 
 NO_ROLES: Final[Mapping[str, str]] = MappingProxyType({})
 VOTER: Final = "voter"
-"""A node that does not lead, and that no fault in force has hit: the one whose vote a successor needs."""
+"""A follower that no active fault has hit. A new leader needs its vote."""
 ROLES: Final = (OLD_LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER)
 FOLLOWER: Final = re.compile(r"follower-([1-9][0-9]?)")
 """The nth follower in cluster order."""
@@ -57,13 +57,16 @@ def validate(target: str, nodes: Sequence[str]) -> None:
     if target in NAMED:
         return
     for name in target.split(","):
-        if name not in ("leader", *ROLES, *nodes) and not _is_follower(name, nodes):
+        if not _names_one_node(name, nodes):
             raise PlanError(f"Target {target!r}: there is no node or group {name!r}.{nearest(name, [*NAMED, *nodes])}")
 
 
 def needs_leader(fault: PlannedFault) -> bool:
-    """Whether the fault is aimed or timed by who leads."""
-    names = [*split_target(fault.target)[0].split(","), *(end for cut in fault.cuts or () for end in cut)]
+    """Whether the fault's target, cuts or trigger depend on which node leads."""
+    target, _ = split_target(fault.target)
+    names = target.split(",")
+    for cut in fault.cuts or ():
+        names += cut
     if fault.after is not None:
         names += [fault.after.node, fault.after.event]
     return any(re.fullmatch(r"(old-)?leader|follower.*|voter|elected", name) for name in names)
@@ -71,11 +74,15 @@ def needs_leader(fault: PlannedFault) -> bool:
 
 def validate_end(name: str, nodes: Sequence[str]) -> None:
     """Raise PlanError unless one end of a cut names a node, or a role that a single node holds."""
-    if name not in ("leader", *ROLES, *nodes) and not _is_follower(name, nodes):
-        raise PlanError(f"A cut's end {name!r} is no node.{nearest(name, ['leader', *ROLES, 'follower-1', *nodes])}")
+    if not _names_one_node(name, nodes):
+        suggestion = nearest(name, ["leader", *ROLES, "follower-1", *nodes])
+        raise PlanError(f"A cut's end {name!r} is no node.{suggestion}")
 
 
-def _is_follower(name: str, nodes: Sequence[str]) -> bool:
+def _names_one_node(name: str, nodes: Sequence[str]) -> bool:
+    """Whether this is the name of a node, or of a role that one of these nodes can have."""
+    if name in ("leader", *ROLES, *nodes):
+        return True
     match = FOLLOWER.fullmatch(name)
     return match is not None and int(match[1]) < len(nodes)
 
@@ -86,33 +93,36 @@ def resolve_cuts(cuts: Iterable[Cut], nodes: Sequence[str], scene: Scene) -> tup
     Args:
         cuts: (source, destination) pairs of node names or roles.
         nodes: All nodes, in cluster order.
-        scene: The current leader and other roles.
 
     Returns:
         The resolved cuts, or the first role that no node holds.
     """
     resolved = []
-    for cut in cuts:
-        ends = [name if name in nodes else _find_role(name, nodes, scene) for name in cut]
-        for name, end in zip(cut, ends, strict=True):
-            if end is None:
-                return name
-        resolved.append((str(ends[0]), str(ends[1])))
+    for source_name, destination_name in cuts:
+        source = _find_node(source_name, nodes, scene)
+        if source is None:
+            return source_name
+        destination = _find_node(destination_name, nodes, scene)
+        if destination is None:
+            return destination_name
+        resolved.append((source, destination))
     return tuple(resolved)
 
 
-def _find_role(name: str, nodes: Sequence[str], scene: Scene) -> str | None:
+def _find_node(name: str, nodes: Sequence[str], scene: Scene) -> str | None:
+    """Return the node that has this name or role; None if no node has the role now."""
+    if name in nodes:
+        return name
     if name == "leader":
         return scene.leader
-    return scene.roles.get(name) if name in ROLES else _find_follower(name, nodes, scene.leader)
-
-
-def _find_follower(name: str, nodes: Sequence[str], leader: str | None) -> str | None:
+    if name in ROLES:
+        return scene.roles.get(name)
     match = FOLLOWER.fullmatch(name)
-    if match is None or leader is None:
+    if match is None or scene.leader is None:
         return None
-    others = [node for node in nodes if node != leader]
-    return others[int(match[1]) - 1] if int(match[1]) <= len(others) else None
+    followers = [node for node in nodes if node != scene.leader]
+    number = int(match[1])
+    return followers[number - 1] if number <= len(followers) else None
 
 
 def resolve(
@@ -120,16 +130,18 @@ def resolve(
 ) -> tuple[str, ...]:
     """Return the nodes that a target stands for, in cluster order; empty if no node holds the role.
 
-    "minority" is the largest minority, "majority" the smallest majority, "minority-third" less than a third but at
-    least one node, and "random" any non-empty subset. "follower-2" is the second follower, and needs a leader.
-    "old-leader" is the previous leader that the nemesis saw. "lock-holder" is the node that serves the client with the
-    lock (`harness.history.holders`). "voter" is the first follower that no other fault has hit.
-    "lease-holder" is the second leader of a system that has one (`System.has_lease`).
+    - "minority": the largest minority. "majority": the smallest majority.
+    - "minority-third": less than a third of the nodes, but at least one.
+    - "random": any non-empty subset.
+    - "follower-2": the second follower. It needs a leader.
+    - "voter": the first follower that no other fault has hit.
+    - "old-leader": the previous leader that the nemesis saw.
+    - "lock-holder": the node that serves the client with the lock (`harness.history.holders`).
+    - "lease-holder": the second leader of a system that has one (`System.has_lease`).
 
     Args:
         target: A group, or roles and node names separated by commas.
         nodes: All nodes, in cluster order.
-        leader: The current leader, if there is one.
         random: Chooses the members of a group.
         roles: The node of each other known role.
     """
@@ -153,6 +165,8 @@ def resolve(
             chosen = random.sample(nodes, random.randint(1, count))
         case _:
             scene = Scene(leader=leader, roles=roles)
-            named = [name if name in nodes else _find_role(name, nodes, scene) for name in target.split(",")]
-            chosen = () if None in named else [node for node in named if node]
+            named = [_find_node(name, nodes, scene) for name in target.split(",")]
+            if None in named:
+                return ()
+            chosen = [node for node in named if node is not None]
     return tuple(node for node in nodes if node in chosen)

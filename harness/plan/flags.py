@@ -1,4 +1,4 @@
-"""How the fields of a plan are typed on the command line."""
+"""The command-line flag of each field of a plan."""
 
 from typing import Final
 
@@ -26,7 +26,7 @@ FLAGS: Final = {
     "stop_on_violation": "--stop-on-violation",
     "world": "--world",
 }
-"""The fields of a plan that have an option."""
+"""For each field of a plan that can be set on the command line: its flag."""
 
 
 THRESHOLDS: Final = {
@@ -34,4 +34,4 @@ THRESHOLDS: Final = {
     "unavailable_s_max": ("--unavailable-max", "longest time without a success while clients send operations"),
     "success_share_min": ("--success-min", "smallest share of operations that must succeed, such as 0.5"),
 }
-"""The thresholds of a plan: option and meaning."""
+"""For each field of `Thresholds`: its flag and its help text."""

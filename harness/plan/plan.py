@@ -42,38 +42,39 @@ class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_onl
 
 
 class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """Everything that decides a run. Times in seconds, rates in operations per second.
+    """Everything that decides a run. Times are in seconds.
 
     Attributes:
-        system, workload, on: registered names; `on` is the environment.
-        nodes: how many; they are called n1, n2, ...
-        concurrency: client workers.
-        rate: operations per second over all workers together.
-        time_limit_s: length of the main phase.
-        op_timeout_s: a patient client's deadline for one operation.
-        seed: decides every random choice; on `sim` it decides the run.
-        nemesis: kinds of faults to inject; each happens at least once. Empty: a run without faults.
-        target: which nodes faults aim at: one, minority, majority, leader, followers, all, none, random, or n1,n2.
+        system, workload, on: Registered names; `on` is the environment.
+        nodes: The number of nodes. They are called n1, n2, ...
+        concurrency: The number of client workers.
+        rate: Operations per second, over all workers together.
+        time_limit_s: The length of the main phase.
+        op_timeout_s: A patient client's deadline for one operation.
+        seed: Decides every random choice. On `sim`, it decides the whole run.
+        nemesis: The kinds of faults to inject; each happens at least once. Empty for a run without faults.
+        target: The nodes that faults aim at: one, minority, majority, leader, followers, all, none, random, or n1,n2.
             With a suffix, as in leader:sentinel, process faults hit only that program of these nodes.
-        partition: shape of partitions: halves, random-halves, isolate, blocks, majorities-ring, bridge, one-way,
-            mute, deaf; auto isolates the target, and draws random halves when the target is random.
-        interval_s: mean pause between faults.
-        duration_s: mean length of one fault. A run that is too short for one fault of each kind shortens both.
-        combine: whether faults of different kinds may overlap.
-        episodes: the episodes to draw faults from (`faults/schedule/episodes.py`), as far as `nemesis` has their kinds.
-            They replace the five fields above. A plan that says nothing about faults gets the default ones.
-        quiet_s: pause after the final heal, before the final reads; `runs/quiet_period.py` adapts it to a real cluster.
-        options: options of the system, the workload and the environment, by name.
-        check_budget_s: deadline for all checkers together.
-        checkers: names of the checkers that judge the run. Empty: the workload's checkers.
-        level: the isolation level by which transactions are judged. Empty: the one that the system promises.
-        promises: the guarantees that the system promises; only these are judged. Empty: what the system declares.
-        faults: an explicit list of faults, instead of random ones. It overwrites `nemesis` with their kinds.
-        operations: an explicit list of client operations, including final reads, instead of the workload's.
-        stop_on_violation: whether the main phase ends as soon as a streaming checker finds a violation.
-        watch_files: whether to count the servers' renames, syncs, truncations and deletions, even without crash points.
-        thresholds: the required availability.
-        world: on `sim`, the simulation settings that differ from the defaults (docs/reference/simulation-world.md).
+        partition: The shape of partitions: halves, random-halves, isolate, blocks, majorities-ring, bridge, one-way,
+            mute or deaf. auto isolates the target, or draws random halves if the target is random.
+        interval_s: The mean pause between faults.
+        duration_s: The mean length of one fault. A run that is too short for one fault of each kind shortens both.
+        combine: Whether faults of different kinds may overlap.
+        episodes: The episodes to draw faults from (`faults/schedule/episodes.py`), if `nemesis` has their kinds. They
+            replace the five fields above. A plan that says nothing about faults gets the default episodes.
+        quiet_s: The pause between the final heal and the final reads. `runs/quiet_period.py` adapts it to a real
+            cluster.
+        options: The options of the system, the workload and the environment, by name.
+        check_budget_s: The deadline for all checkers together.
+        checkers: The names of the checkers that judge the run. Empty for the workload's checkers.
+        level: The isolation level by which transactions are judged. Empty for the one that the system promises.
+        promises: The guarantees that the system promises; only these are judged. Empty for what the system declares.
+        faults: An explicit list of faults, instead of random ones. It overwrites `nemesis` with their kinds.
+        operations: An explicit list of client operations, including final reads, instead of the workload's.
+        stop_on_violation: Whether the main phase ends as soon as a streaming checker finds a violation.
+        watch_files: Whether to count the servers' renames, syncs, truncations and deletions, even without crash points.
+        thresholds: The required availability.
+        world: On `sim`, the simulation settings that differ from the defaults (docs/reference/simulation-world.md).
     """
 
     system: str = "leader-follower"
@@ -108,7 +109,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     def __post_init__(self) -> None:
         """Derive `nemesis` from an explicit list of faults."""
         if self.faults is not None:
-            msgspec.structs.force_setattr(self, "nemesis", tuple(sorted({fault.kind for fault in self.faults})))
+            kinds = sorted({fault.kind for fault in self.faults})
+            msgspec.structs.force_setattr(self, "nemesis", tuple(kinds))
             msgspec.structs.force_setattr(self, "episodes", ())
 
     @property
@@ -123,34 +125,43 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         return tuple(name for name in UPGRADE_OPTIONS if self.options.get(name))
 
     def node_names(self) -> tuple[str, ...]:
-        """n1, n2, ..."""
-        return tuple(f"n{i + 1}" for i in range(self.nodes))
+        """Return n1, n2, ..."""
+        return tuple(f"n{number}" for number in range(1, self.nodes + 1))
 
     def find_passwords(self) -> dict[str, list[str]]:
-        """The passwords in the options, by the option's name."""
-        found = {}
+        """Return the passwords in the options, by the option's name. Options without any are left out."""
+        passwords_by_option = {}
         for name, value in self.options.items():
-            if isinstance(value, str) and value:
-                found[name] = [value] if _holds_password(name) else passwords.find_passwords(value)
-        return {name: each for name, each in found.items() if each}
+            if not isinstance(value, str) or not value:
+                continue
+            option_passwords = [value] if _is_password_option(name) else passwords.find_passwords(value)
+            if option_passwords:
+                passwords_by_option[name] = option_passwords
+        return passwords_by_option
 
     def masked(self) -> Plan:
-        """The plan without its passwords. Only this form may be written or shown."""
-        changed: dict[str, Setting] = {}
+        """Return the plan with its passwords masked. Only this form may be written or shown."""
+        masked_options: dict[str, Setting] = {}
         for name in self.find_passwords():
-            changed[name] = passwords.MASK if _holds_password(name) else passwords.mask(str(self.options[name]))
-        return msgspec.structs.replace(self, options=self.options | changed) if changed else self
+            if _is_password_option(name):
+                masked_options[name] = passwords.MASK
+            else:
+                masked_options[name] = passwords.mask(str(self.options[name]))
+        if not masked_options:
+            return self
+        return msgspec.structs.replace(self, options=self.options | masked_options)
 
     def to_json(self) -> bytes:
-        """Canonical JSON, without passwords: equal plans give equal bytes."""
-        return msgspec.json.format(msgspec.json.encode(self.masked(), order="deterministic"), indent=2)
+        """Encode the plan without its passwords. Equal plans give equal bytes."""
+        compact = msgspec.json.encode(self.masked(), order="deterministic")
+        return msgspec.json.format(compact, indent=2)
 
     def digest(self) -> str:
-        """Twelve hex digits that name this plan."""
+        """Return twelve hex digits that identify this plan."""
         return hashlib.sha256(self.to_json()).hexdigest()[:12]
 
 
-def _holds_password(option: str) -> bool:
+def _is_password_option(option: str) -> bool:
     return option.endswith(("password", "passphrase", "secret"))
 
 
@@ -207,13 +218,16 @@ def read_plan(path: Path) -> Plan:
 
 
 def _describe_error(error: str) -> str:
-    """An error of msgspec as a sentence about a field of the plan."""
-    if (wrong := re.fullmatch(r"Expected `(.+)`, got `(.+)` - at `\$\.(.+)`", error)) is not None:
-        if wrong[2] == "str" and re.fullmatch(r"faults(\[\d+\])?", wrong[3]):  # as in `--faults kill`
+    """Turn an error of msgspec into a sentence about a field of the plan. The sentence begins in lower case."""
+    wrong_type = re.fullmatch(r"Expected `(.+)`, got `(.+)` - at `\$\.(.+)`", error)
+    if wrong_type is not None:
+        expected, actual, field = wrong_type.groups()
+        if actual == "str" and re.fullmatch(r"faults(\[\d+\])?", field):  # as in `--faults kill`
             return "the field 'faults' lists single faults with their times. Name kinds of faults in 'nemesis'."
-        return f"the field {wrong[3]!r} must be {wrong[1]}, not {wrong[2]}."
-    unknown = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
-    if unknown is not None:
-        known = Thresholds if unknown[2] else Plan
-        return f"there is no field {unknown[1]!r}.{nearest(unknown[1], known.__struct_fields__)}"
+        return f"the field {field!r} must be {expected}, not {actual}."
+    unknown_field = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
+    if unknown_field is not None:
+        field, is_in_thresholds = unknown_field.groups()
+        struct = Thresholds if is_in_thresholds else Plan
+        return f"there is no field {field!r}.{nearest(field, struct.__struct_fields__)}"
     return f"this is not a plan: {error}."

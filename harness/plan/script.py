@@ -59,7 +59,7 @@ import msgspec
 ACKNOWLEDGED: Final = "acknowledged"
 DISK_EVENTS: Final = ("append", "sync", "write", "rename", "remove", "truncate")
 FILE_CALLS: Final = {"rename": "renamed", "sync": "synced", "truncate": "truncated", "remove": "deleted"}
-"""The disk events that can be seen on real servers, and their words."""
+"""The disk events that can be seen on real servers, each with its participle for messages."""
 NUMBERS: Final = r"\b(?=[a-f]*\d)[0-9a-f]+\b|(?<=tmp)\w{6,8}\b|\d+"
 """What varies in the name of a file: numbers, also in hex, and the random part of a temporary name."""
 SEND: Final = "send"
@@ -73,7 +73,7 @@ Until = Literal["", "elected", "served", "last"]
 
 
 def split_target(target: str) -> tuple[str, str]:
-    """Separate the nodes of a target from the program that it names; "" if it means whole nodes.
+    """Split a target into its nodes and its program. The program is "" if the target means whole nodes.
 
     >>> split_target("leader:sentinel"), split_target("n1,n2")
     (('leader', 'sentinel'), ('n1,n2', ''))
@@ -97,7 +97,8 @@ def _intern_defaults(struct: Any) -> None:
     msgspec omits defaults by identity, not by equality, and equal plans must encode to equal bytes.
     """
     defaults = struct.__struct_defaults__
-    for name, default in zip(struct.__struct_fields__[-len(defaults) :], defaults, strict=True):
+    fields_with_defaults = struct.__struct_fields__[-len(defaults) :]
+    for name, default in zip(fields_with_defaults, defaults, strict=True):
         value = getattr(struct, name)
         if value is not default and type(value) is type(default) and value == default:
             msgspec.structs.force_setattr(struct, name, default)
@@ -133,8 +134,9 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
 
     @property
     def glob(self) -> str:
-        """The pattern of `fnmatch` for the masked names of its files."""
-        return mask_numbers(self.file).replace("[", "[[]") or "*"
+        """The `fnmatch` pattern for the masked names of its files."""
+        pattern = mask_numbers(self.file).replace("[", "[[]")  # a bracket in a name is literal
+        return pattern or "*"
 
     def matches_node(self, node: str, leader: str | None) -> bool:
         return self.node in ("", node) or (self.node == "leader" and node == leader)
@@ -145,11 +147,16 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         >>> Trigger("rename", file="dump", when="after").describe(), Trigger("elected", delay_s=0.5).describe()
         ('just after `dump` is renamed', '0.5 s after the event "elected"')
         """
+        if self.delay_s:
+            moment = f"{self.delay_s:g} s after"
+        elif self.is_file_call:
+            moment = f"just {self.when}"
+        else:
+            moment = "at"
         if not self.is_file_call:
-            moment = f"{self.delay_s:g} s after" if self.delay_s else "at"
             return f'{moment} the event "{self.event}"'
-        moment = f"{self.delay_s:g} s after" if self.delay_s else f"just {self.when}"
-        file = {"": "a file", ".": "the data folder"}.get(self.file, f"`{self.file}`")
+        special_names = {"": "a file", ".": "the data folder"}
+        file = special_names.get(self.file, f"`{self.file}`")
         return f"{moment} {file} is {FILE_CALLS[self.event]}"
 
 
@@ -166,21 +173,23 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
 
     Attributes:
         kind: "partition", "kill", ...
-        at_s: seconds from the beginning of the main phase; after: a trigger, which counts from then on.
-        duration_s: seconds from when it took effect until it is lifted; None: until the final heal.
-        target: as in a plan, or `THERE`; partition: the shape, as in a plan.
-        cuts: the one-way cuts of a partition, reset or port fault, instead of target and shape. Each end is a node, or
+        at_s: Seconds from the beginning of the main phase. In an episode, it counts from the `cue`, and for the
+            episode's first fault from when the cluster serves again.
+        after: A trigger to wait for. It counts events from `at_s` on.
+        duration_s: Seconds from when it took effect until it is lifted; None to keep it until the final heal.
+        target: As in a plan, or `THERE`.
+        partition: The shape, as in a plan.
+        cuts: The one-way cuts of a partition, reset or port fault, instead of target and shape. Each end is a node, or
             a role that is resolved when the fault fires ("leader", "follower-2"). If faults may overlap, these three
             kinds can be active at once on different links.
-        offset_ms: how far a clock jumps; None for a random distance.
-        draw: the seed of the fault's remaining random choices.
-        episode: the episode that it belongs to; "" for none. In an episode, `at_s` counts from the `cue`. For the first
-            fault, it counts from when the cluster serves again.
-        cue: what must have happened to the fault before it: it "started", it was "lifted", or the leader that it hit
+        offset_ms: How far a clock jumps; None for a random distance.
+        draw: The seed of the fault's remaining random choices.
+        episode: The episode that it belongs to; "" for none.
+        cue: What must have happened to the fault before it: it "started", it was "lifted", or the leader that it hit
             was "replaced" by one that serves. If no successor is seen, this fault is given up.
-        until: in an episode, `duration_s` counts from when another leader is "elected", or has "served" a write. The
+        until: In an episode, `duration_s` counts from when another leader is "elected", or has "served" a write. The
             wait is bounded (`faults/schedule/pacing.py`). With "last", it counts from the start of the last fault.
-        hit: the nodes that it hit in the recorded run; informational only.
+        hit: The nodes that it hit in the recorded run; informational only.
     """
 
     kind: str
@@ -210,9 +219,10 @@ class PlannedOp(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_
     """One client operation. Its worker starts it at the given time, or as soon afterwards as it is free.
 
     Attributes:
-        at_s: seconds from the beginning of its phase; phase: "main", or "final": after heal and quiet period.
-        worker: the number of the worker that sends it.
-        f, key, value, node: as in `Op`.
+        at_s: Seconds from the beginning of its phase.
+        worker: The number of the worker that sends it.
+        f, key, value, node: As in `Op`.
+        phase: "main", or "final" for the reads after the heal and the quiet period.
     """
 
     at_s: float = 0.0

@@ -1,6 +1,16 @@
-"""Judges a history file of any origin, or a stored run again.
+"""Implements `splitbrain check`: judges a history file of any origin, or judges a stored run again.
 
-result = check(CheckOptions(Path("history.jsonl"), model="register"), lambda step: None).result
+    checked = check(CheckOptions(Path("history.jsonl"), model="register"), progress=print)
+    checked.result.outcome
+
+The path decides how it is judged:
+
+- A run directory is judged as `splitbrain run` judged it, and its reports are written anew. With options that change
+  the meaning of the history, nothing is written.
+- The run folder of Jepsen or Maelstrom is judged by the model and the isolation levels that it asks for.
+- A history file is read whole. With `--stream`, or if it is a very large session history, it is judged event by event.
+
+Most imports are inside functions, so that a check loads only the checkers and readers that it needs.
 """
 
 from __future__ import annotations
@@ -31,13 +41,12 @@ if TYPE_CHECKING:
 
 BUDGET_S: Final = 120.0
 REPORTS_END: Final = 1.6
-"""When to give up the reports of a stored run, in multiples of the budget."""
+"""The time at which to give up writing reports, as a multiple of the budget."""
 STREAM_BYTES: Final = 256 << 20
-"""Session histories that are larger are streamed, unless an option needs the whole history."""
+"""Larger session histories are streamed, unless an option needs the whole history."""
 LINE_BYTES: Final = 4 << 20
 """How much of a line is read to see what kind of history a file holds."""
-_EMPTY_AT_FIRST: Final = ("comments", "kafka", "long-fork", "set-final", "total-queue", "unique-ids", "watch")
-"""The models whose checkers know no initial state."""
+_MODELS_THAT_BEGIN_EMPTY: Final = ("comments", "kafka", "long-fork", "set-final", "total-queue", "unique-ids", "watch")
 NULL_MAY_BE_UNKNOWN: Final = (
     "A read found null, which means that there was nothing. If null means unknown here, as it does to Knossos, add"
     " --nil-reads unknown."
@@ -75,21 +84,25 @@ class CheckOptions:
     verify: str = "quick"
 
     @classmethod
-    def of(cls, given: argparse.Namespace) -> CheckOptions:
+    def of(cls, arguments: argparse.Namespace) -> CheckOptions:
         """Take the options from the parsed command line."""
-        return cls(**{option.name: getattr(given, option.name) for option in dataclasses.fields(cls)})
+        values = {option.name: getattr(arguments, option.name) for option in dataclasses.fields(cls)}
+        return cls(**values)
 
     def meaning_arguments(self) -> list[str]:
-        """The options that can change the verdict, as they are typed."""
-        names = ("model", "initial", "fail_cas", "nil_reads", "level", "sessions", "checkers")
-        return [
-            f"--{name.replace('_', '-')}={value if isinstance(value, str) else ','.join(value)}"
-            for name in names
-            if (value := getattr(self, name))
-        ]
+        """Return the options that can change the verdict, as they are typed: `["--model=register"]`."""
+        arguments = []
+        for name in ("model", "initial", "fail_cas", "nil_reads", "level", "sessions", "checkers"):
+            value = getattr(self, name)
+            if not value:
+                continue
+            flag = "--" + name.replace("_", "-")
+            text = value if isinstance(value, str) else ",".join(value)
+            arguments.append(f"{flag}={text}")
+        return arguments
 
     def header_fields(self) -> dict[str, Any]:
-        """The fields of the history's header that options replace."""
+        """Return the fields of the history's header that the options replace."""
         names = ("model", "level", "fail_cas", "nil_reads")
         fields = {name: getattr(self, name) for name in names if getattr(self, name)}
         if self.initial is not None:
@@ -100,7 +113,7 @@ class CheckOptions:
         return fields
 
     def new_budget(self, progress: Progress) -> Budget:
-        """A budget that begins now."""
+        """Return a budget that begins now."""
         from splitbrain.checkers.protocol import Budget
 
         return Budget(self.budget or BUDGET_S, mebibytes=self.memory, listener=progress)
@@ -126,7 +139,8 @@ class Checked:
         from splitbrain.harness.runs import pages
 
         if self.run is not None:
-            pages.save_page(page, stories.render_run(self.run, self.result)[1])
+            _, html = stories.render_run(self.run, self.result)
+            pages.save_page(page, html)
         else:
             arguments = [str(options.path), *options.meaning_arguments()]
             pages.write_history_page(page, arguments, self.result, self.story, self.history)
@@ -148,22 +162,14 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
     """Judge the history file or run directory at `options.path`.
 
     Args:
-        progress: Called with each step.
+        progress: Called with a description of each step.
 
     Raises:
         UsageError, HistoryError: The options or the history are wrong.
         BudgetError: Time ran out while reading the history.
     """
-    from splitbrain.harness.history.reader import find_run_folder
-
     path = options.path
-    if options.sessions:
-        _parse_session_definition(options.sessions)  # an unknown word is an error before anything is read
-    if options.stream and (options.sessions or options.checkers):
-        which = "--sessions" if options.sessions else "--checkers"
-        raise UsageError(f"--stream always uses the same checkers and definitions: leave out {which}, or --stream.")
-    if options.stream and options.verify == "all":
-        raise UsageError("--stream does not keep the events that a re-check needs: leave out --verify, or --stream.")
+    _refuse_conflicting_options(options)
     run = open_run(path) if (path / "plan.json").is_file() else None
     if run is not None and options.stream:
         raise UsageError(
@@ -171,21 +177,12 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
             f" {run.history_path}."
         )
     try:
-        if (streamed := _check_stream(options, progress)) is not None:
-            return Checked(streamed, stories.story_without_history(streamed))
+        streamed = _check_stream(options, progress)
+        if streamed is not None:
+            return Checked(result=streamed, story=stories.story_without_history(streamed))
         if run is not None and not options.meaning_arguments():
             return _check_run(run, options, progress)
-        budget = options.new_budget(progress)
-        file = run.history_path if run is not None else path
-        if run is None and (folder := find_run_folder(file)) is not None:
-            history, result = _check_folder(folder, options, budget)
-        else:
-            history = judge.read_within(budget, file, load, file, options)
-            history, result = _judge_from_any_start(history, options, budget, run)
-        if run is not None and result.outcome != "violation" and _read_violation(run) is not None:
-            sys.stderr.write("These options differ from the run's, so its stored violation stands.\n")
-        progress("looking for the simplest example")
-        return Checked(result, stories.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
+        return _check_whole_history(run, options, progress)
     except RecursionError as error:
         raise HistoryError(f"{path}: a value in it is nested too deeply; at most 900 levels are allowed.") from error
 
@@ -202,19 +199,56 @@ def check_for_page(path: Path, progress: Progress) -> Checked:
     except (HistoryError, UsageError) as error:
         result = judge_history(history, [], budget, path.name)
         result = msgspec.structs.replace(result, outcome="inconclusive", headline="Not judged.", reason=str(error))
-    return Checked(result, stories.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
+    story = stories.story_within(budget.limit_s(REPORTS_END), result, history)
+    return Checked(result=result, story=story, history=history)
 
 
 def undecided(path: Path, reason: str) -> Checked:
     """Return the inconclusive result for a history that could not be read or streamed."""
-    counts = Counts(0, 0, 0, 0)
-    headline = "The history could not be judged."
-    result = Result("inconclusive", headline, encodable(path.name), counts, (), reason=encodable(reason))
-    return Checked(result, stories.story_without_history(result))
+    result = Result(
+        outcome="inconclusive",
+        headline="The history could not be judged.",
+        title=encodable(path.name),
+        counts=Counts(0, 0, 0, 0),
+        verdicts=(),
+        reason=encodable(reason),
+    )
+    return Checked(result=result, story=stories.story_without_history(result))
+
+
+def _refuse_conflicting_options(options: CheckOptions) -> None:
+    """Raise UsageError for mistakes in the options that show before anything is read."""
+    if options.sessions:
+        _parse_session_definition(options.sessions)
+    if options.stream and (options.sessions or options.checkers):
+        flag = "--sessions" if options.sessions else "--checkers"
+        raise UsageError(f"--stream always uses the same checkers and definitions: leave out {flag}, or --stream.")
+    if options.stream and options.verify == "all":
+        raise UsageError("--stream does not keep the events that a re-check needs: leave out --verify, or --stream.")
+
+
+def _check_whole_history(run: Run | None, options: CheckOptions, progress: Progress) -> Checked:
+    """Read a history into memory and judge it by the options. The files of a stored run stay as they are."""
+    from splitbrain.harness.history.reader import find_run_folder
+
+    budget = options.new_budget(progress)
+    foreign_folder = find_run_folder(options.path) if run is None else None
+    if foreign_folder is not None:
+        history, result = _check_foreign_folder(foreign_folder, options, budget)
+    else:
+        file = options.path if run is None else run.history_path
+        history = judge.read_within(budget, file, load, file, options)
+        history, result = _judge_from_any_start(history, options, budget, run)
+    if run is not None and result.outcome != "violation" and _read_violation(run) is not None:
+        sys.stderr.write("These options differ from the run's, so its stored violation stands.\n")
+
+    progress("looking for the simplest example")
+    story = stories.story_within(budget.limit_s(REPORTS_END), result, history)
+    return Checked(result=result, story=story, history=history)
 
 
 def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
-    """Judge a stored run exactly as `splitbrain run` did; the same history gives the same bytes."""
+    """Judge a stored run exactly as `splitbrain run` did, and rewrite its reports. A stored violation is never lost."""
     from splitbrain.checkers.protocol import Budget
     from splitbrain.harness.runs import records
     from splitbrain.harness.runs.resolve import resolve_stored
@@ -236,20 +270,26 @@ def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
     progress("writing the reports")
     result, story = keep.write_result(run, result, budget.limit_s(REPORTS_END))
     records.update_record(run, plan, result, story)
-    return Checked(result, story, run)
+    return Checked(result=result, story=story, run=run)
 
 
-def _check_folder(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
-    """Judge the run folder of another tool by what its owner asked for, unless the options say otherwise."""
+def _check_foreign_folder(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
+    """Judge the run folder of another tool by what its test asked for, unless the options say otherwise."""
     from splitbrain.harness.history.foreign.jepsen_folder import read_folder
     from splitbrain.harness.runs import foreign_runs
 
     folder = judge.read_within(budget, path, read_folder, path)
     history = judge.read_within(budget, options.path, load, options.path, options, folder.models)
-    histories = foreign_runs.apply_folder(history, folder, path)
-    judged = [_judge_from_any_start(each, options, budget) for each in histories]
-    history, result = max(judged, key=lambda pair: (pair[1].outcome == "violation", pair[1].outcome != "valid"))
+    histories = foreign_runs.apply_folder(history, folder, path)  # one for each isolation level
+    judged = [_judge_from_any_start(variant, options, budget) for variant in histories]
+    history, result = max(judged, key=_rank_by_severity)
     return history, foreign_runs.with_notes(result, histories, folder)
+
+
+def _rank_by_severity(judged: tuple[History, Result]) -> tuple[bool, bool]:
+    """Rank a violation highest, and a valid result lowest."""
+    _, result = judged
+    return result.outcome == "violation", result.outcome != "valid"
 
 
 def _judge_with_ties(
@@ -264,19 +304,23 @@ def _judge_with_ties(
 def _judge_from_any_start(
     history: History, options: CheckOptions, budget: Budget, run: Run | None = None
 ) -> tuple[History, Result]:
-    """Judge a history. A violation in foreign registers is reconsidered if nothing says at which value they start."""
-    judged, result = _judge_with_ties(history, options, budget, run)
+    """Judge a history. If another tool's registers show a violation, consider that they may not have started empty."""
+
+    def judge_variant(variant: History) -> tuple[History, Result]:
+        return _judge_with_ties(variant, options, budget, run)
+
+    ordered, result = judge_variant(history)
     header = history.header
     is_start_known = header.splitbrain or header.initial is not None or options.initial is not None
     if result.outcome != "violation" or is_start_known or header.model not in ("register", "cas-register"):
-        return judged, result
+        return ordered, result
     from splitbrain.harness.runs.initial_values import reconsider
 
-    return reconsider(judged, result, options.path, lambda other: _judge_with_ties(other, options, budget, run))
+    return reconsider(ordered, result, options.path, judge_variant)
 
 
 def _read_violation(run: Run) -> Result | None:
-    """The stored result of a run, if that is a violation."""
+    """Return the stored result of a run, if that is a violation."""
     try:
         stored = run.result()
     except UsageError:
@@ -297,7 +341,8 @@ def _keep_violation(run: Run, stored: Result) -> Checked:
     from splitbrain.harness.runs.records import read_story
 
     sys.stderr.write("This check was less conclusive than an earlier one, so the stored violation stands.\n")
-    return Checked(stored, read_story(run) or stories.story_without_history(stored), run)
+    story = read_story(run) or stories.story_without_history(stored)
+    return Checked(result=stored, story=story, run=run)
 
 
 # ── streaming ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -305,17 +350,20 @@ def _keep_violation(run: Run, stored: Result) -> Checked:
 
 def _check_stream(options: CheckOptions, progress: Progress) -> Result | None:
     """Judge event by event, if that was asked for, or if the file is very large; None if it has to be read whole."""
-    needs_whole = options.checkers or options.sessions or options.verify == "all"
-    if not options.stream and (needs_whole or not _is_large_session_history(options.path, options.model)):
-        return None
+    if not options.stream:
+        needs_whole_history = options.checkers or options.sessions or options.verify == "all"
+        if needs_whole_history or not _is_large_session_history(options.path, options.model):
+            return None
     from splitbrain.checkers.streaming.files import check_stream
     from splitbrain.harness.history.streaming import StreamError
 
     try:
         return check_stream(options.path, options.header_fields(), options.new_budget(progress))
     except StreamError as error:
+        if not options.stream:
+            return None
         reason = f"The history cannot be judged event by event, as {error}. Leave out --stream."
-        return undecided(options.path, reason).result if options.stream else None
+        return undecided(options.path, reason).result
 
 
 def _is_large_session_history(path: Path, model: str | None) -> bool:
@@ -328,18 +376,24 @@ def _is_large_session_history(path: Path, model: str | None) -> bool:
         header, _ = read_header(path) or (None, 0)
     except MalformedError:
         return False
-    return (model or (header.model if header else "")) == suites.SESSION
+    if not model and header is not None:
+        model = header.model
+    return model == suites.SESSION
 
 
 # ── a whole history ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def load(path: Path, options: CheckOptions, preferred: Sequence[str] = ()) -> History:
-    """Read a history, its header changed by the options. `preferred` are models for when the history leaves a doubt."""
+    """Read a history, and apply the options to its header.
+
+    Args:
+        preferred: The models to choose from if the history's operations fit several.
+    """
     from splitbrain.harness.history.reader import read_history
 
     history = _load_long_transactions(path, options) or read_history(path, options.header_fields(), preferred)
-    history = _with_plain_level(history.with_relative_times())
+    history = _with_usual_level_name(history.with_relative_times())
     if DRAIN in history.operations.fs and _wants_dequeues(history.header, options):
         from splitbrain.harness.history.drains import expand_drains
 
@@ -347,7 +401,7 @@ def load(path: Path, options: CheckOptions, preferred: Sequence[str] = ()) -> Hi
     return history
 
 
-def _with_plain_level(history: History) -> History:
+def _with_usual_level_name(history: History) -> History:
     """Replace a synonym such as PL-1 in the header of a log: its checker knows the levels by their usual names only."""
     if history.header.model != "kafka":
         return history
@@ -368,7 +422,7 @@ def _wants_dequeues(header: Header, options: CheckOptions) -> bool:
 
 
 def _load_long_transactions(path: Path, options: CheckOptions) -> History | None:
-    """A long file of transactions, read into columns; None for any other file, or if other checkers are to judge it."""
+    """Read a long file of transactions into columns. Returns None for other files, or if other checkers are chosen."""
     from splitbrain.harness.history.reader import LONG
 
     if not path.is_file() or size_of(path) < LONG or not _begins_with_transactions(path):
@@ -392,38 +446,48 @@ def _begins_with_transactions(path: Path) -> bool:
 
 def _judge(history: History, options: CheckOptions, budget: Budget, run: Run | None = None) -> Result:
     """Judge a history. If it belongs to a run, also check the logs and whether the run tested anything."""
-    from splitbrain.checkers.judge import judge_history, judge_run
+    from splitbrain.checkers.judge import judge_history
     from splitbrain.checkers.untimed import adapt_to_event_order
 
-    chosen = [_configure_checker(checker, options, history.header) for checker in _choose_checkers(history, options)]
-    checkers = [adapt_to_event_order(checker, history.header) for checker in chosen]
+    checkers = []
+    for checker in _choose_checkers(history, options):
+        configured = _configure_checker(checker, options, history.header)
+        checkers.append(adapt_to_event_order(configured, history.header))
     if run is None:
         result = judge_history(history, checkers, budget, options.path.name)
     else:
-        from splitbrain.harness.runs.resolve import find_system
-        from splitbrain.harness.runs.scenario.language import FILE
-
-        # The options ask another question than the run did. So its workload need not be installed, and the
-        # guarantees of that workload and the system's promises are left out.
-        plan = run.plan()
-        logs, unread = judge.find_log_checkers(run, plan, find_system(plan.system), history)
-        checkers += logs
-        scripted = run.file(FILE).is_file()
-        failure = judge.read_failure(run)
-        result = judge_run(
-            history,
-            plan,
-            checkers,
-            budget,
-            repeat="",
-            servers=judge.read_servers(run, failure),
-            unread_logs=unread,
-            scripted=scripted,
-        )
-        result = judge.with_failure(result, failure)
+        result, checkers = _judge_with_logs(history, checkers, budget, run)
     if not history.header.splitbrain and _blames_null(history, result):
         result = msgspec.structs.replace(result, reason=NULL_MAY_BE_UNKNOWN)
     return judge.verify_certificates(history, result, checkers, budget, options.verify)
+
+
+def _judge_with_logs(history: History, checkers: list[Any], budget: Budget, run: Run) -> tuple[Result, list[Any]]:
+    """Judge a run's history with checkers that the options chose. Also returns all checkers, with that of the logs.
+
+    The options ask a different question than the run did. So the run's workload need not be installed, and neither its
+    guarantees nor the system's promises are considered.
+    """
+    from splitbrain.checkers.judge import judge_run
+    from splitbrain.harness.runs.resolve import find_system
+    from splitbrain.harness.runs.scenario.language import FILE
+
+    plan = run.plan()
+    log_checkers, unread_logs = judge.find_log_checkers(run, plan, find_system(plan.system), history)
+    checkers = [*checkers, *log_checkers]
+    has_scenario = run.file(FILE).is_file()
+    failure = judge.read_failure(run)
+    result = judge_run(
+        history,
+        plan,
+        checkers,
+        budget,
+        repeat="",
+        servers=judge.read_servers(run, failure),
+        unread_logs=unread_logs,
+        scripted=has_scenario,
+    )
+    return judge.with_failure(result, failure), checkers
 
 
 def _choose_checkers(history: History, options: CheckOptions) -> list[Any]:
@@ -434,16 +498,16 @@ def _choose_checkers(history: History, options: CheckOptions) -> list[Any]:
         chosen = suites.named(options.checkers)
         suites.require_fit(chosen, model, functions)
     elif suites.is_model(model):
-        _refuse_idle_options(options, model)
+        _refuse_ignored_options(options, model)
         chosen = suites.suite_of(history.header, options.level, functions)
     else:
-        raise UsageError(f"{options.path}: which model? {_describe_choice(history, functions)}.")
+        raise UsageError(f"{options.path}: which model? {_describe_missing_model(history, functions)}.")
     if options.sessions and not any(hasattr(checker, "definition") for checker in chosen):
         raise UsageError(f"--sessions is about session guarantees, and a {model} has none: add --model session.")
     return chosen
 
 
-def _refuse_idle_options(options: CheckOptions, model: str) -> None:
+def _refuse_ignored_options(options: CheckOptions, model: str) -> None:
     """Raise `UsageError` for an option that the checkers of a built-in model would ignore."""
     from splitbrain.harness.history.levels import COMMITTED, level_of
     from splitbrain.harness.history.validate import MODELS
@@ -455,17 +519,18 @@ def _refuse_idle_options(options: CheckOptions, model: str) -> None:
         raise UsageError(f"The model kafka has the levels read-committed and read-uncommitted, not {options.level}.")
     if level is not None and model not in (*suites.TRANSACTIONS, "kafka"):
         raise UsageError(f"--level is about transactions, and the model {model} has no levels: leave it out.")
-    if (
-        options.initial is not None
-        and model in _EMPTY_AT_FIRST
-        and options.header_fields()["initial"] not in (None, [])
-    ):
-        raise UsageError(f"The model {model} always begins empty: leave out --initial, and record the first writes.")
-    if options.nil_reads == "unknown" and (model in suites.TRANSACTIONS or not {"read", "get"} & {*MODELS[model]}):
+    if options.initial is not None and model in _MODELS_THAT_BEGIN_EMPTY:
+        initial = options.header_fields()["initial"]
+        if initial not in (None, []):
+            raise UsageError(
+                f"The model {model} always begins empty: leave out --initial, and record the first writes."
+            )
+    has_single_reads = model not in suites.TRANSACTIONS and ("read" in MODELS[model] or "get" in MODELS[model])
+    if options.nil_reads == "unknown" and not has_single_reads:
         raise UsageError(f"--nil-reads is about single reads and gets, not about the model {model}: leave it out.")
 
 
-def _describe_choice(history: History, functions: set[str]) -> str:
+def _describe_missing_model(history: History, functions: set[str]) -> str:
     """Say why a history has no model, and which ones the user can choose."""
     from splitbrain.harness.history.validate import MODELS
 
@@ -474,12 +539,13 @@ def _describe_choice(history: History, functions: set[str]) -> str:
         return f"its header says {history.header.model!r}; give --model, one of {all_models}"
     left_open = f"its operations ({', '.join(sorted(filter(None, functions)))}) leave it open"
     guess = guess_model(history.events)
-    if not guess.doubt and not any(functions <= known.keys() for known in MODELS.values()):
-        names = ", ".join(sorted(functions))
-        return f"no built-in one has all of its operations ({names}); --list shows what --model can choose"
-    if not guess.doubt:
+    if guess.doubt:
+        return f"{left_open}, since {guess.doubt}; give --model {' or '.join(guess.candidates)}, if that is meant"
+    some_model_fits = any(functions <= operations.keys() for operations in MODELS.values())
+    if some_model_fits:
         return f"{left_open}; give --model, one of {all_models}"
-    return f"{left_open}, since {guess.doubt}; give --model {' or '.join(guess.candidates)}, if that is meant"
+    names = ", ".join(sorted(functions))
+    return f"no built-in one has all of its operations ({names}); --list shows what --model can choose"
 
 
 def _configure_checker(checker: Any, options: CheckOptions, header: Header) -> Any:
@@ -509,15 +575,23 @@ def _parse_session_definition(words: Sequence[str]) -> Any:
     from splitbrain.checkers.sessions.definition import ORDERS
 
     orders = [word for word in words if word in ORDERS]
-    if len(orders) > 1 or {*words} - {*orders, "per-key"}:
+    unknown_words = set(words) - {*orders, "per-key"}
+    if len(orders) > 1 or unknown_words:
         wanted = f"one of {', '.join(ORDERS)}, and per-key"
         raise UsageError(f"--sessions must be {wanted}, not {','.join(words)!r}.")
-    return Definition(orders[0] if orders else "real-time", "per-key" in words)  # type: ignore[arg-type]  # looked up
+    order = orders[0] if orders else "real-time"
+    is_per_key = "per-key" in words
+    return Definition(order, is_per_key)  # type: ignore[arg-type]  # the order is one of ORDERS
 
 
 def _blames_null(history: History, result: Result) -> bool:
     """Whether the culprit of a violation is a read of null."""
-    culprits = [anomaly.culprit for verdict in result.verdicts for anomaly in verdict.anomalies]
+    culprits = []  # indexes of invocations in the history
+    for verdict in result.verdicts:
+        culprits += [anomaly.culprit for anomaly in verdict.anomalies if anomaly.culprit is not None]
     rows = history.operations
-    culprit_rows = rows.invoke.searchsorted([index for index in culprits if index is not None]).tolist()
-    return any(rows.fs[rows.f[row]] == "read" and not rows.result[row] for row in culprit_rows)
+    for row in rows.invoke.searchsorted(culprits).tolist():
+        function = rows.fs[rows.f[row]]
+        if function == "read" and not rows.result[row]:  # the code of null is 0
+            return True
+    return False

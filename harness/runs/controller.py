@@ -1,13 +1,13 @@
-"""One whole run, phase by phase, in any environment.
+"""Drives one run through its phases, in any environment.
 
     provision → set up → main → heal → recover → quiet → final reads → collect logs → tear down
 
-Every phase has a deadline. Ctrl-C ends the main phase early: the controller heals the cluster and does the final reads,
-and the history is judged. A second Ctrl-C, or SIGTERM, skips to the exit (`base/shutdown.py` limits how long that
-takes). Every resource is a context manager, so all are released in reverse, however the run ends. If the system has not
-recovered in time after the last fault, the final reads happen all the same, and the history says so.
+Every phase has a deadline. Ctrl-C ends the main phase early: the controller still heals the cluster and does the final
+reads. A second Ctrl-C, or SIGTERM, skips to the teardown (`base/shutdown.py` limits how long that takes). Every
+resource is a context manager, so all are released in reverse order, however the run ends. If the system has not
+recovered in time after the last fault, the final reads happen anyway, and the history says so.
 
-Judging and reporting come later, from the disk.
+The controller only records. `execute.py` judges the history afterwards, from the disk.
 
 Limits: a deadline cannot interrupt code that never awaits.
 """
@@ -37,7 +37,7 @@ from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError, StoreError
 from splitbrain.harness.faults.blind_spots import describe_blind_spot, describe_blind_spots
 from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_calls
-from splitbrain.harness.faults.fault import end_repeated
+from splitbrain.harness.faults.fault import cancel_repeating_faults
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import HEAD_START_S, FaultNemesis
 from splitbrain.harness.faults.schedule.drawing import draw_faults
@@ -49,7 +49,7 @@ from splitbrain.harness.faults.schedule.triggers import ELECTED, POLL_S, Trigger
 from splitbrain.harness.faults.targets import needs_leader
 from splitbrain.harness.generator import Generator, clients, nemesis, phases, sleep, time_limit
 from splitbrain.harness.generator import any_ as either
-from splitbrain.harness.generator.steering import HurriedFaults, PausableClients, Steering
+from splitbrain.harness.generator.steering import HurriedFaults, PausableClients
 from splitbrain.harness.generator.timing import rush_at_faults
 from splitbrain.harness.history.answers import AnswerCheck
 from splitbrain.harness.history.holders import Holders
@@ -85,40 +85,59 @@ DEADLINES_S: Final = {
     "tear down": 60.0,
 }
 LAST_PHASES: Final = ("collect logs", "tear down")
-"""Even a run that has to end at once goes through these."""
+"""The phases that run even after SIGTERM or the second Ctrl-C."""
 FINAL_READS_S: Final = 60.0
-"""No final read begins after this time. The run does not fail then: what was not read is not verified."""
+"""No final read begins after this time. The run does not fail then, but unread writes stay unverified."""
+MAIN_PHASE_SLACK_S: Final = 120.0
+"""Added to the deadline of the main phase, for faults and operations that are still under way at its end."""
+READY_GRACE_S: Final = 5.0
+"""Added to the time that `System.wait_ready` gets, so that its own, more helpful error comes before our timeout."""
 SWITCH_INTERVAL_S: Final = 0.0003
 """Faults work in threads. After each system call, they wait this long for a busy event loop, instead of 5 ms."""
-HASTY_LOGS_S: Final = 2.0
+ABANDONED_LOGS_S: Final = 2.0
 """Deadline for collecting logs after SIGTERM or the second Ctrl-C."""
-STATES_S: Final = 30.0
+SERVER_STATES_S: Final = 30.0
 """Deadline for asking every node whether its server runs."""
 
 
 class UnreachableClockError(PlanError):
-    """The plan asks for clock faults that the servers would not feel. This shows only once they run."""
+    """The plan asks for clock faults that would not affect the servers. This shows only once the servers run."""
+
+
+@dataclass(frozen=True)
+class _RunParts:
+    """What the set-up phase creates, and the later phases work with."""
+
+    cluster: Cluster
+    faults: Sequence[PlannedFault]
+    leaders: Leaders
+    nemesis: FaultNemesis
+    recorder: Recorder
+    interpreter: Interpreter
 
 
 @dataclass
 class Controller:
-    """Drives one run.
+    """Drives one run. Call `execute` once, and then read the results from the attributes.
 
     Attributes:
         run: The directory to write to.
-        plan, environment, system, workload: What to run, and where.
-        observers: Follow the run.
-        watch: Called with every event of the main phase. If it returns a violation's description, the phase ends.
-        scenario: Supplies the main phase instead of the workload; `playback` says what happened at its steps.
-        interrupted: How often the user pressed Ctrl-C.
+        plan: What to run. It is replaced if its clock faults are skipped.
+        find_violation: Called with every event of the main phase. If it describes a violation, the phase ends.
+        scenario: Supplies the main phase instead of the workload.
+        judges_sessions: Whether a checker treats each process as one session.
+        may_skip_clocks: As in `Test`.
+
+    The run fills in these:
+        playback: What happened at the steps of the scenario.
+        violation: What `find_violation` found; "" if nothing.
+        interrupt_count: How many SIGINTs and SIGTERMs arrived.
         abandoned: Whether the run had to end at once.
-        problems: The first occurrence of each unexpected error, for the log.
-        exact: After the run: its plan with every fault and operation listed, so that it can be run again exactly.
-        file_operations: After the main phase: the servers' file calls, rarest first, if the plan traces files.
+        problems: The first occurrence of each unexpected error.
+        exact: The plan with every fault and operation listed, so that the run can be repeated exactly.
+        file_operations: The servers' file calls in the main phase, rarest first, if the plan traces files.
         started_ns: The environment's clock when the history began.
-        judges_sessions: Whether a checker takes each process for one session.
-        may_skip_clocks: As in `Test`. If clock faults are skipped, `plan` is replaced.
-        recorder: Writes the history; None before it begins.
+        recorder: Writes the history; None before the history begins.
     """
 
     run: Run
@@ -127,13 +146,14 @@ class Controller:
     system: System
     workload: Workload
     observers: Sequence[Observer] = ()
-    watch: Callable[[Op], str | None] | None = None
+    find_violation: Callable[[Op], str | None] | None = None
     scenario: Scenario | None = None
-    playback: Playback = field(default_factory=Playback)
     judges_sessions: bool = False
     may_skip_clocks: bool = False
+
+    playback: Playback = field(default_factory=Playback)
     violation: str = ""
-    interrupted: int = 0
+    interrupt_count: int = 0
     abandoned: bool = False
     problems: list[str] = field(default_factory=list)
     exact: Plan | None = None
@@ -160,125 +180,133 @@ class Controller:
         switch_interval_s = sys.getswitchinterval()
         sys.setswitchinterval(SWITCH_INTERVAL_S)
         try:
-            loop.run_until_complete(self._execute(loop))
+            loop.run_until_complete(self._run_interruptibly(loop))
             loop.run_until_complete(loop.shutdown_asyncgens())
             if isinstance(self.environment, Traced):
                 self.run.log("digest", digest=self.environment.digest())
         finally:
-            if not isinstance(self.environment, Traced):  # what runs on a simulated loop ends with it
-                loop.run_until_complete(end_repeated())
+            if self._is_real:  # the tasks of a simulated loop end with it
+                loop.run_until_complete(cancel_repeating_faults())
             sys.setswitchinterval(switch_interval_s)
             asyncio.set_event_loop(None)
             loop.close()
 
-    async def _execute(self, loop: asyncio.AbstractEventLoop) -> None:
+    # ── the phases in order ──────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _run_interruptibly(self, loop: asyncio.AbstractEventLoop) -> None:
         task = asyncio.current_task()
         assert task is not None
-        stop = asyncio.Event()
+        stop = asyncio.Event()  # ends the main phase early
         with self._handle_interrupts(loop, stop, task):
             try:
-                await self._run(stop)
+                await self._run_with_cluster(stop)
             except asyncio.CancelledError:
                 if not self.abandoned:
                     raise
                 self.run.log("abandoned", reason="asked to end at once")
 
-    async def _run(self, stop: asyncio.Event) -> None:
-        streams = self.environment.streams() if isinstance(self.environment, Traced) else Streams(self.plan.seed)
-        self._enter("provision")
+    async def _run_with_cluster(self, stop: asyncio.Event) -> None:
+        """Provision a cluster, test it, collect its logs, and tear it down."""
+        if isinstance(self.environment, Traced):
+            streams = self.environment.streams()
+        else:
+            streams = Streams(self.plan.seed)
+
+        self._enter_phase("provision")
         cluster_context = self.environment.cluster(self.system, self.plan.node_names(), self.settings, self.run.run_id)
-        async with _enter_with_deadlines(
-            cluster_context, DEADLINES_S["provision"], DEADLINES_S["tear down"]
-        ) as cluster:
+        async with _provision_with_deadlines(cluster_context) as cluster:
             try:
                 with _reporting_full_disk(cluster):
-                    await self._test(cluster, streams, stop)
+                    await self._test_cluster(cluster, streams, stop)
             finally:
                 await self.system.close_clients()
                 await self._collect_logs(cluster)
-                self._enter("tear down")
+                self._enter_phase("tear down")
 
-    async def _test(self, cluster: Cluster, streams: Streams, stop: asyncio.Event) -> None:
-        self._enter("set up")
+    async def _test_cluster(self, cluster: Cluster, streams: Streams, stop: asyncio.Event) -> None:
+        """Run the phases from "set up" to "final reads"."""
+        self._enter_phase("set up")
         faults = draw_faults(self.plan, streams)
-        has_episodes = any(fault.episode for fault in faults)
-        elected = self.system.events.get(ELECTED, "") if has_episodes else ""
         servers = ServerWatch(self.system, cluster)
-        leaders = Leaders(cluster, servers.situation, elected)  # in time to read the first election
-        async with _deadline("set up", self.patience.start_s + 5.0):
-            await self.system.wait_ready(cluster, self.settings, self.patience.start_s)
-            if identity := await self.system.identity(cluster):
-                self.run.write("product.json", msgspec.json.format(msgspec.json.encode(identity), indent=2) + b"\n")
-        if missed := await self._check_clocks(cluster):
-            faults = draw_faults(self.plan, Streams(self.plan.seed))
-        self._write_blind_spots(missed)
+        election_pattern = self.system.events.get(ELECTED, "") if _has_episodes(faults) else ""
+        # This comes before the wait, so that it sees the first election in the logs.
+        leaders = Leaders(cluster, servers.situation, election_pattern)
+        await self._wait_until_ready(cluster)
+
+        why_no_clocks = await self._skip_unreachable_clocks(cluster)
+        if why_no_clocks:
+            faults = draw_faults(self.plan, Streams(self.plan.seed))  # the plan has changed
+        self._write_blind_spots(why_no_clocks)
         for observer in self.observers:
             observer.on_cluster(cluster)
-        holders = Holders(lambda process: _home(cluster, process % self.plan.concurrency))
-        head_start_s = HEAD_START_S if self._has_rushes(faults) else 0.0
+
+        holders = Holders(lambda process: _find_home_node(cluster, process % self.plan.concurrency))
+        head_start_s = HEAD_START_S if self._clients_rush_at_faults(faults) else 0.0
         fault_nemesis = FaultNemesis(self.plan, faults, cluster, leaders.situation, holders.node, head_start_s)
-        triggered = any(fault.after is not None for fault in faults)
-        leader = await self.system.leader(cluster) if triggered else None
-        self.recorder = recorder = Recorder(
-            self.run.history_path, self.workload.header(self.plan), self.environment.now_ns
-        )
-        recorder.listeners += [observer.on_event for observer in self.observers]
-        recorder.listeners.append(holders.event)
-        if isinstance(self.environment, Traced):
-            recorder.listeners.append(self.environment.note)
-        if self.watch is not None:
-            recorder.listeners.append(lambda op: self._look_for_violation(op, stop))
+        first_leader = None
+        if _has_triggers(faults):
+            first_leader = await self.system.leader(cluster)
+
+        # The history begins here.
+        recorder = self._open_history(holders, stop)
         self.started_ns = self.environment.now_ns()
         servers.begin()
         if self._is_real:
             self._recover_s = max(self._recover_s, servers.restart_s)
         self.run.log("history", clock_ns=self.started_ns)  # relates the times of the nodes' logs to the history
         interpreter = self._create_interpreter(recorder, cluster, fault_nemesis, streams)
+        parts = _RunParts(
+            cluster=cluster,
+            faults=faults,
+            leaders=leaders,
+            nemesis=fault_nemesis,
+            recorder=recorder,
+            interpreter=interpreter,
+        )
         try:
             if self.scenario is not None:
-                await self._play(self._create_player(self.scenario, recorder, cluster, streams), interpreter, stop)
-                await self._finish(cluster, interpreter, recorder)
+                await self._play_scenario(self.scenario, parts, streams, stop)
+                await self._recover_and_read(parts)
             else:
-                if self.plan.upgrade_options:
-                    self._upgrade = RollingUpgrade(
-                        self.plan,
-                        self.system,
-                        cluster,
-                        fault_nemesis,
-                        leaders.situation,
-                        recorder.record,
-                        shifts_clocks="clocks" in self.environment.needs and not missed,
-                    )
-                    await self._upgrade.begin()
-                triggers = self._watch_triggers(faults, leader, leaders, cluster, recorder, interpreter)
-                async with self._follow_leader(leaders, faults, recorder, interpreter):
-                    await self._follow_workload(interpreter, faults, fault_nemesis, triggers, stop)
-                final_index = await self._finish(cluster, interpreter, recorder)
+                await self._begin_upgrade(parts, skips_clocks=bool(why_no_clocks))
+                async with self._follow_leader(parts):
+                    await self._run_workload(parts, first_leader, stop)
+                final_index = await self._recover_and_read(parts)
                 self.exact = exact_plan(self.plan, faults, recorder.events, final_index)
-            open_client = partial(self._open_client, cluster, Streams(self.plan.seed), process=0, hops=False)
-            await servers.record_final_states(
-                recorder, partial(ask_node, open_client, timeout_s=self.plan.op_timeout_s)
-            )
+            ask = partial(ask_node, self._create_probe_opener(cluster), timeout_s=self.plan.op_timeout_s)
+            await servers.record_final_states(recorder, ask)
         finally:
             try:
                 servers.write(self.run)
-                self._close_history(recorder)  # before any wait, which a signal could end
+                self._close_history(recorder)  # before any wait, which a signal could cancel
             finally:
                 await interpreter.close()
             self.problems.extend(interpreter.problems)
             for problem in interpreter.problems:
                 self.run.log("problem", text=problem)
 
-    def _close_history(self, recorder: Recorder) -> None:
-        if self.abandoned:
-            recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value="the run was told to end at once"))
-        recorder.close()
+    def _enter_phase(self, phase: str) -> None:
+        if self._is_cancelled and phase not in LAST_PHASES:
+            raise asyncio.CancelledError  # some libraries swallow the first cancellation
+        self.run.log("phase", name=phase)
+        for observer in self.observers:
+            observer.on_phase(phase)
 
-    async def _check_clocks(self, cluster: Cluster) -> str:
-        """If clock faults would miss the servers, take them out of the plan, and return why; else return "".
+    # ── set up ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _wait_until_ready(self, cluster: Cluster) -> None:
+        """Wait until the system serves clients, and store what it says about its version."""
+        async with _deadline("set up", self.patience.start_s + READY_GRACE_S):
+            await self.system.wait_ready(cluster, self.settings, self.patience.start_s)
+            identity = await self.system.identity(cluster)
+            if identity:
+                self.run.write("product.json", _format_json(identity))
+
+    async def _skip_unreachable_clocks(self, cluster: Cluster) -> str:
+        """If clock faults would not affect the servers, remove them from the plan and return why. Else return "".
 
         Raises:
-            UnreachableClockError: They were asked for.
+            UnreachableClockError: The user asked for clock faults, or the plan cannot do without them.
         """
         if "clocks" not in self.environment.needs or not isinstance(cluster.clocks, MayMissPrograms):
             return ""
@@ -293,169 +321,303 @@ class Controller:
         self.run.write("plan.json", plan.to_json())
         return reason
 
-    def _write_blind_spots(self, missed_clocks: str) -> None:
+    def _write_blind_spots(self, why_no_clocks: str) -> None:
         """Record which classes of bugs this environment and this client cannot show."""
-        sentences = describe_blind_spots(self.environment, self.plan.options) if self._is_real else []
-        if missed_clocks:
-            sentences.append(describe_blind_spot("clock", missed_clocks))
-        if left_out := self._find_left_out():
-            sentences.append(_describe_left_out(self.plan, left_out))
+        sentences = []
+        if self._is_real:
+            sentences += describe_blind_spots(self.environment, self.plan.options)
+        if why_no_clocks:
+            sentences.append(describe_blind_spot("clock", why_no_clocks))
+        unsupported = self._find_unsupported_operations()
+        if unsupported:
+            sentences.append(_describe_unsupported(self.plan, unsupported))
         if sentences:
             self.run.write(BLIND_SPOTS_FILE, "\n".join(sentences).encode())
 
-    def _follow_leader(
-        self, leaders: Leaders, faults: Sequence[PlannedFault], recorder: Recorder, interpreter: Interpreter
-    ) -> AbstractAsyncContextManager[None]:
-        """While inside, record each new leader: if episodes wait for one, or if faults aim at one that nobody names."""
-        has_episodes = any(fault.episode for fault in faults)
-        may_need_inference = self._is_real and any(map(needs_leader, faults))
-        if not has_episodes and not may_need_inference:
-            return nullcontext()
-        recorder.listeners.append(leaders.event)
-        return leaders.follow(lambda op: interpreter.announce(recorder.record(op)), is_optional=not has_episodes)
+    def _find_unsupported_operations(self) -> frozenset[str]:
+        """Return the workload's optional operations that the system or its client program lacks."""
+        supported = self.system.find_operations() or ()
+        return self.workload.optional_operations.difference(supported)
+
+    def _open_history(self, holders: Holders, stop: asyncio.Event) -> Recorder:
+        """Create the recorder, and subscribe everything that follows the history's events."""
+        recorder = Recorder(self.run.history_path, self.workload.header(self.plan), self.environment.now_ns)
+        self.recorder = recorder
+        recorder.listeners += [observer.on_event for observer in self.observers]
+        recorder.listeners.append(holders.event)
+        if isinstance(self.environment, Traced):
+            recorder.listeners.append(self.environment.note)
+        if self.find_violation is not None:
+            recorder.listeners.append(lambda op: self._stop_at_violation(op, stop))
+        return recorder
+
+    def _close_history(self, recorder: Recorder) -> None:
+        if self.abandoned:
+            recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value="the run was told to end at once"))
+        recorder.close()
+
+    # ── main phase and healing ───────────────────────────────────────────────────────────────────────────────────────
+
+    async def _run_workload(self, parts: _RunParts, first_leader: str | None, stop: asyncio.Event) -> None:
+        """Run the main phase with the workload's operations and the plan's faults. Then heal."""
+        plan = self.plan
+        interpreter = parts.interpreter
+        # Overtime can double the time limit (`schedule/overtime.py`).
+        deadline_s = 2 * plan.time_limit_s + (plan.op_timeout_s + MAIN_PHASE_SLACK_S)
+        upgrading = nullcontext() if self._upgrade is None else self._upgrade.rolling(interpreter.announce, stop)
+        async with (
+            self._main_phase(parts.recorder, deadline_s, stop),
+            self._watch_triggers(parts, first_leader) as triggers,
+            upgrading,
+        ):
+            generator = self._build_main_generator(parts.faults)
+            await interpreter.run(generator, stop=stop, impatient=self.workload.roles(plan).impatient)
+
+        self._enter_phase("heal")
+        async with _deadline("heal", DEADLINES_S["heal"]):
+            if triggers is not None:
+                overdue = parts.nemesis.overdue_ops(triggers.struck)
+                if overdue:
+                    await interpreter.run(phases(*overdue))
+            await interpreter.run(phases(*parts.nemesis.lifting_ops()))
+            await parts.nemesis.heal()
+
+    async def _play_scenario(self, scenario: Scenario, parts: _RunParts, streams: Streams, stop: asyncio.Event) -> None:
+        """Run the main phase with the steps of a scenario. Then heal."""
+        player = Player(
+            scenario=scenario,
+            system=self.system,
+            cluster=parts.cluster,
+            recorder=parts.recorder,
+            open_client=partial(self._open_client, parts.cluster, streams, hops=True),
+            answers=AnswerCheck(self.workload.header(self.plan)),
+            playback=self.playback,
+        )
+        async with self._main_phase(parts.recorder, player.longest_s(), stop):
+            await player.play(stop)
+        parts.interpreter.skip_processes(player.processes)
+
+        self._enter_phase("heal")
+        async with _deadline("heal", DEADLINES_S["heal"]):
+            await player.heal()
 
     @asynccontextmanager
-    async def _watch_triggers(
-        self,
-        faults: Sequence[PlannedFault],
-        leader: str | None,
-        leaders: Leaders,
-        cluster: Cluster,
-        recorder: Recorder,
-        interpreter: Interpreter,
-    ) -> AsyncIterator[TriggerWatch | None]:
-        """While inside, count file calls and the events that faults wait for; None if nothing is counted."""
-        if all(fault.after is None for fault in faults) and not self.plan.watch_files:
+    async def _main_phase(self, recorder: Recorder, deadline_s: float, stop: asyncio.Event) -> AsyncIterator[None]:
+        """Run the block as the main phase. If it is stopped early, record why."""
+        self._enter_phase("main")
+        try:
+            async with _deadline("main", deadline_s):
+                yield
+        finally:
+            self.find_violation = None
+            if stop.is_set() and not self.abandoned:
+                recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value=self._describe_stop()))
+
+    def _describe_stop(self) -> str:
+        """Say why the main phase ended early. Without the prefix `STOPPED`, it counts as the user's interruption."""
+        if self.violation:
+            return f"{STOPPED}{self.violation}"
+        if self._upgrade is not None and self.interrupt_count == 0:
+            return f"{STOPPED}the upgrade failed."
+        return "the main phase ended early"
+
+    def _stop_at_violation(self, op: Op, stop: asyncio.Event) -> None:
+        """End the main phase if this event shows a violation. If the check fails, switch it off and go on."""
+        if self.find_violation is None or stop.is_set():
+            return
+        try:
+            self.violation = self.find_violation(op) or ""
+        except Exception as error:
+            self.find_violation = None
+            problem = f"The watch for violations failed: {type(error).__name__}: {error}"
+            self.problems.append(problem)
+            self.run.log("problem", text=problem)
+        if self.violation:
+            stop.set()
+
+    async def _begin_upgrade(self, parts: _RunParts, *, skips_clocks: bool) -> None:
+        """Prepare the rolling upgrade, if the plan has one."""
+        if not self.plan.upgrade_options:
+            return
+        self._upgrade = RollingUpgrade(
+            self.plan,
+            self.system,
+            parts.cluster,
+            parts.nemesis,
+            parts.leaders.situation,
+            parts.recorder.record,
+            shifts_clocks="clocks" in self.environment.needs and not skips_clocks,
+        )
+        await self._upgrade.begin()
+
+    def _follow_leader(self, parts: _RunParts) -> AbstractAsyncContextManager[None]:
+        """Return a context in which each new leader is recorded, if the faults depend on that.
+
+        Episodes wait for elections. Other faults need it only if they aim at a leader that the system does not name.
+        """
+        has_episodes = _has_episodes(parts.faults)
+        may_need_inference = self._is_real and any(needs_leader(fault) for fault in parts.faults)
+        if not has_episodes and not may_need_inference:
+            return nullcontext()
+
+        def record_leader(event: Op) -> None:
+            parts.interpreter.announce(parts.recorder.record(event))
+
+        parts.recorder.listeners.append(parts.leaders.event)
+        return parts.leaders.follow(record_leader, is_optional=not has_episodes)
+
+    @asynccontextmanager
+    async def _watch_triggers(self, parts: _RunParts, first_leader: str | None) -> AsyncIterator[TriggerWatch | None]:
+        """Count file calls and the events that faults wait for. Yields None if the plan needs neither."""
+        if not _has_triggers(parts.faults) and not self.plan.watch_files:
             yield None
             return
-        watch = TriggerWatch(faults, self.system.events, interpreter.announce, recorder.elapsed_ns, leader)
-        recorder.listeners.append(watch.client_event)
-        watch.begin(cluster)
+        cluster = parts.cluster
+        recorder = parts.recorder
+        announce = parts.interpreter.announce
+        triggers = TriggerWatch(parts.faults, self.system.events, announce, recorder.elapsed_ns, first_leader)
+        recorder.listeners.append(triggers.client_event)
+        triggers.begin(cluster)
 
-        async def poll() -> None:
+        async def poll_leader() -> None:
             while True:
-                watch.polled(await self.system.leader(cluster))
+                triggers.note_leader(await self.system.leader(cluster))
                 await asyncio.sleep(POLL_S)
 
-        polling = asyncio.create_task(poll()) if watch.wants_polling() else None
+        def find_leader() -> str | None:
+            return parts.leaders.leader or triggers.leader
+
+        polling = None
+        if triggers.wants_polling():
+            polling = asyncio.create_task(poll_leader())
         try:
             async with AsyncExitStack() as stack:
                 if self.plan.traces_files:
                     await stack.enter_async_context(counting_file_calls(cluster, self.file_operations))
                 if cluster.files is not None:
-                    announce = interpreter.announce
-                    points = CrashPoints(
-                        faults, cluster.files, announce, recorder.elapsed_ns, lambda: leaders.leader or watch.leader
-                    )
-                    recorder.listeners.append(points.on_event)
-                    await stack.enter_async_context(points.armed(cluster.nodes))
-                yield watch
+                    crash_points = CrashPoints(parts.faults, cluster.files, announce, recorder.elapsed_ns, find_leader)
+                    recorder.listeners.append(crash_points.on_event)
+                    await stack.enter_async_context(crash_points.armed(cluster.nodes))
+                yield triggers
             if self.plan.traces_files:
-                with suppress(StoreError):  # a full disk must not cost the final reads
-                    self.run.write("files.json", msgspec.json.format(msgspec.json.encode(self.file_operations)) + b"\n")
+                with suppress(StoreError):  # a full disk must not prevent the final reads
+                    self.run.write("files.json", _format_json(self.file_operations))
         finally:
-            watch.end()
+            triggers.end()
             if polling is not None:
                 polling.cancel()
 
-    async def _follow_workload(
-        self,
-        interpreter: Interpreter,
-        faults: Sequence[PlannedFault],
-        fault_nemesis: FaultNemesis,
-        triggers: AbstractAsyncContextManager[TriggerWatch | None],
-        stop: asyncio.Event,
-    ) -> None:
-        """Run the main phase with the workload's operations and the plan's faults. Then heal."""
+    # ── the generators of the main phase ─────────────────────────────────────────────────────────────────────────────
+
+    def _build_main_generator(self, faults: Sequence[PlannedFault]) -> Generator:
+        """Combine client operations and faults, which run side by side until the time limit."""
         plan = self.plan
-        slack_s = plan.op_timeout_s + 120.0
-        upgrade = nullcontext() if self._upgrade is None else self._upgrade.rolling(interpreter.announce, stop)
-        async with self._main(2 * plan.time_limit_s + slack_s, stop), triggers as watch, upgrade:
-            steering = find_steering(self.observers)
-            main = _main_phase(plan, self._work(faults), faults, self._script(faults), steering, is_real=self._is_real)
-            await interpreter.run(main, stop=stop, impatient=self.workload.roles(plan).impatient)
-        self._enter("heal")
-        async with _deadline("heal", DEADLINES_S["heal"]):
-            if watch is not None and (overdue := fault_nemesis.overdue_ops(watch.struck)):
-                await interpreter.run(phases(*overdue))
-            await interpreter.run(phases(*fault_nemesis.lifting_ops()))
-            await fault_nemesis.heal()
+        client_generator = self._build_client_generator(faults)
+        fault_generator = self._build_fault_generator(faults)
+        steering = find_steering(self.observers)
+        if steering is not None:
+            client_generator = PausableClients(client_generator, steering)
+            fault_generator = HurriedFaults(fault_generator, steering) if fault_generator else None
+        if _has_episodes(faults):
+            # Healing must begin at the same time whether operations are drawn or listed, or the run would not repeat.
+            fault_generator = either(fault_generator, sleep(plan.time_limit_s))
 
-    def _has_rushes(self, faults: Sequence[PlannedFault]) -> bool:
-        """Whether clients hurry at each fault. A simulation needs no luck: its triggers can aim at a message."""
-        return self._is_real and self.plan.operations is None and any(fault.episode for fault in faults)
+        drawn_kinds: frozenset[str] = frozenset()
+        if plan.faults is None:
+            drawn_kinds = frozenset(fault.kind for fault in faults if fault.is_timed)
+        return WithOvertime(
+            limited=time_limit(plan.time_limit_s, either(client_generator, fault_generator)),
+            missing=drawn_kinds,
+            awaits_injection=self._is_real,
+            awaits_upgrade=bool(plan.upgrade_options),
+        )
 
-    def _find_left_out(self) -> frozenset[str]:
-        """The workload's optional operations that the system lacks, or that its client program has not offered."""
-        return self.workload.optional_operations.difference(self.system.find_operations() or ())
-
-    def _work(self, faults: Sequence[PlannedFault]) -> Generator:
-        """The generator of the clients' operations."""
+    def _build_client_generator(self, faults: Sequence[PlannedFault]) -> Generator:
         plan = self.plan
         if plan.operations is not None:
             listed = clients(main_script(plan.operations, plan.concurrency))
-            # Drawn readers go on until the time limit. The final heal must not come earlier if they are listed.
-            return either(listed, sleep(plan.time_limit_s)) if self.workload.roles(plan).readers else listed
-        work = self.workload.without(self._find_left_out()).paced(plan)
-        return rush_at_faults(work) if self._has_rushes(faults) else work
+            if self.workload.roles(plan).readers:
+                # Drawn readers go on until the time limit. Healing must not begin earlier just because they are listed.
+                return either(listed, sleep(plan.time_limit_s))
+            return listed
+        drawn = self.workload.without(self._find_unsupported_operations()).paced(plan)
+        if self._clients_rush_at_faults(faults):
+            return rush_at_faults(drawn)
+        return drawn
 
-    def _script(self, faults: Sequence[PlannedFault]) -> Generator:
-        """The generator that starts and stops the faults."""
+    def _clients_rush_at_faults(self, faults: Sequence[PlannedFault]) -> bool:
+        """Whether clients send a burst at each fault. A simulation needs none: its triggers can aim at a message."""
+        return self._is_real and self.plan.operations is None and _has_episodes(faults)
+
+    def _build_fault_generator(self, faults: Sequence[PlannedFault]) -> Generator:
         if not faults:
             return None
         plan = self.plan
         # Only on real nodes does it take time to inject, prove and lift a fault.
         keeps_pauses = plan.faults is None and self._is_real
-        single = FaultScript.of(faults, plan.combine, elect_s=self.patience.elect_s, keeps_pauses=keeps_pauses)
-        if not any(fault.episode for fault in faults):
-            return nemesis(single)
-        episodes = EpisodeScript.of(faults, self.patience, plan.time_limit_s)  # it sees the clients' events, too
-        return episodes if all(fault.episode for fault in faults) else either(episodes, nemesis(single))
+        single_faults = FaultScript.of(faults, plan.combine, elect_s=self.patience.elect_s, keeps_pauses=keeps_pauses)
+        if not _has_episodes(faults):
+            return nemesis(single_faults)
+        # Episodes are not wrapped in `nemesis`, because they need to see the clients' events too.
+        episodes = EpisodeScript.of(faults, self.patience, plan.time_limit_s)
+        if all(fault.episode for fault in faults):
+            return episodes
+        return either(episodes, nemesis(single_faults))
 
-    async def _play(self, player: Player, interpreter: Interpreter, stop: asyncio.Event) -> None:
-        """Run the main phase with the steps of a scenario. Then heal."""
-        async with self._main(player.longest_s(), stop):
-            await player.play(stop)
-        interpreter.skip_processes(player.processes)
-        self._enter("heal")
-        async with _deadline("heal", DEADLINES_S["heal"]):
-            await player.heal()
+    # ── recovery, final reads and logs ───────────────────────────────────────────────────────────────────────────────
 
-    @asynccontextmanager
-    async def _main(self, deadline_s: float, stop: asyncio.Event) -> AsyncIterator[None]:
-        """The main phase. If it is stopped early, the history says why."""
-        assert self.recorder is not None
-        self._enter("main")
-        try:
-            async with _deadline("main", deadline_s):
-                yield
-        finally:
-            self.watch = None
-            if stop.is_set() and not self.abandoned:
-                self.recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value=self._describe_stop()))
-
-    def _describe_stop(self) -> str:
-        """Why the main phase ended early. Without the prefix `STOPPED`, it counts as the user's interruption."""
-        if self.violation:
-            return f"{STOPPED}{self.violation}"
-        if self._upgrade is not None and not self.interrupted:
-            return f"{STOPPED}the upgrade failed."
-        return "the main phase ended early"
-
-    async def _finish(self, cluster: Cluster, interpreter: Interpreter, recorder: Recorder) -> int:
+    async def _recover_and_read(self, parts: _RunParts) -> int:
         """Wait until the healed cluster is quiet, and do the final reads. Returns the index of their first event."""
-        plan = self.plan
-        await self._recover(cluster, recorder)
-        await self._wait_until_quiet(cluster, recorder)
+        await self._recover(parts.cluster, parts.recorder)
+        await self._wait_until_quiet(parts.cluster, parts.recorder)
         if self._upgrade is not None:
             await self._upgrade.confirm_last()
-        self._enter("final reads")
+        return await self._run_final_reads(parts.interpreter, parts.recorder)
+
+    async def _recover(self, cluster: Cluster, recorder: Recorder) -> None:
+        """Wait until the system is ready again. If it isn't ready in time, record that and go on.
+
+        Raises:
+            InfrastructureError: A node is gone or cannot be reached, so the system cannot recover.
+        """
+        self._enter_phase("recover")
+        try:
+            async with asyncio.timeout(self._recover_s + READY_GRACE_S):
+                await self.system.wait_ready(cluster, self.settings, self._recover_s)
+        except (InfrastructureError, OSError, TimeoutError) as error:
+            reason = str(error) or f"it did not say why within {self._recover_s:g} s"
+            reason = reason.rstrip(".") + "."
+            reason += await _describe_stopped_servers(cluster)
+            recorder.record(Op(process=NEMESIS, type="info", f=NOT_WELL, value=reason))
+
+    async def _wait_until_quiet(self, cluster: Cluster, recorder: Recorder) -> None:
+        """Give the nodes time to catch up. Virtual time costs nothing, so a simulation waits the whole period."""
+        self._enter_phase("quiet")
+        plan = self.plan
+        latest_write = self.workload.find_latest_write(recorder.events) if self._is_real else None
+        if latest_write is None or not plan.quiet_s:
+            await asyncio.sleep(plan.quiet_s)
+            return
+        await wait_until_caught_up(
+            cluster.nodes,
+            self._create_probe_opener(cluster),
+            latest_write,
+            quiet_s=plan.quiet_s,
+            timeout_s=plan.op_timeout_s,
+            recover_s=self._recover_s,
+        )
+
+    async def _run_final_reads(self, interpreter: Interpreter, recorder: Recorder) -> int:
+        """Read back what the workload wrote. Returns the index of the first event of these reads."""
+        self._enter_phase("final reads")
+        plan = self.plan
         recorder.record(Op(process=NEMESIS, type="info", f=FINAL_READS))
         final_index = len(recorder.events)
         if plan.operations is not None:
             reads = final_script(plan.operations, plan.concurrency)
         else:
             reads = self.workload.final_reads(plan, recorder.events)
+
         time_is_up = asyncio.Event()
         timer = asyncio.get_running_loop().call_later(FINAL_READS_S, time_is_up.set)
         try:
@@ -467,84 +629,34 @@ class Controller:
             recorder.record(Op(process=NEMESIS, type="info", f=READS_CUT, value=reason))
         return final_index
 
-    async def _wait_until_quiet(self, cluster: Cluster, recorder: Recorder) -> None:
-        """Give the nodes time to catch up. Virtual time costs nothing, so a simulation waits the whole period."""
-        self._enter("quiet")
-        plan = self.plan
-        latest = None if isinstance(self.environment, Traced) else self.workload.find_latest_write(recorder.events)
-        if latest is None or not plan.quiet_s:
-            await asyncio.sleep(plan.quiet_s)
-            return
-        open_client = partial(self._open_client, cluster, Streams(plan.seed), process=0, hops=False)
-        await wait_until_caught_up(cluster.nodes, open_client, latest, plan.quiet_s, plan.op_timeout_s, self._recover_s)
-
-    async def _recover(self, cluster: Cluster, recorder: Recorder) -> None:
-        """Wait until the system is ready again. If it isn't in time, record that and go on.
-
-        Raises:
-            InfrastructureError: A node is gone or cannot be reached, so the system cannot recover.
-        """
-        self._enter("recover")
-        patience_s = self._recover_s
+    async def _collect_logs(self, cluster: Cluster) -> None:
+        self._enter_phase("collect logs")
+        folder = self.run.path / "nodes"
+        deadline_s = ABANDONED_LOGS_S if self.abandoned else DEADLINES_S["collect logs"]
         try:
-            async with asyncio.timeout(patience_s + 5.0):
-                await self.system.wait_ready(cluster, self.settings, patience_s)
-        except (InfrastructureError, OSError, TimeoutError) as error:
-            why = str(error) or f"it did not say why within {patience_s:g} s"
-            why = why.rstrip(".") + "."
-            why += await _describe_stopped_servers(cluster)
-            recorder.record(Op(process=NEMESIS, type="info", f=NOT_WELL, value=why))
+            async with asyncio.timeout(deadline_s):
+                await cluster.collect_logs(folder)
+                if self.system.kept_folders and cluster.members is not None:
+                    await copy_folders(cluster.members.nodes, self.system.kept_folders, folder)
+        except (InfrastructureError, OSError, TimeoutError) as error:  # must not hide an error of the run itself
+            self.run.log("logs-missing", reason=str(error) or type(error).__name__)
 
-    def _look_for_violation(self, op: Op, stop: asyncio.Event) -> None:
-        """End the main phase at a violation. A watch that fails is switched off, and the run goes on."""
-        if self.watch is None or stop.is_set():
-            return
-        try:
-            self.violation = self.watch(op) or ""
-        except Exception as error:
-            self.watch = None
-            self.problems.append(f"The watch for violations failed: {type(error).__name__}: {error}")
-            self.run.log("problem", text=self.problems[-1])
-        if self.violation:
-            stop.set()
-
-    def _open_client(
-        self, cluster: Cluster, streams: Streams, home: str, process: int, *, hops: bool, timeout_s: float | None = None
-    ) -> Client:
-        """`hops`: whether operations name nodes in order to test replicas, and not only in the final reads."""
-        options = self.settings | {"deadline_s": timeout_s or self.plan.op_timeout_s, "hops": hops}
-        seed = streams.stream(f"client/{process}").getrandbits(32)
-        client = self.system.client(cluster, home, options, seed)
-        if cluster.key_prefix:
-            return FreshKeys(client, cluster.key_prefix)
-        if self.system.may_hold_old_data and not self.workload.operations & UNSUPPORTED:
-            return FreshKeys(client, f"{self.run.run_id}-")
-        return client
-
-    def _create_player(self, scenario: Scenario, recorder: Recorder, cluster: Cluster, streams: Streams) -> Player:
-        return Player(
-            scenario=scenario,
-            system=self.system,
-            cluster=cluster,
-            recorder=recorder,
-            open_client=partial(self._open_client, cluster, streams, hops=True),
-            answers=AnswerCheck(self.workload.header(self.plan)),
-            playback=self.playback,
-        )
+    # ── clients ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _create_interpreter(
         self, recorder: Recorder, cluster: Cluster, fault_nemesis: FaultNemesis, streams: Streams
     ) -> Interpreter:
-        # Opening a client program anew at another node would end a session that a checker takes to go on.
-        has_programs = bool(self.plan.options.get(CLIENT.name))
-        hops = self.workload.hops or (has_programs and self.judges_sessions)
+        # If a checker treats a process as one session, the process must keep its client program when it changes nodes.
+        has_client_program = bool(self.plan.options.get(CLIENT.name))
+        hops = self.workload.hops or (has_client_program and self.judges_sessions)
 
         def open_client(worker: int, process: int) -> Client:
             timeout_s = interpreter.timeouts.seconds(worker, process)
-            open_at = partial(self._open_client, cluster, streams, process=process, hops=hops, timeout_s=timeout_s)
+            open_at_node = partial(self._open_client, cluster, streams, process=process, hops=hops, timeout_s=timeout_s)
+            home = _find_home_node(cluster, worker)
             if hops or self.system.follows_node:  # a session that hops must stay with one client
-                return open_at(_home(cluster, worker))
-            return ClientsByNode(open_at, _home(cluster, worker))
+                return open_at_node(home)
+            return ClientsByNode(open_at_node, home)
 
         interpreter = Interpreter(
             recorder,
@@ -557,22 +669,34 @@ class Controller:
         )
         return interpreter
 
-    async def _collect_logs(self, cluster: Cluster) -> None:
-        self._enter("collect logs")
-        try:
-            async with asyncio.timeout(HASTY_LOGS_S if self.abandoned else DEADLINES_S["collect logs"]):
-                await cluster.collect_logs(self.run.path / "nodes")
-                if self.system.kept_folders and cluster.members is not None:
-                    await copy_folders(cluster.members.nodes, self.system.kept_folders, self.run.path / "nodes")
-        except (InfrastructureError, OSError, TimeoutError) as error:  # must not hide an error of the run itself
-            self.run.log("logs-missing", reason=str(error) or type(error).__name__)
+    def _create_probe_opener(self, cluster: Cluster) -> Callable[[str], Client]:
+        """Return a function that opens a client at a node, for reads that are not part of the history.
 
-    def _enter(self, phase: str) -> None:
-        if self._is_cancelled and phase not in LAST_PHASES:
-            raise asyncio.CancelledError  # the first one was swallowed, as some libraries do
-        self.run.log("phase", name=phase)
-        for observer in self.observers:
-            observer.on_phase(phase)
+        These clients get random streams of their own, so they don't change what the recorded clients draw.
+        """
+        return partial(self._open_client, cluster, Streams(self.plan.seed), process=0, hops=False)
+
+    def _open_client(
+        self, cluster: Cluster, streams: Streams, home: str, process: int, *, hops: bool, timeout_s: float | None = None
+    ) -> Client:
+        """Open the client of a process.
+
+        Args:
+            home: The node that it connects to first.
+            hops: Whether operations name nodes throughout the run, to test replicas, and not only in the final reads.
+            timeout_s: None for the plan's timeout.
+        """
+        options = self.settings | {"deadline_s": timeout_s or self.plan.op_timeout_s, "hops": hops}
+        seed = streams.stream(f"client/{process}").getrandbits(32)
+        client = self.system.client(cluster, home, options, seed)
+        if cluster.key_prefix:
+            return FreshKeys(client, cluster.key_prefix)
+        can_prefix_keys = not self.workload.operations & UNSUPPORTED
+        if self.system.may_hold_old_data and can_prefix_keys:
+            return FreshKeys(client, f"{self.run.run_id}-")
+        return client
+
+    # ── signals ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     @contextmanager
     def _handle_interrupts(
@@ -580,107 +704,104 @@ class Controller:
     ) -> Iterator[None]:
         """The first Ctrl-C ends the main phase. The second one, or SIGTERM, cancels the run, but not its teardown."""
 
-        def cancel() -> None:
+        def cancel_run() -> None:
             self._is_cancelled = True
             stop.set()
             task.cancel()
 
-        def interrupt(number: int, _frame: object) -> None:
-            self.interrupted += 1
-            if number == signal.SIGINT and self.interrupted == 1:
+        def handle_signal(number: int, _frame: object) -> None:
+            self.interrupt_count += 1
+            if number == signal.SIGINT and self.interrupt_count == 1:
                 loop.call_soon_threadsafe(stop.set)
             elif not self.abandoned:
                 self.abandoned = True
-                loop.call_soon_threadsafe(cancel)
+                loop.call_soon_threadsafe(cancel_run)
 
-        previous = {number: signal.signal(number, interrupt) for number in (signal.SIGINT, signal.SIGTERM)}
+        previous_handlers = {}
+        for number in (signal.SIGINT, signal.SIGTERM):
+            previous_handlers[number] = signal.signal(number, handle_signal)
         try:
             yield
         finally:
-            for number, handler in previous.items():
+            for number, handler in previous_handlers.items():
                 signal.signal(number, handler)
 
 
-def _home(cluster: Cluster, worker: int) -> str:
-    """The node that a worker's clients connect to first."""
+def _has_episodes(faults: Sequence[PlannedFault]) -> bool:
+    return any(fault.episode for fault in faults)
+
+
+def _has_triggers(faults: Sequence[PlannedFault]) -> bool:
+    return any(fault.after is not None for fault in faults)
+
+
+def _find_home_node(cluster: Cluster, worker: int) -> str:
+    """Return the node that a worker's clients connect to first."""
     return cluster.nodes[worker % len(cluster.nodes)]
 
 
-def _main_phase(
-    plan: Plan,
-    work: Generator,
-    faults: Sequence[PlannedFault],
-    script: Generator,
-    steering: Steering | None,
-    *,
-    is_real: bool,
-) -> Generator:
-    """Build the generator of the main phase: client operations and faults side by side, until the time limit."""
-    if steering is not None:
-        work = PausableClients(work, steering)
-        script = HurriedFaults(script, steering) if script else None
-    drawn = frozenset(fault.kind for fault in faults if fault.is_timed and plan.faults is None)
-    if any(fault.episode for fault in faults):
-        # The final heal must come at the same time whether operations are drawn or listed, or the run would not repeat.
-        script = either(script, sleep(plan.time_limit_s))
-    limited = time_limit(plan.time_limit_s, either(work, script))
-    return WithOvertime(limited, drawn, awaits_injection=is_real, awaits_upgrade=bool(plan.upgrade_options))
+def _format_json(value: object) -> bytes:
+    return msgspec.json.format(msgspec.json.encode(value), indent=2) + b"\n"
 
 
 async def _describe_stopped_servers(cluster: Cluster) -> str:
-    """Which servers don't run although every fault was lifted, as " Servers: n2 stopped."; "" if all run.
+    """Say which servers don't run although every fault was lifted, as " Servers: n2 stopped."; "" if all run.
 
     Raises:
         InfrastructureError: Some nodes don't answer, so the system is not to blame.
     """
     if cluster.processes is None:
         return ""
-    async with _deadline("recover", STATES_S):
-        states = await asyncio.gather(
-            *(cluster.processes.state(node) for node in cluster.nodes), return_exceptions=True
-        )
+    async with _deadline("recover", SERVER_STATES_S):
+        queries = [cluster.processes.state(node) for node in cluster.nodes]
+        states = await asyncio.gather(*queries, return_exceptions=True)
     errors = [str(state) for state in states if isinstance(state, BaseException)]
     if errors:
         raise InfrastructureError(" ".join(errors))
     stopped = [f"{node} {state}" for node, state in zip(cluster.nodes, states, strict=True) if state != "running"]
-    return f" Servers: {', '.join(stopped)}." if stopped else ""
+    if not stopped:
+        return ""
+    return f" Servers: {', '.join(stopped)}."
 
 
 @contextmanager
 def _reporting_full_disk(cluster: Cluster) -> Iterator[None]:
-    """Fail if the host's disk has filled up. That also explains any other error."""
+    """Raise InfrastructureError if the host's disk filled up during the block. That replaces any other error."""
     try:
         yield
     except Exception:
         if not cluster.find_full_disk():
             raise
-    if full_disk := cluster.find_full_disk():
+    full_disk = cluster.find_full_disk()
+    if full_disk:
         raise InfrastructureError(full_disk)
 
 
 @asynccontextmanager
 async def _deadline(phase: str, seconds: float) -> AsyncIterator[None]:
+    """Cancel the block after `seconds`, and raise a SetupError that names the phase."""
     try:
         async with asyncio.timeout(seconds):
             yield
     except TimeoutError as error:
-        what = "cluster was not ready" if phase == "set up" else f"phase {phase!r} was not over"
-        raise SetupError(f"The {what} after {seconds:g} s.") from error
+        if phase == "set up":
+            raise SetupError(f"The cluster was not ready after {seconds:g} s.") from error
+        raise SetupError(f"The phase {phase!r} was not over after {seconds:g} s.") from error
 
 
 @asynccontextmanager
-async def _enter_with_deadlines(context: Any, enter_s: float, leave_s: float) -> AsyncIterator[Cluster]:
-    """Enter and leave a cluster, each with its own deadline."""
-    async with _deadline("provision", enter_s):
-        cluster = await context.__aenter__()
+async def _provision_with_deadlines(cluster_context: AbstractAsyncContextManager[Cluster]) -> AsyncIterator[Cluster]:
+    """Like `async with cluster_context`, but entering and leaving each have their own deadline."""
+    async with _deadline("provision", DEADLINES_S["provision"]):
+        cluster = await cluster_context.__aenter__()
     try:
         yield cluster
     finally:
-        async with _deadline("tear down", leave_s):
-            await context.__aexit__(*sys.exc_info())
+        async with _deadline("tear down", DEADLINES_S["tear down"]):
+            await cluster_context.__aexit__(*sys.exc_info())
 
 
-def _describe_left_out(plan: Plan, operations: frozenset[str]) -> str:
+def _describe_unsupported(plan: Plan, operations: frozenset[str]) -> str:
     """Say which operations were not sent, and why."""
     names = " or ".join(sorted(operations))
     if plan.options.get(CLIENT.name):

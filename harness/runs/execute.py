@@ -7,7 +7,7 @@
 
 `execute` prints nothing and writes no reports: observers show a run, and `keep.py` stores it.
 
-Limits: only in the main thread of a process, since it handles Ctrl-C.
+Limits: `execute` must run in the main thread of a process, because it handles Ctrl-C.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -30,6 +30,7 @@ from splitbrain.harness.environments.simulation.environment import SimEnvironmen
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs import cost
 from splitbrain.harness.runs.client_logs import logged_to
@@ -44,9 +45,11 @@ from splitbrain.harness.runs.scenario.language import FILE, ScenarioError
 
 Detail = Literal["nothing", "messages", "everything"]
 """What a simulation records besides the history: messages for the report's page, or everything for a trace."""
+_SIMULATION_RECORDS: Final[dict[str, Any]] = {"nothing": False, "messages": MESSAGES, "everything": True}
+"""The value of `SimEnvironment.record` for each level of detail."""
 
 INTERRUPTED_BUDGET_S: Final = 2.0
-"""Budget of the checkers after Ctrl-C: what was recorded may show a violation."""
+"""Budget of the checkers after Ctrl-C. It is not zero, because the recorded history may show a violation."""
 
 
 def execute(
@@ -60,9 +63,7 @@ def execute(
     """Run a test, and judge it. If the run itself fails, the result says so.
 
     Args:
-        test: What to run.
-        folder: Gets the history and the logs: from `scratch_folder`, or from `keep.begin_run`.
-        observers: Follow the run.
+        folder: Receives the history and the logs. It comes from `scratch_folder` or `keep.begin_run`.
         record: For a simulated run: what `FinishedRun.recording` lists.
         processor_limit_s: For a simulated run: the processor seconds after which it fails (`processor_limit.py`).
 
@@ -76,7 +77,7 @@ def execute(
         run.write(FILE, test.scenario.text.encode())
     environment = test.build_environment()
     if isinstance(environment, SimEnvironment):
-        environment.record = MESSAGES if record == "messages" else record == "everything"
+        environment.record = _SIMULATION_RECORDS[record]
     else:
         processor_limit_s = None  # stopping the loop would leave a real cluster behind
     for observer in observers:
@@ -89,15 +90,15 @@ def execute(
         system=test.system,
         workload=test.workload,
         observers=observers,
-        watch=_build_watch(test),
+        find_violation=_build_violation_finder(test),
         scenario=test.scenario,
         judges_sessions=judges_sessions(test),
         may_skip_clocks=test.may_skip_clocks,
     )
     with _hiding_passwords(test, run):
-        failure = _drive(controller, processor_limit_s)
-    test = replace(test, plan=controller.plan)
-    interrupted = controller.interrupted > 0
+        failure = _run_controller(controller, processor_limit_s)
+    test = replace(test, plan=controller.plan)  # the controller may have removed clock faults
+    interrupted = controller.interrupt_count > 0
     if interrupted and not run.history_path.exists():
         raise KeyboardInterrupt
 
@@ -133,21 +134,21 @@ def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record
 
 def judge_remains(test: Test, run: Run, reason: str, observers: Sequence[Observer] = ()) -> FinishedRun:
     """Judge the history of a run whose process died for this reason. A violation stands; otherwise the run failed."""
-    with _hiding_passwords(test, run):  # the process has not cleaned its logs
+    with _hiding_passwords(test, run):  # the dead process did not get to clean its logs
         failure = Failure("infrastructure", passwords.hide(reason))
     return _judge(test, run, failure, observers)
 
 
 def scratch_folder(*, in_memory: bool = True) -> AbstractContextManager[Path]:
-    """A folder for one run, which is removed afterwards. In memory, if that is possible and TMPDIR names no other."""
-    shared = Path("/dev/shm")  # noqa: S108 - only for new folders with random names
-    if in_memory and os.access(shared, os.W_OK) and not os.environ.get("TMPDIR"):
-        return temporary_folder(shared)
+    """Return a context with a temporary folder for one run. It is in memory if possible, unless TMPDIR is set."""
+    shared_memory = Path("/dev/shm")  # noqa: S108 - only for new folders with random names
+    if in_memory and os.access(shared_memory, os.W_OK) and not os.environ.get("TMPDIR"):
+        return temporary_folder(shared_memory)
     return temporary_folder()
 
 
-def _build_watch(test: Test) -> Callable[[Op], str | None] | None:
-    """The function that looks for a violation in every event, if the plan stops at the first one."""
+def _build_violation_finder(test: Test) -> Callable[[Op], str | None] | None:
+    """Return a function that looks for a violation in every event; None unless the plan stops at the first one."""
     if not test.plan.stop_on_violation:
         return None
     from splitbrain.checkers.streaming import StreamMonitor
@@ -163,21 +164,30 @@ def _build_watch(test: Test) -> Callable[[Op], str | None] | None:
 
 @contextmanager
 def _hiding_passwords(test: Test, run: Run) -> Iterator[None]:
-    """Keep passwords out of errors, and remove them from the logs before anything quotes these."""
-    plan = test.plan
-    # A password such as "postgres" may also be the name of a user or a program. It is then no secret.
-    public = " ".join(map(str, [plan.system, *plan.masked().options.values()]))
-    found = [password for each in plan.find_passwords().values() for password in each]
-    hidden = []
-    for password in found:
-        if len(password) < passwords.SHORTEST or passwords.is_distinctive(password) or password not in public:
-            hidden.append(password)
+    """Keep passwords out of errors during the block, and remove them from the logs before any report quotes those."""
+    hidden = _find_secret_passwords(test.plan)
     with passwords.hiding(hidden):
         try:
             yield
         finally:
             if hidden or not test.environment.is_simulated:  # every real cluster gets a password from us
                 _clean_logs(run, has_users_passwords=bool(hidden))
+
+
+def _find_secret_passwords(plan: Plan) -> list[str]:
+    """Return the plan's passwords, except those that are an ordinary word which the plan also shows openly.
+
+    A password such as "postgres" may also be the name of a user or a program. It is then no secret.
+    """
+    public_values = [plan.system, *plan.masked().options.values()]
+    public_text = " ".join(str(value) for value in public_values)
+    secrets = []
+    for option_passwords in plan.find_passwords().values():
+        for password in option_passwords:
+            is_ordinary_word = len(password) >= passwords.SHORTEST and not passwords.is_distinctive(password)
+            if not is_ordinary_word or password not in public_text:
+                secrets.append(password)
+    return secrets
 
 
 def _clean_logs(run: Run, *, has_users_passwords: bool) -> None:
@@ -194,7 +204,7 @@ def _clean_logs(run: Run, *, has_users_passwords: bool) -> None:
                 run.write(name, cleaned.encode(errors="surrogateescape"))
 
 
-def _drive(controller: Controller, processor_limit_s: float | None) -> Failure | None:
+def _run_controller(controller: Controller, processor_limit_s: float | None) -> Failure | None:
     """Run the controller. Return a failure instead of raising it, so that the recorded history is still judged."""
 
     def warn(text: str) -> None:
@@ -216,25 +226,34 @@ def _drive(controller: Controller, processor_limit_s: float | None) -> Failure |
     if limit.is_over:
         reason = f"The run exceeded its limit of {processor_limit_s:g} processor seconds."
         failure = Failure("harness", reason, exceeded_processor_limit=True)
-    elif isinstance(error, SplitbrainError):
-        failure = Failure("infrastructure", str(error))
-    elif mistake_in_file := system_files.describe_failure(error):
-        failure = Failure("infrastructure", mistake_in_file)
     else:
-        failure = Failure("harness", f"The harness itself failed: {type(error).__name__}: {error}")
+        failure = _classify_error(error)
     # If the clean-up failed too, a note of the error says what was left behind.
     notes = getattr(error, "__notes__", [])
-    failure = failure._replace(reason=passwords.hide(" ".join([failure.reason, *notes])))
+    reason = " ".join([failure.reason, *notes])
+    failure = failure._replace(reason=passwords.hide(reason))
     controller.run.log("failed", reason=failure.reason)
-    with discard_quietly():  # its frames hold what was running
+
+    # The error's frames keep the aborted tasks alive. Free them now, while their warnings are suppressed.
+    with discard_quietly():
         error.__traceback__ = None
         error.__context__ = None
         error.__cause__ = None
     return failure
 
 
+def _classify_error(error: BaseException) -> Failure:
+    """Decide whether an error is the fault of the infrastructure, which includes a user's system file, or ours."""
+    if isinstance(error, SplitbrainError):
+        return Failure("infrastructure", str(error))
+    mistake_in_file = system_files.describe_failure(error)
+    if mistake_in_file:
+        return Failure("infrastructure", mistake_in_file)
+    return Failure("harness", f"The harness itself failed: {type(error).__name__}: {error}")
+
+
 def _judge(test: Test, run: Run, failure: Failure | None, observers: Sequence[Observer]) -> FinishedRun:
-    """Judge what was recorded. Ctrl-C ends that early."""
+    """Judge the recorded history. After Ctrl-C, start again with a short budget."""
 
     def begin_checker(name: str) -> None:
         run.log("checker", name=name)
@@ -247,9 +266,11 @@ def _judge(test: Test, run: Run, failure: Failure | None, observers: Sequence[Ob
 
     for observer in observers:
         observer.on_phase("judge")
+    # If the process was told to exit, leave most of the remaining time for storing the run.
     seconds = min(test.plan.check_budget_s, shutdown.left_s() / 3)
+    budget = Budget(seconds, listener=show_progress, on_checker=begin_checker)
     try:
-        return _judge_within(test, run, failure, Budget(seconds, listener=show_progress, on_checker=begin_checker))
+        return _judge_within(test, run, failure, budget)
     except KeyboardInterrupt:
         finished = _judge_within(test, run, failure, Budget(INTERRUPTED_BUDGET_S))
         return replace(finished, result=msgspec.structs.replace(finished.result, interrupted=True))
@@ -270,7 +291,7 @@ def _judge_within(test: Test, run: Run, failure: Failure | None, budget: Budget)
 
 
 def _add_simulation(finished: FinishedRun, environment: SimEnvironment) -> FinishedRun:
-    """Add what only a simulated run has."""
+    """Add the digests, logs and recordings that only a simulated run has."""
     logs = {}
     for path in sorted(finished.run.file("nodes").glob("*/server.log")):
         logs[path.parent.name] = path.read_text(encoding="utf-8").splitlines()

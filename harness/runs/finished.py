@@ -1,4 +1,4 @@
-"""What every run returns, whoever started it."""
+"""`FinishedRun`, the value that `execute` returns to commands, campaigns and Python tests."""
 
 from __future__ import annotations
 
@@ -65,19 +65,24 @@ class FinishedRun:
         return self.test.plan
 
     def anomalies(self) -> list[Anomaly]:
-        """All anomalies, those with the fewest operations first. An empty list does not mean that the run is valid."""
+        """Return all anomalies, those with the fewest operations first. A run without any need not be valid."""
+
+        def simplest_first(anomaly: Anomaly) -> tuple[int, int, str, str]:
+            return len(anomaly.ops), len(anomaly.sentence), anomaly.guarantee, anomaly.name
+
         anomalies: list[Anomaly] = []
         for verdict in flat(self.result.verdicts):
             if verdict.answer == "invalid":
                 anomalies += verdict.anomalies
-        return sorted(anomalies, key=lambda each: (len(each.ops), len(each.sentence), each.guarantee, each.name))
+        return sorted(anomalies, key=simplest_first)
 
     def malfunctions(self) -> list[Verdict]:
-        """What went wrong apart from the workload's guarantees: a crash, or an answer that does not fit its request."""
-        own = {checker.info.name for checker in self.test.checkers}
-        broken = [verdict for verdict in self.result.verdicts if verdict.answer == "invalid"]
-        misfits = [verdict for verdict in self.result.verdicts if verdict.counts.get("malformed_answers")]
-        return [verdict for verdict in broken if verdict.checker not in own] + misfits
+        """Return the verdicts about failures other than broken guarantees: crashes, and malformed answers."""
+        guarantee_checkers = {checker.info.name for checker in self.test.checkers}
+        invalid = [verdict for verdict in self.result.verdicts if verdict.answer == "invalid"]
+        crashes = [verdict for verdict in invalid if verdict.checker not in guarantee_checkers]
+        malformed = [verdict for verdict in self.result.verdicts if verdict.counts.get("malformed_answers")]
+        return crashes + malformed
 
     def assert_valid(self) -> None:
         """Raise AssertionError unless the run is valid: it tested something, and every guarantee held."""

@@ -1,4 +1,4 @@
-"""Judges what a run recorded, from the disk: `execute` and `splitbrain check` share this, so they agree."""
+"""Judges what a run recorded, from the disk. `execute` and `splitbrain check` both use this module, so they agree."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ REFUTED: Final = (
 
 
 class Failure(NamedTuple):
-    """How a run itself failed: usually "infrastructure" or "harness", and the reason."""
+    """Says that a run itself failed, and why. The outcome is usually "infrastructure" or "harness"."""
 
     outcome: Outcome
     reason: str
@@ -55,13 +55,17 @@ def judge(
     """Judge the history and the logs in a run directory, and write nothing.
 
     Args:
-        test: What was run.
-        folder: The directory.
-        budget: For reading, judging and re-checking; None for what the plan says.
+        folder: The run directory.
+        budget: The time for reading, judging and verifying; None for the plan's budget.
         failure: How the run itself failed, if it did. See `with_failure`.
         verify: How many certificates to verify. See `verify_certificates`.
+
+    Raises:
+        BudgetError: Reading the history used up the budget.
+        HistoryError: The history is malformed.
     """
-    return read_and_judge(test, folder, budget, failure=failure, verify=verify)[1]
+    _, result = read_and_judge(test, folder, budget, failure=failure, verify=verify)
+    return result
 
 
 def read_and_judge(
@@ -75,12 +79,14 @@ def read_and_judge(
     run = Run(folder)
     plan = test.plan
     if not run.history_path.exists():
-        return None, result_of_failure(test, failure or Failure("harness", "The run recorded no history."))
+        failure = failure or Failure("harness", "The run recorded no history.")
+        return None, result_of_failure(test, failure)
     budget = budget or Budget(plan.check_budget_s)
     history = read_within(budget, run.history_path, read_history, run.history_path)
     servers = read_servers(run, failure)
-    logs, unread = find_log_checkers(run, plan, test.system, history)
-    checkers = [*test.checkers, *logs]
+
+    log_checkers, unread_logs = find_log_checkers(run, plan, test.system, history)
+    checkers = [*test.checkers, *log_checkers]
     unchecked = find_unchecked(test)
     result = judge_run(
         history,
@@ -91,26 +97,29 @@ def read_and_judge(
         servers=servers,
         unchecked=unchecked,
         untested_promises=find_untested_promises(test),
-        unread_logs=unread,
+        unread_logs=unread_logs,
         scripted=test.scenario is not None,
     )
     result = verify_certificates(history, result, checkers, budget, verify)
+
     blind_spots = run.read_optional(BLIND_SPOTS_FILE).decode(errors="replace").splitlines()
     result = msgspec.structs.replace(result, blind_spots=tuple(blind_spots))
-    return history, with_promises(history, with_failure(result, failure), test, budget)
+    result = with_failure(result, failure)
+    result = with_promises(history, result, test, budget)
+    return history, result
 
 
 def result_of_failure(test: Test, failure: Failure) -> Result:
-    """The result of a run that left nothing to judge."""
+    """Return the result of a run that left nothing to judge."""
     from splitbrain.checkers.judge import failed_result
 
     return failed_result(test.plan, failure.outcome, encodable(failure.reason), repeat_command_of(test))
 
 
 def with_failure(result: Result, failure: Failure | None) -> Result:
-    """The result of a run that failed while it recorded the history.
+    """Add to a result that the run failed while it recorded the history.
 
-    The failure replaces the verdict. The exception is a violation before an infrastructure failure, which stands.
+    The failure replaces the verdict, with one exception: a violation stands if the infrastructure failed afterwards.
     """
     if failure is None:
         return result
@@ -123,53 +132,56 @@ def with_failure(result: Result, failure: Failure | None) -> Result:
 
 
 def read_failure(run: Run) -> Failure | None:
-    """How a stored run failed, by its verdict."""
+    """Read from a stored run's verdict how the run failed; None if it did not fail, or has no verdict."""
     try:
         result = run.result()
     except UsageError:
         return None
-    if result.outcome == "violation" and result.reason:
+    if result.outcome == "violation" and result.reason:  # see `with_failure`
         return Failure("infrastructure", result.reason)
-    return Failure(result.outcome, result.reason) if result.outcome in FAILED else None
+    if result.outcome in FAILED:
+        return Failure(result.outcome, result.reason)
+    return None
 
 
 def verify_certificates(
     history: History, result: Result, checkers: Sequence[Any], budget: Budget, verify: str = "quick"
 ) -> Result:
-    """Verify certificates with the verifiers of the checkers, which are independent of them.
+    """Verify the certificate of each verdict with its checker's independent verifier.
 
     If a certificate is wrong, its checker has a bug, and the verdict becomes unknown. If only a part could be verified,
     the verdict stays, and says so.
 
     Args:
-        history: The raw events.
-        result: What the checkers say about them.
         checkers: The checkers that gave the verdicts. A certificate whose checker is missing is not verified.
         budget: The time for everything, reading included.
-        verify: How many certificates: "quick" takes no longer than everything before it plus QUICK_S, "all" as long as
-            the budget allows, "none" no time.
+        verify: "quick" takes at most as long as everything before it, plus QUICK_S. "all" takes as long as the budget
+            allows. "none" verifies nothing.
     """
     from splitbrain.checkers.protocol import RECHECK_ENDS
     from splitbrain.checkers.recheck import recheck, skip_recheck
 
-    by_name = {checker.info.name: checker for checker in checkers}
-    left_s = budget.limit_s(RECHECK_ENDS)
+    checkers_by_name = {checker.info.name: checker for checker in checkers}
+    allowed_s = budget.limit_s(RECHECK_ENDS)
     began_ns = budget.now_ns()
     if verify == "quick":
-        left_s = min(left_s, (began_ns - budget.started_ns) / 1e9 + QUICK_S)
+        judging_s = (began_ns - budget.started_ns) / 1e9
+        allowed_s = min(allowed_s, judging_s + QUICK_S)
+
     verdicts = []
     refuted = False
     for verdict in result.verdicts:
         spent_s = (budget.now_ns() - began_ns) / 1e9
-        checker = by_name.get(verdict.checker)
+        checker = checkers_by_name.get(verdict.checker)
         if verify == "none":
-            problem, missing = skip_recheck(verdict, checker, "--verify none was given")
+            problem, not_rechecked = skip_recheck(verdict, checker, "--verify none was given")
         else:
-            problem, missing = recheck(history, verdict, checker, left_s - spent_s)
+            problem, not_rechecked = recheck(history, verdict, checker, allowed_s - spent_s)
         if problem:
             refuted = True
             verdict = as_unknown(verdict, f"its certificate was refuted: {problem}")
-        verdicts.append(msgspec.structs.replace(verdict, not_rechecked=missing))
+        verdicts.append(msgspec.structs.replace(verdict, not_rechecked=not_rechecked))
+
     result = msgspec.structs.replace(result, verdicts=tuple(verdicts))
     if refuted and all(verdict.answer != "invalid" for verdict in verdicts):
         result = msgspec.structs.replace(result, outcome="inconclusive", headline=REFUTED, reason=REFUTED)
@@ -191,39 +203,48 @@ def read_within(budget: Budget, path: Path, read: Callable[P, T], *args: P.args,
         ) from None
 
 
-# ── what a run is judged by ──────────────────────────────────────────────────────────────────────────────────────────
+# ── promises, servers and logs ───────────────────────────────────────────────────────────────────────────────────────
 
 
 def with_promises(history: History, result: Result, test: Test, budget: Budget) -> Result:
-    """The result, whose headline says which broken guarantees the system doesn't promise with these options.
+    """If the system promises none of the guarantees that it broke, say so in the result's headline.
 
-    If stale reads may explain all that was found, it first looks for what they hide (`updates.py`).
+    Allowed stale reads can hide a real bug. So the history is first judged again without its reads.
     """
+    if result.outcome != "violation":
+        return result
     plan = test.plan
-    promises = promises_of(plan, test.system) if result.outcome == "violation" else None
+    promises = promises_of(plan, test.system)
     if promises is None:
         return result
     from splitbrain.harness.runs.without_reads import judge_updates
     from splitbrain.reports.levels import TRANSACTIONS, list_broken_promises
 
-    if any(classify_anomalies(test, result).values()):
+    if _breaks_a_promise(test, result):
         return result
     updates = judge_updates(history, test.checkers, budget, compares_by_reading=test.system.compares_by_reading)
     if updates is not None:
         extended = msgspec.structs.replace(result, verdicts=(*result.verdicts, updates))
-        if any(classify_anomalies(test, extended).values()):
+        if _breaks_a_promise(test, extended):
             return extended
+
     settings = settings_of(plan, test.system)
     faults = frozenset(fault.kind for fault in result.faults)
     sentences = [result.headline]
-    for name in list_broken_promises(result.verdicts):
-        guarantee = (plan.level or name) if name == TRANSACTIONS else name
+    for guarantee in list_broken_promises(result.verdicts):
+        if guarantee == TRANSACTIONS and plan.level:
+            guarantee = plan.level
         sentences.append(describe_unpromised(test.system.name, promises, settings, faults, guarantee))
-    return msgspec.structs.replace(result, headline=" ".join(filter(None, sentences)))
+    headline = " ".join(sentence for sentence in sentences if sentence)
+    return msgspec.structs.replace(result, headline=headline)
+
+
+def _breaks_a_promise(test: Test, result: Result) -> bool:
+    return any(classify_anomalies(test, result).values())
 
 
 def find_unchecked(test: Test) -> list[str]:
-    """The guarantees of the workload that the plan's own list of checkers leaves out."""
+    """Return the guarantees of the workload that the plan's own list of checkers or promises leaves out."""
     if not test.plan.checkers and not test.plan.promises:
         return []
     judged = {name for checker in test.checkers for name in checker.info.judged}
@@ -235,7 +256,7 @@ def find_unchecked(test: Test) -> list[str]:
 
 
 def read_servers(run: Run, failure: Failure | None = None) -> Servers | None:
-    """What the harness saw of the servers; None if the file is missing or damaged."""
+    """Read what the harness saw of the servers; None if the file is missing or damaged."""
     servers = parse_servers(run.read_optional(SERVERS_FILE))
     if servers is not None and failure is not None and failure.outcome == "infrastructure":
         return excuse_kills(servers)
@@ -243,7 +264,7 @@ def read_servers(run: Run, failure: Failure | None = None) -> Servers | None:
 
 
 def find_log_checkers(run: Run, plan: Plan, system: System, history: History) -> tuple[list[Any], list[str]]:
-    """The checker of the nodes' logs, if there are any, and the nodes whose log is missing.
+    """Return the checker of the nodes' logs (an empty list if no node has logs), and the nodes whose log is missing.
 
     Raises:
         UsageError: One of the logs is a symbolic link, which could point outside the run directory.
@@ -254,11 +275,16 @@ def find_log_checkers(run: Run, plan: Plan, system: System, history: History) ->
     folder = run.file("nodes")
     for path in folder.rglob("*"):
         run.file(str(path.relative_to(run.path)))  # raises for a link
-    files = {node: {path.name for path in (folder / node).glob("*")} for node in plan.node_names()}
-    unread = [node for node, names in files.items() if not names or MISSING_LOG in names]
-    if len(unread) == len(files):
+    files_by_node = {}
+    for node in plan.node_names():
+        files_by_node[node] = {path.name for path in (folder / node).glob("*")}
+    unread = [node for node, files in files_by_node.items() if not files or MISSING_LOG in files]
+    if len(unread) == len(files_by_node):
         return [], unread
+
     pattern = f"{PATTERN}|{system.crash_log}" if system.crash_log else PATTERN
     excused = find_excused_logs(read_servers(run), fault_windows(history.fault_events))
-    excused |= {f"{node}/{kept}" for node in files for kept in system.kept_folders}  # they hold data, not log lines
-    return [LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log, excused=excused)], unread
+    # Kept folders hold data, not log lines.
+    excused |= {f"{node}/{kept}" for node in files_by_node for kept in system.kept_folders}
+    checker = LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log, excused=excused)
+    return [checker], unread

@@ -1,9 +1,10 @@
 """Keeps a finished run in a store: verdict, certificates, reports, the compressed history, and a line in the index.
 
-    folder = begin_run(test, store)                 # a run that is kept whatever happens, even if the harness is killed
+    folder = begin_run(test, store)
     kept = keep(execute(test, folder), store)
 
-A run that was made in a scratch folder is moved into the store.
+With `begin_run`, the run is in the store from its start, even if the harness is killed. A run that was made in a scratch
+folder is moved into the store by `keep`.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ class KeptRun:
         run: Its directory.
         result: What `verdict.json` holds: the result without certificates.
         story: The explanation of the result.
-        record: What the index remembers of it.
+        record: Its entry in the store's index.
     """
 
     run: Run
@@ -62,11 +63,10 @@ def begin_run(test: Test, store: Path) -> Path:
 
 
 def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = True) -> KeptRun:
-    """Write everything that a stored run has. After a write error, it warns and still returns the verdict.
+    """Write the verdict, reports and record of a run. After a write error, warn and still return the verdict.
 
     Args:
         finished: A run in a folder from `begin_run`, or in a scratch folder that still exists.
-        store: The folder of run directories.
         night: The date of the batch that the run belongs to.
         index: Whether to add the record to the store's index. A campaign does that itself, in one process.
 
@@ -76,7 +76,8 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
     from splitbrain.harness.runs import records
 
     run = finished.run
-    if not run.path.resolve().is_relative_to(store.resolve()) or not run.file("plan.json").is_file():
+    is_in_store = run.path.resolve().is_relative_to(store.resolve()) and run.file("plan.json").is_file()
+    if not is_in_store:
         run = _move_into_store(finished, store)
     run.log("phase", name="report")
     _write_verdict_first(run, finished.result)
@@ -94,7 +95,7 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
 
 
 def _write_verdict_first(run: Run, result: Result) -> None:
-    """Write the verdict before anything else can fill the disk. `write_result` reports a failure."""
+    """Write the verdict before anything else can fill the disk. If this fails, `write_result` reports it later."""
     verdict = without_certificates(result).to_json()
     try:
         run.write("verdict.json", verdict)
@@ -119,15 +120,18 @@ def _move_into_store(finished: FinishedRun, store: Path) -> Run:
 
 
 def _write_for_shrinking(run: Run, finished: FinishedRun) -> None:
-    """Write what `shrink` starts from, and the messages that the page of a violation shows."""
+    """Write the exact plan that `shrink` starts from, and the messages that the page of a violation shows."""
     from splitbrain.harness.runs.pages import store_messages
 
-    if finished.exact is not None and finished.test.environment.is_simulated:
-        run.write("exact.json", finished.exact.to_json())
-    elif finished.exact is not None and finished.result.outcome == "violation":
-        # No list of operations makes a real run repeat.
-        run.write("exact.json", msgspec.structs.replace(finished.exact, operations=None).to_json())
-    if finished.recording is not None and finished.result.outcome == "violation" and not finished.result.interrupted:
+    is_violation = finished.result.outcome == "violation"
+    if finished.exact is not None:
+        if finished.test.environment.is_simulated:
+            run.write("exact.json", finished.exact.to_json())
+        elif is_violation:
+            # A real run does not repeat even with the same operations, so only its faults are listed.
+            faults_only = msgspec.structs.replace(finished.exact, operations=None)
+            run.write("exact.json", faults_only.to_json())
+    if finished.recording is not None and is_violation and not finished.result.interrupted:
         store_messages(run, finished.recording)
 
 
@@ -135,9 +139,9 @@ def _write_for_shrinking(run: Run, finished: FinishedRun) -> None:
 
 
 def without_certificates(result: Result) -> Result:
-    """What `verdict.json` holds. A certificate can be as long as the history, so each has a file of its own."""
-    slim = tuple(msgspec.structs.replace(verdict, certificate={}) for verdict in result.verdicts)
-    return msgspec.structs.replace(result, verdicts=slim)
+    """Return the result as `verdict.json` holds it. A certificate can be very long, so each has its own file."""
+    verdicts = tuple(msgspec.structs.replace(verdict, certificate={}) for verdict in result.verdicts)
+    return msgspec.structs.replace(result, verdicts=verdicts)
 
 
 def write_result(run: Run, result: Result, limit_s: float | None = None) -> tuple[Result, Story]:
@@ -147,25 +151,32 @@ def write_result(run: Run, result: Result, limit_s: float | None = None) -> tupl
     verdict.
 
     Returns:
-        The result without certificates, and its story; a short one if the time was too short.
+        The result without certificates, and its story. If time ran out, the story has no example.
     """
-    slim = without_certificates(result)
+    stored_result = without_certificates(result)
     try:
-        try:
-            if run.read_optional("verdict.json") != slim.to_json():
-                run.write("verdict.json", slim.to_json())
-            for verdict in result.verdicts:
-                if verdict.certificate:
-                    run.write(f"certificates/{verdict.checker}.json", msgspec.json.encode(verdict.certificate))
-            with deadline_after(limit_s):
-                return slim, write_reports(run, slim)
-        except StoreError as error:
-            sys.stderr.write(f"Not all of the result was stored. {error}\n")
-            with deadline_after(limit_s):
-                return slim, story_of(run, slim)
+        story = _write_files(run, result, stored_result, limit_s)
     except TimeIsUp:
         sys.stderr.write(f"No time was left to write the reports; splitbrain show {run.path} --format files does it.\n")
-        return slim, story_without_history(slim)
+        story = story_without_history(stored_result)
+    return stored_result, story
+
+
+def _write_files(run: Run, result: Result, stored_result: Result, limit_s: float | None) -> Story:
+    """Write the verdict, certificates and reports, and return the story. After a write error, only build the story."""
+    try:
+        verdict_json = stored_result.to_json()
+        if run.read_optional("verdict.json") != verdict_json:
+            run.write("verdict.json", verdict_json)
+        for verdict in result.verdicts:
+            if verdict.certificate:
+                run.write(f"certificates/{verdict.checker}.json", msgspec.json.encode(verdict.certificate))
+        with deadline_after(limit_s):
+            return write_reports(run, stored_result)
+    except StoreError as error:
+        sys.stderr.write(f"Not all of the result was stored. {error}\n")
+        with deadline_after(limit_s):
+            return story_of(run, stored_result)
 
 
 def write_reports(run: Run, result: Result) -> Story:

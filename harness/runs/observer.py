@@ -1,4 +1,4 @@
-"""What follows a run while it happens: the live panel, the tails of the logs, a sampler of states, a test of yours."""
+"""The base class of objects that follow a run as it happens, such as the live panel or a sampler of node states."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Observer:
 
 
 def find_steering(observers: Sequence[Observer]) -> Steering | None:
-    """The controls of the first observer that has any."""
+    """Return the steering of the first observer that has one."""
     for observer in observers:
         if observer.steering is not None:
             return observer.steering

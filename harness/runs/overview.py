@@ -1,4 +1,4 @@
-"""Writes `store/index.html` from the index of a store."""
+"""Maintains a store as a whole: writes its `index.html`, removes old runs, and marks findings as known."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from splitbrain.harness.base.errors import SplitbrainError, UsageError, nearest
 
 PAGE: Final = "index.html"
 NIGHTS: Final = "nights"
-SMALL: Final = 200_000
-"""Bytes of an index that takes a few hundredths of a second to show."""
+QUICK_INDEX_BYTES: Final = 200_000
+"""The page of an index up to this size is written in a few hundredths of a second."""
 
 
 def triage_store(store: Path, known: Path | None = None) -> Triage:
     """Triage the runs of a store.
 
     Args:
-        known: The file with marks; `known.toml` in the current folder if there is none.
+        known: The file with marks; None for `known.toml` in the current folder.
 
     Raises:
         UsageError, StoreError: The marks or the index cannot be read.
@@ -33,7 +33,7 @@ def triage_store(store: Path, known: Path | None = None) -> Triage:
 
 
 def write_overview(store: Path, known: Path | None = None) -> Triage:
-    """Write the page of all runs; returns what it shows.
+    """Write the page of all runs, and return the triage that it shows.
 
     Raises:
         UsageError, StoreError: As `triage_store`, or the page cannot be written.
@@ -46,28 +46,27 @@ def write_overview(store: Path, known: Path | None = None) -> Triage:
 
 
 def find_summary(store: Path) -> str:
-    """The page of the last `splitbrain nightly`, relative to the store; "" without one."""
+    """Return the path of the last `splitbrain nightly` page, relative to the store; "" if there is none."""
     page = f"{NIGHTS}/latest.html"
     return page if (store / page).is_file() else ""
 
 
 def refresh(store: Path, *, after_batch: bool = False) -> None:
-    """Write the page after a batch; after a single run, only if the store is so small that this takes no time."""
+    """Write the page after a batch. After a single run, do so only if the store is small. Errors become warnings."""
     try:
         index_file = store / index.INDEX
-        if index_file.exists() and (after_batch or index_file.stat().st_size <= SMALL):
+        if index_file.exists() and (after_batch or index_file.stat().st_size <= QUICK_INDEX_BYTES):
             write_overview(store)
     except (OSError, SplitbrainError) as error:
         sys.stderr.write(f"The page of all runs was not written. {error}\n")
 
 
 def prune(store: Path, limit: Retention, known: Path, made: Iterable[Run]) -> None:
-    """Remove the oldest runs beyond a limit, and name each on standard error. If that fails, the run still counts.
+    """Remove the oldest runs beyond a limit, and name each on standard error. Errors become warnings.
 
     Args:
-        store: The folder of run directories.
         limit: The age, number or size of the runs to keep.
-        known: The file with marks, whose evidence stays.
+        known: The file with marks. The runs that are their evidence stay.
         made: Runs that stay in any case.
     """
     spared = {f"{run.path.parent.name}/{run.run_id}" for run in made}
@@ -78,27 +77,24 @@ def prune(store: Path, limit: Retention, known: Path, made: Iterable[Run]) -> No
         sys.stderr.write(f"Not all runs beyond the limit were removed. {error}\n")
 
 
-def mark_known(store: Path, known: Path, finding: str, reason: str, link: str = "") -> KnownFinding:
-    """Write a mark into the file of known findings.
+def mark_known(store: Path, known: Path, finding_id: str, reason: str, link: str = "") -> KnownFinding:
+    """Add a finding of the store to the file `known`, and return its new mark.
 
     Args:
-        store: The folder of run directories.
-        known: The file.
-        finding: The eight digits that name it.
-        reason: Why it is known.
+        finding_id: The eight digits that identify the finding.
         link: Where to read more.
 
     Raises:
-        UsageError: There is no such finding, or it is marked already.
+        UsageError: There is no such finding, it is marked already, or the reason is empty.
     """
-    findings = {one.id: one for one in triage_store(store, known).findings if one.anomaly}
-    if finding not in findings:
-        raise UsageError(f"There is no finding {finding!r} in {store}.{nearest(finding, findings)}")
+    findings = {finding.id: finding for finding in triage_store(store, known).findings if finding.anomaly}
+    if finding_id not in findings:
+        raise UsageError(f"There is no finding {finding_id!r} in {store}.{nearest(finding_id, findings)}")
     if not reason.strip():
         raise UsageError("A mark needs a reason.")
-    one = findings[finding]
+    finding = findings[finding_id]
     mark = KnownFinding(
-        configuration=one.configuration.key, fault=one.fault, anomaly=one.anomaly, reason=reason, link=link
+        configuration=finding.configuration.key, fault=finding.fault, anomaly=finding.anomaly, reason=reason, link=link
     )
     add_mark(known, mark)
     return mark

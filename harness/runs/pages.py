@@ -1,4 +1,4 @@
-"""Makes the HTML page of a stored run, or of any history."""
+"""Collects what the HTML page of a run or a history shows, and has `reports/html` render it."""
 
 from __future__ import annotations
 
@@ -32,41 +32,41 @@ if TYPE_CHECKING:
 
 LEVELS_ROWS_MAX: Final = 20_000
 LEVELS_BUDGET_S: Final = 5.0
-"""For all levels together."""
+"""The time for judging all weaker levels together."""
 
 
 def render_run_page(run: Run, result: Result, story: Story, stored: RunContents) -> bytes:
-    """The page of a stored run.
-
-    Args:
-        run: The run directory.
-        result: The verdicts of all checkers.
-        story: The explanation of the result.
-        stored: Its history and logs, from `load_stored`.
-    """
+    """Render the page of a stored run. `stored` has its history and logs, from `stories.load_stored`."""
     from splitbrain.reports.html import Content, render_html
 
-    decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None)
+    # Logs and messages are shown around the decisive moment of the story.
+    decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None) or 0
     shrunk = _parse_json_object(run.read_optional("shrunk.json"))
-    is_simulated = environment_traits(result.plan.get("on")).is_simulated
+    wall_ns = None
+    if stored.origin and not _is_simulated(result):
+        wall_ns = stored.origin.wall_ns
     content = Content(
         result,
         story,
         stored.sources.history,
         stored.history_error,
         levels=judge_levels(result, stored.sources.history),
-        logs=stored.read_log_lines(decisive_ns or 0),
-        messages=_read_messages(run, stored, decisive_ns or 0),
+        logs=stored.read_log_lines(decisive_ns),
+        messages=_read_messages(run, stored, decisive_ns),
         commands=tuple(_suggest_commands(run, result, is_shrunk=bool(shrunk or story.tried))),
         versions=tuple(_describe_versions(run)),
         shrunk=shrunk,
-        wall_ns=stored.origin.wall_ns if stored.origin and not is_simulated else None,
+        wall_ns=wall_ns,
     )
     return render_html(content).encode(errors="backslashreplace")
 
 
+def _is_simulated(result: Result) -> bool:
+    return environment_traits(result.plan.get("on")).is_simulated
+
+
 def store_messages(run: Run, recording: Recording) -> None:
-    """Keep the messages of a simulated run."""
+    """Store the messages between the nodes of a simulated run, for its page."""
     from splitbrain.reports.html.messages import FILE, encode_messages, pair_messages
 
     run.write(FILE, encode_messages(pair_messages(recording.events)))
@@ -88,14 +88,11 @@ def write_history_page(
     """Write the page of a history file.
 
     Args:
-        page: The file to write.
         arguments: What follows `splitbrain check` to get this result again.
-        result: The verdicts of all checkers.
-        story: The explanation of the result.
         history: None if it was streamed.
 
     Raises:
-        StoreError: the page cannot be written.
+        StoreError: The page cannot be written.
     """
     from splitbrain.reports.html import Content, render_html
 
@@ -109,7 +106,7 @@ def save_page(page: Path, content: bytes) -> None:
     """Write a page to where the user wants it.
 
     Raises:
-        StoreError: it cannot be written.
+        StoreError: The page cannot be written.
     """
     try:
         page.write_bytes(content)
@@ -126,23 +123,26 @@ def judge_levels(result: Result, history: History | None) -> list[Verdict]:
     from splitbrain.checkers.protocol import Budget
     from splitbrain.reports.levels import find_level_states, find_undecided
 
-    budget = Budget(LEVELS_BUDGET_S)
-    verdicts = list[Verdict]()
     if history is None or result.outcome != "violation" or len(history.operations) > LEVELS_ROWS_MAX:
-        return verdicts
+        return []
+    budget = Budget(LEVELS_BUDGET_S)
     checkers = _list_checkers_of_levels()
-    while level := next(find_undecided(find_level_states([*result.verdicts, *verdicts])), ""):
+    verdicts: list[Verdict] = []
+    while True:
+        # Each verdict may decide other levels too, so look again for one that is still open.
+        states = find_level_states([*result.verdicts, *verdicts])
+        level = next(find_undecided(states), "")
         checker = checkers.pop(level, None)
         if checker is None or not suites.can_judge(checker, history.header.model):
-            break
-        verdicts.append(check_here(history, checker, budget))
-        if verdicts[-1].answer == "unknown":
-            break
-    return verdicts
+            return verdicts
+        verdict = check_here(history, checker, budget)
+        verdicts.append(verdict)
+        if verdict.answer == "unknown":
+            return verdicts
 
 
 def _list_checkers_of_levels() -> dict[str, Checker]:
-    """The checkers of the levels below linearizability, by the guarantee that each is about."""
+    """Return the checkers of the levels below linearizability, by the guarantee that each judges."""
     from splitbrain.checkers import sessions
 
     checkers: list[Checker] = [
@@ -159,34 +159,43 @@ def _list_checkers_of_levels() -> dict[str, Checker]:
 
 def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[tuple[str, str]]:
     """Yield the suggested next commands as (label, command)."""
-    here = Path.cwd()
-    place = run.destination or run.path
-    path = shlex.quote(str(place.relative_to(here) if place.is_relative_to(here) else place))
+    folder = run.destination or run.path
+    if folder.is_relative_to(Path.cwd()):
+        folder = folder.relative_to(Path.cwd())
+    path = shlex.quote(str(folder))
+    can_shrink = result.outcome == "violation" and not is_shrunk
+    shrink_command = f"splitbrain shrink {path}"
+
     if result.repeat:
         yield "The same run", result.repeat
-    if environment_traits(result.plan.get("on")).is_simulated:
-        if result.outcome == "violation" and not is_shrunk:
-            yield (
-                "Reduce it to the operations and faults that matter, and get a test for your suite",
-                f"splitbrain shrink {path}",
-            )
+    if _is_simulated(result):
+        if can_shrink:
+            yield "Reduce it to the operations and faults that matter, and get a test for your suite", shrink_command
         yield "Repeat it, and check that it is identical", f"splitbrain replay {path}"
-    elif result.outcome == "violation" and not is_shrunk:
-        yield "Repeat it, and reduce it to the faults that it needs", f"splitbrain shrink {path}"
+    elif can_shrink:
+        yield "Repeat it, and reduce it to the faults that it needs", shrink_command
     yield "Judge it again, without running", f"splitbrain check {path}"
 
 
 def current_versions(system: System) -> dict[str, str]:
     """Return the versions of splitbrain and Python, and the commits of code that runs from a git checkout."""
-    code = Path(getattr(sys.modules.get(type(system).__module__), "__file__", None) or __file__)
-    own = _describe_commit(Path(__file__))
-    commit = _describe_commit(code)
-    versions = {"splitbrain": f"{version('splitbrain')}{own}", "Python": platform.python_version()}
-    return versions | ({code.name: commit.removeprefix(", ")} if commit not in ("", own) else {})
+    our_version = version("splitbrain")
+    our_commit = _describe_commit(Path(__file__))
+    if our_commit:
+        our_version += f", {our_commit}"
+    versions = {"splitbrain": our_version, "Python": platform.python_version()}
+
+    # The system's file may be in another repository.
+    system_module = sys.modules.get(type(system).__module__)
+    system_file = Path(getattr(system_module, "__file__", None) or __file__)
+    system_commit = _describe_commit(system_file)
+    if system_commit and system_commit != our_commit:
+        versions[system_file.name] = system_commit
+    return versions
 
 
 def _describe_commit(file: Path) -> str:
-    """Return ", commit abc123" for a file that git tracks, else ""."""
+    """Return "commit abc123" for a file that git tracks, else ""."""
     folder = file.parent
     try:
         commands.check(["git", "ls-files", "--error-unmatch", file.name], folder=folder)
@@ -195,31 +204,42 @@ def _describe_commit(file: Path) -> str:
         )
     except InfrastructureError:
         return ""
-    commit, _, changed = description.strip().partition("-")
-    return f", commit {commit}{' with changes' if changed else ''}"
+    commit, _, dirty = description.strip().partition("-")
+    if dirty:
+        return f"commit {commit} with changes"
+    return f"commit {commit}"
 
 
 def _describe_versions(run: Run) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for the versions that the run used, and for its date."""
-    if not (first := run.first_log_entry()):
+    first_entry = run.first_log_entry()
+    if not first_entry:
         return
-    for name, number in first.get("versions", {}).items():
+    for name, number in first_entry.get("versions", {}).items():
         yield str(name), str(number)
+
     product = run.product()
     if product:
-        yield "tested", " ".join(filter(None, (product.get("product"), product.get("version"))))
+        yield "tested", _join_present(product.get("product"), product.get("version"))
     if "image" in product:
-        yield "image", " ".join(filter(None, (product.get("image"), product.get("digest"))))
+        yield "image", _join_present(product.get("image"), product.get("digest"))
     if "upgrade_image" in product:
         yield "next image", f"{product['upgrade_image']} {product.get('upgrade_digest', '')}"
     for name in ("fall_back", "upgrade_fall_back"):
         if name in product:
             yield "not official", product[name]
-    if failures := run.client_failures():
-        yield "clients", failures
+
+    client_failures = run.client_failures()
+    if client_failures:
+        yield "clients", client_failures
     if run.history_path.is_file():
         yield "history", digest_of(run.history_path)[:16]
-    yield "made", str(first.get("at", ""))[:16].replace("T", " ") + " UTC"
+    began_at = str(first_entry.get("at", ""))[: len("2025-01-31T23:59")]
+    yield "made", began_at.replace("T", " ") + " UTC"
+
+
+def _join_present(*words: str | None) -> str:
+    return " ".join(word for word in words if word)
 
 
 def _parse_json_object(content: bytes) -> dict[str, Any]:

@@ -1,8 +1,9 @@
-"""What a plan promises: the system's table, or what the user declares with `--promises`.
+"""Finds out what a plan promises: either the system's table of promises, or what the user declares with `--promises`.
 
-find_promised(test)            # {"durability"}: the guarantees whose violation would be a finding
-may_kill_all(test)             # whether the system is expected to survive that
-is_promised(plan, faults, "lost-update", ["linearizability"])
+The promises decide which checkers judge a run, which faults it gets by default, and whether an anomaly is a bug.
+
+    find_promised(test)     # {"durability"}: the guarantees whose violation would be a bug
+    may_kill_all(test)      # whether the system is expected to survive that
 """
 
 from __future__ import annotations
@@ -59,7 +60,7 @@ class Resolved(Protocol):
 
 
 def promises_of(plan: Plan, system: System) -> Promises | None:
-    """What is promised to the plan's workload, with the guarantees that this implies; None if nothing is declared."""
+    """Return what is promised for the plan's workload, with the guarantees that this implies; None if nothing is."""
     declared = _build_table(plan.promises) if plan.promises else system.promises
     if declared is None:
         return None
@@ -71,24 +72,27 @@ def promises_of(plan: Plan, system: System) -> Promises | None:
 
 
 def settings_of(plan: Plan, system: System) -> dict[str, Setting]:
-    """The value of each of the system's options, by the system's own names."""
+    """Return the value of each of the system's options, by the system's own names."""
     defaults = {option.name: option.default for option in system.options}
     return defaults | own_options(plan.options, system.name)
 
 
 def find_judged(test: Resolved) -> frozenset[str]:
-    """The guarantees by which a test's checkers decide its outcome."""
-    deciding = [checker for checker in test.checkers if checker.info.role == "guarantee"]
-    return frozenset(name for checker in deciding for name in checker.info.judged)
+    """Return the guarantees whose checkers decide the outcome of a test."""
+    judged: set[str] = set()
+    for checker in test.checkers:
+        if checker.info.role == "guarantee":
+            judged.update(checker.info.judged)
+    return frozenset(judged)
 
 
 def judges_sessions(test: Resolved) -> bool:
-    """Whether a checker of the test takes each process for one session."""
+    """Whether a checker of the test treats each process as one session."""
     return not find_judged(test).isdisjoint(OF_SESSIONS)
 
 
 def find_promised(test: Resolved, faults: Collection[str] | None = None) -> frozenset[str]:
-    """The guarantees that a test judges, apart from those that its settings give up under these faults.
+    """Return the guarantees that a test judges, except those that its settings give up under these faults.
 
     A system that declares nothing gives up nothing. If the set is empty, the test can only find a crash or corruption.
 
@@ -126,11 +130,12 @@ def may_kill_all(test: Resolved) -> bool:
     promises = promises_of(test.plan, test.system)
     if promises is None or "durability" not in promises.guarantees:
         return False
-    return promises.promise(settings_of(test.plan, test.system), frozenset({"kill"}), "durability").holds
+    settings = settings_of(test.plan, test.system)
+    return promises.promise(settings, frozenset({"kill"}), "durability").holds
 
 
 def classify_anomalies(test: Resolved, result: Result) -> dict[str, bool | None]:
-    """For each kind of anomaly in a result, whether it is a bug (True), allowed (False), or not declared (None)."""
+    """Say for each kind of anomaly in a result whether it is a bug (True), allowed (False), or not declared (None)."""
     from splitbrain.reports.story.groups import group_anomalies
 
     faults = {fault.kind for fault in result.faults if fault.proven}
@@ -159,11 +164,13 @@ def _is_level(name: str) -> bool:
 
 
 def _build_table(names: Sequence[str]) -> PromiseTable:
-    """The table of a system that promises exactly these guarantees, under all faults."""
+    """Build the table of a system that promises exactly these guarantees, under all faults."""
     from splitbrain.harness.products.promises import PromiseTable  # `check` must not wait for the products to load
 
     guarantees = [TRANSACTIONS if _is_level(name) else name for name in names]
-    return PromiseTable({}, guarantees=guarantees, isolation=next(filter(_is_level, names), STRICT.name))
+    levels = [name for name in names if _is_level(name)]
+    isolation = levels[0] if levels else STRICT.name
+    return PromiseTable({}, guarantees=guarantees, isolation=isolation)
 
 
 def check_names(plan: Plan) -> None:
@@ -175,23 +182,29 @@ def check_names(plan: Plan) -> None:
         if name not in OF_OBJECTS and not _is_level(name) and name not in registry.names("checkers"):
             known = [*OF_OBJECTS, EVENTUAL, *level_names]
             raise PlanError(f"--promises: there is no guarantee {name!r}.{nearest(name, known)}")
-    if sum(map(_is_level, plan.promises)) > 1:
+    promised_levels = [name for name in plan.promises if _is_level(name)]
+    if len(promised_levels) > 1:
         raise PlanError("--promises names several isolation levels: keep the strongest.")
 
 
 def choose_workload(fields: Mapping[str, object]) -> str | None:
-    """The workload that tests the level or the promises in these fields of a plan; None if the usual one does."""
+    """Return the workload that tests the level or the promises in these fields; None if the default workload does."""
     names = fields.get("promises")
-    names = names if isinstance(names, tuple | list) else ()
-    if fields.get("level") or any(map(_is_level, names)):
+    if not isinstance(names, tuple | list):
+        names = ()
+    if fields.get("level") or any(_is_level(name) for name in names):
         return "txn"
-    if "linearizability" not in names and set(names) & set(OF_OBJECTS) - {"durability"}:
+    if "linearizability" in names:
+        return None
+    if any(name in OF_OBJECTS and name != "durability" for name in names):
         return "session"
-    return "set" if EVENTUAL in names and "linearizability" not in names else None
+    if EVENTUAL in names:
+        return "set"
+    return None
 
 
 def choose_level(plan: Plan, system: System, workload: Workload) -> str:
-    """The level by which transactions are judged: the plan's, else the promised one. "" is the strongest.
+    """Return the level by which transactions are judged: the plan's, else the promised one. "" is the strongest.
 
     Raises:
         PlanError: The plan has a level, but its workload has no transactions.
@@ -208,26 +221,38 @@ def choose_level(plan: Plan, system: System, workload: Workload) -> str:
 
 
 def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
-    """The checkers of exactly what `--promises` declares, as far as the workload can test it.
+    """Return the checkers for exactly what `--promises` declares, as far as the workload can test it.
 
     Raises:
-        PlanError: It can test none of it.
+        PlanError: The workload can test none of the promises.
     """
     promises = RunPromises.of(_build_table(plan.promises), ())
+
+    # The workload's own checkers, if everything that they judge is promised.
     chosen = []
+    covered: set[str] = set()
     for checker in workload.checkers(plan):
         if all(find_declared(promises, [name]) for name in checker.info.judged):
             chosen.append(checker)
-    covered = {weaker for checker in chosen for name in checker.info.judged for weaker in list_implied(name)}
-    missing = [name for name in plan.promises if name not in covered and name in registry.names("checkers")]
+            for name in checker.info.judged:
+                covered.update(list_implied(name))
+
+    # For each other promise, the checker of that name, if it understands the workload's model.
     model = workload.header(plan).model
-    fitting = [name for name in missing if model in suites.named([name])[0].info.models]
-    chosen += suites.named(fitting)
-    has_lists = plan.workload == "txn" and not plan.options.get("values") and plan.options.get("writes") != 1
-    if "durability" in plan.promises and has_lists:
+    extra_names = []
+    for name in plan.promises:
+        if name not in covered and name in registry.names("checkers"):
+            [checker] = suites.named([name])
+            if model in checker.info.models:
+                extra_names.append(name)
+    chosen += suites.named(extra_names)
+
+    appends_to_lists = plan.workload == "txn" and not plan.options.get("values") and plan.options.get("writes") != 1
+    if "durability" in plan.promises and appends_to_lists:
         from splitbrain.checkers.transactions.durability import DurableAppends
 
         chosen.append(DurableAppends())
+
     if not any(checker.info.judged for checker in chosen):
         hint = " Eventual consistency needs -w set or -w counter." if EVENTUAL in plan.promises else ""
         raise PlanError(f"The {plan.workload} workload tests none of --promises {','.join(plan.promises)}.{hint}")
@@ -235,30 +260,37 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
 
 
 def find_untested_promises(test: Resolved) -> dict[str, str]:
-    """The promises in `--promises` that no checker of a test judges, each with the options that would test it."""
-    plan = test.plan
-    if not plan.promises:
+    """Return the promises in `--promises` that no checker of a test judges, each with options that would test it."""
+    if not test.plan.promises:
         return {}
-    covered: set[str] = set()
-    levels: set[str] = set()
-    for name in find_judged(test):
-        if name == TRANSACTIONS:
-            level = level_of(plan.level) or STRICT
-            levels.update(list_implied_levels(level.name))
-            covered.update(list_implied("linearizability") if level == STRICT else ())
-        elif name in OF_LINEARIZABLE_OBJECTS or name.startswith("linearizable-"):
-            covered.update([name, *list_implied("linearizability")])
-        else:
-            covered.update(list_implied(name))
-    if "linearizability" in covered:
-        covered.update(("durability", EVENTUAL))  # the final reads must show every acknowledged change
-    if EVENTUAL in covered:
-        covered.add("durability")
+    guarantees, levels = _find_tested(test)
     untested = {}
-    for name in plan.promises:
-        promised_level = level_of(name) if _is_level(name) else None
-        is_tested = name in covered if promised_level is None else promised_level.name in levels
+    for name in test.plan.promises:
+        level = level_of(name) if _is_level(name) else None
+        is_tested = name in guarantees if level is None else level.name in levels
         if not is_tested:
             workload = choose_workload({"promises": [name]}) or "register"
             untested[name] = f"-w {workload} --promises {name}"
     return untested
+
+
+def _find_tested(test: Resolved) -> tuple[set[str], set[str]]:
+    """Return the guarantees and the isolation levels that a test judges, with all that these imply."""
+    guarantees: set[str] = set()
+    levels: set[str] = set()
+    for name in find_judged(test):
+        if name == TRANSACTIONS:
+            level = level_of(test.plan.level) or STRICT
+            levels.update(list_implied_levels(level.name))
+            if level == STRICT:
+                guarantees.update(list_implied("linearizability"))
+        elif name in OF_LINEARIZABLE_OBJECTS or name.startswith("linearizable-"):
+            guarantees.add(name)
+            guarantees.update(list_implied("linearizability"))
+        else:
+            guarantees.update(list_implied(name))
+    if "linearizability" in guarantees:
+        guarantees.add(EVENTUAL)  # the final reads must show every acknowledged change
+    if EVENTUAL in guarantees:
+        guarantees.add("durability")
+    return guarantees, levels

@@ -1,10 +1,14 @@
-"""The quiet period before the final reads, on a real cluster: it lasts until the nodes have caught up.
+"""Waits until the nodes of a real cluster have caught up, before the final reads.
 
-    heal ├── a third of the period ──┼── ask every node for the latest write, again and again ──┤ final reads
+    heal ├── a third of the period ──┼── poll every node for the latest write ──┤ final reads
 
-It ends early once every node that answers shows that write. If no node answers at all, as during a slow election, it
-goes on for up to `SILENCE_S` longer. If none shows the write while one is silent, that one may be the only one to have
-it, and gets the time of a recovery. Like the questions of `wait_ready`, these reads are not part of the history.
+The quiet period ends early once every node that answers shows the latest write. It is extended in two cases:
+
+- No node answers, as during a slow election: by up to `SILENCE_S`.
+- No answering node has the write, and some node is silent: by the time of a recovery, because the silent node may hold
+  the only copy.
+
+These reads are not recorded in the history.
 """
 
 from __future__ import annotations
@@ -20,7 +24,7 @@ from splitbrain.harness.interfaces.protocols import Client
 from splitbrain.workloads.read_back import Question
 
 SHORTEST_SHARE: Final = 1 / 3
-"""Gives a restarted node the time to start an election."""
+"""The share of the period that always passes. It gives a restarted node time to start an election."""
 SILENCE_S: Final = 10.0
 POLL_S: Final = 0.2
 
@@ -36,10 +40,9 @@ async def wait_until_caught_up(
     """Wait until every answering node shows the latest write, or the period is over.
 
     Args:
-        nodes: The nodes to ask.
-        open_client: Opens a client of a node.
-        latest: The read of the latest acknowledged write, and its value.
-        quiet_s: The plan's quiet period.
+        open_client: Opens a client at the given node.
+        latest: A read of the latest acknowledged write, and the value that it should return.
+        quiet_s: The length of the period, without extensions.
         timeout_s: The timeout of one read.
         recover_s: How long after the period to wait for a silent node, if the others lack the write.
     """
@@ -64,7 +67,10 @@ async def wait_until_caught_up(
 
 
 async def ask_node(open_client: Callable[[str], Client], node: str, read: Op, timeout_s: float) -> Op:
-    """Ask through a new client: one whose answer is late must not be used again."""
+    """Send one read through a new client, because a client whose answer is late must not be used again.
+
+    Any error becomes a `fail`.
+    """
     try:
         client = open_client(node)
     except (Exception, SystemExit) as error:

@@ -3,22 +3,22 @@
     test = resolve({"system": "etcd", "options": {"read": "serializable"}})
     test.plan.on, test.plan.nodes       # "docker", 3: the defaults of etcd
 
-A plan file, a night's configuration, the command line and Python all give `resolve` the fields that the user has set.
-The others get the system's defaults. A `Plan` has all its fields set, so only its options are filled in.
+Plan files, nightly configurations, the command line and Python pass `resolve` only the fields that the user has set.
+The other fields get the system's defaults. A whole `Plan` has every field set, so only its options are filled in.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords, registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, nearest
-from splitbrain.harness.faults.catalogue import find_fault, find_needs, system_faults, validate_faults, validate_names
+from splitbrain.harness.faults.catalogue import find_needs, system_faults, validate_faults, validate_names
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
 from splitbrain.harness.interfaces.arguments import flag
 from splitbrain.harness.interfaces.environment_kind import (
@@ -49,7 +49,7 @@ from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import promises, suites
 from splitbrain.harness.runs.default_faults import NEEDED, drop_unasked_kills, names_faults, with_default_faults
 from splitbrain.harness.runs.scenario.language import Scenario, read_stored_scenario
-from splitbrain.harness.runs.scenario.play import KINDS
+from splitbrain.harness.runs.scenario.play import find_scenario_needs
 from splitbrain.harness.runs.upgrade import check_upgrade
 
 if TYPE_CHECKING:
@@ -57,12 +57,20 @@ if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload
 
 Base = TypeVar("Base")
-MOST: Final = {"nodes": 100, "concurrency": 1_000, "rate": 100_000, "time_limit_s": 7 * 86_400}
+MAXIMA: Final = {"nodes": 100, "concurrency": 1_000, "rate": 100_000, "time_limit_s": 7 * 86_400}
 """The largest numbers that a plan may have. With more, one process cannot keep up, and the run seems to hang."""
-ABOVE_ZERO: Final = (
-    "nodes", "concurrency", "rate", "time_limit_s", "op_timeout_s", "interval_s", "duration_s", "check_budget_s",
-)  # fmt: skip
 LONGEST_S: Final = 1e9
+"""The maximum of all other fields, which are durations."""
+POSITIVE_FIELDS: Final = (
+    "nodes",
+    "concurrency",
+    "rate",
+    "time_limit_s",
+    "op_timeout_s",
+    "interval_s",
+    "duration_s",
+    "check_budget_s",
+)
 
 
 @dataclass(frozen=True)
@@ -70,12 +78,13 @@ class Test:
     """A plan whose names are resolved and checked.
 
     Attributes:
-        plan: With every option filled in.
-        system, workload, environment: What the plan names.
-        checkers: The checkers of the guarantees.
+        plan: The plan, with every option filled in.
+        system, workload, environment: The objects that the plan names.
+        checkers: The checkers that judge the history.
         base_image: For docker: the image that node images are built from.
         scenario: Supplies the main phase instead of the workload and the plan's faults (`scenario_runs.py`).
-        may_skip_clocks: Whether nobody asked for its clock faults, which are then left out if they miss the servers.
+        may_skip_clocks: Whether the clock faults are only defaults. If they would not affect the servers, the run then
+            leaves them out instead of failing.
     """
 
     __test__ = False  # pytest must not collect this class
@@ -94,9 +103,8 @@ class Test:
         environment = self.environment(self.plan.seed, self.base_image)
         environment.system = self.system
         environment.needs = find_needs(self.plan)
-        for step in self.scenario.steps if self.scenario else ():
-            if step.kind in KINDS:
-                environment.needs |= find_fault(KINDS[step.kind][0]).needs
+        if self.scenario is not None:
+            environment.needs |= find_scenario_needs(self.scenario)
         if isinstance(environment, ConfiguresWorld):
             environment.configure(self.plan.world)
         return environment
@@ -142,33 +150,28 @@ def resolve(
         InfrastructureError: The environment's options don't work on this machine.
     """
     selection = select(plan, system=system, workload=workload)
-    filled = msgspec.structs.replace(selection.plan, options=fill_in_options(selection))
-    nodes_are_set = isinstance(plan, Plan) or "nodes" in plan
-    filled = _with_node_count(filled, selection.environment, nodes_are_set=nodes_are_set)
-    filled = draw_choices(filled)
-    _check_numbers(filled)
-    _check_passwords(filled)
-    promises.check_names(filled)
-    level = promises.choose_level(filled, selection.system, selection.workload)
-    filled = msgspec.structs.replace(filled, level=level)
+    complete_plan = _complete_plan(selection, nodes_are_set=isinstance(plan, Plan) or "nodes" in plan)
+    if isinstance(plan, Plan):
+        # Campaigns pass whole plans. Their episodes are defaults or were drawn by a hunt, so no user asked for them.
+        may_skip_clocks = bool(plan.episodes)
+    else:
+        may_skip_clocks = not names_faults(plan)
     test = Test(
-        plan=filled,
-        system=_apply_commands(selection.system, filled, selection.workload),
+        plan=complete_plan,
+        system=_apply_commands(selection.system, complete_plan, selection.workload),
         workload=selection.workload,
         environment=selection.environment,
-        checkers=_choose_checkers(filled, selection.workload),
+        checkers=_choose_checkers(complete_plan, selection.workload),
         base_image=base_image,
-        # A campaign hands on whole plans. Their episodes are the default ones, or a hunt has drawn them.
-        may_skip_clocks=bool(plan.episodes) if isinstance(plan, Plan) else not names_faults(plan),
+        may_skip_clocks=may_skip_clocks,
     )
-    if not isinstance(plan, Plan) and not names_faults({*plan, *selection.system.defaults}):
-        test = replace(test, plan=with_default_faults(test))
-    elif not isinstance(plan, Plan):
-        kinds = drop_unasked_kills(test, filled.nemesis, plan)
-        test = replace(test, plan=msgspec.structs.replace(filled, nemesis=kinds))
+    if not isinstance(plan, Plan):
+        test = replace(test, plan=_choose_faults(test, plan, selection.system))
+
     _check_fit(test)
     check_upgrade(test)
-    test.environment(filled.seed, base_image).check_options(test.system, filled.options)
+    environment = test.environment(complete_plan.seed, base_image)
+    environment.check_options(test.system, complete_plan.options)
     try:
         _check_environment(test)
     except (PlanError, InfrastructureError) as error:
@@ -178,7 +181,7 @@ def resolve(
 
 
 def resolve_stored(run: Run) -> Test:
-    """Return the test of a stored run, to judge it again. It may not be able to run here, so that is not checked.
+    """Return the test of a stored run, to judge it again. Whether the test could run on this machine is not checked.
 
     Raises:
         PlanError: Its workload or one of its checkers is not installed.
@@ -210,7 +213,7 @@ def require_available(test: Test) -> None:
     This is not part of `resolve`, because a plan may be resolved on one machine and run on another.
 
     Raises:
-        InfrastructureError: It cannot. The message says which environment would work.
+        InfrastructureError: It is not available. The message says which environment would work.
     """
     try:
         _preflight(test)
@@ -233,7 +236,10 @@ def enter_namespace(on: str) -> None:
 
 
 def select(plan: Plan | Fields, *, system: System | None = None, workload: Workload | None = None) -> Selection:
-    """The first step of `resolve`, with the same arguments. The command line needs it to know which options exist.
+    """Look up the plan's system, workload and environment.
+
+    This is the first step of `resolve`, and takes the same arguments. The command line calls it to learn which options
+    exist.
 
     Raises:
         PlanError: A field or a name is unknown, or a field has the wrong type.
@@ -243,11 +249,7 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
     else:
         name = system.name if system is not None else _choose_system(plan)
         system = _require_subclass(system or registry.load("systems", name), System)
-        names = {"system": name} if workload is None else {"system": name, "workload": workload.name}
-        defaults = _system_defaults(system)
-        if fitting := promises.choose_workload(plan):
-            defaults.setdefault("workload", fitting)
-        plan = build_plan({**defaults, **names, **plan})
+        plan = _build_plan_with_defaults(plan, name, system, workload)
     from splitbrain.workloads.protocol import Workload
 
     workload = _require_subclass(workload or registry.load("workloads", plan.workload), Workload)
@@ -268,6 +270,22 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
     )
 
 
+def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, workload: Workload | None) -> Plan:
+    """Build a plan from the user's fields. The system's defaults fill in the others."""
+    defaults = {"nodes": system.nodes, **system.defaults}
+    if not isinstance(system, Simulated):
+        defaults["on"] = system.on
+        defaults.setdefault("time_limit_s", system.patience.run_s)
+    workload_for_promises = promises.choose_workload(fields)
+    if workload_for_promises:
+        defaults.setdefault("workload", workload_for_promises)
+
+    names = {"system": system_name}
+    if workload is not None:
+        names["workload"] = workload.name
+    return build_plan({**defaults, **names, **fields})
+
+
 def _require_subclass(plugin: object, base: type[Base]) -> Base:
     """Refuse a system or a workload that would lack the defaults of its base class."""
     if not isinstance(plugin, base):
@@ -277,7 +295,7 @@ def _require_subclass(plugin: object, base: type[Base]) -> Base:
 
 
 def _choose_system(fields: Fields) -> str:
-    """The system that the fields name. Commands or running servers without a name mean the user's own system."""
+    """Return the system's name. If the fields name none but give commands or running servers, it is the user's own."""
     plan = build_plan(fields)
     has_commands = CLIENT.name in plan.options or "server" in plan.options
     if "system" not in fields and (has_commands or environment_traits(plan.on).attaches):
@@ -285,13 +303,24 @@ def _choose_system(fields: Fields) -> str:
     return plan.system
 
 
-def _system_defaults(system: System) -> dict[str, Any]:
-    """The fields of a plan for which a system has defaults of its own."""
-    defaults = {"nodes": system.nodes, **system.defaults}
-    if not isinstance(system, Simulated):
-        defaults["on"] = system.on
-        defaults.setdefault("time_limit_s", system.patience.run_s)
-    return defaults
+def _complete_plan(selection: Selection, *, nodes_are_set: bool) -> Plan:
+    """Fill in the options, the number of nodes and the isolation level, and check the plan's values."""
+    plan = msgspec.structs.replace(selection.plan, options=fill_in_options(selection))
+    plan = _with_node_count(plan, selection.environment, nodes_are_set=nodes_are_set)
+    plan = draw_choices(plan)
+    _check_numbers(plan)
+    _check_passwords(plan)
+    promises.check_names(plan)
+    level = promises.choose_level(plan, selection.system, selection.workload)
+    return msgspec.structs.replace(plan, level=level)
+
+
+def _choose_faults(test: Test, fields: Fields, system: System) -> Plan:
+    """Return the test's plan with the default faults, unless the user's fields or the system's defaults name some."""
+    if not names_faults({*fields, *system.defaults}):
+        return with_default_faults(test)
+    kinds = drop_unasked_kills(test, test.plan.nemesis, fields)
+    return msgspec.structs.replace(test.plan, nemesis=kinds)
 
 
 def fill_in_options(selection: Selection) -> dict[str, Setting]:
@@ -306,11 +335,11 @@ def fill_in_options(selection: Selection) -> dict[str, Setting]:
     return settings
 
 
-def find_environments_with(option: str) -> list[str]:
-    """The names of the environments that have an option of this name."""
+def find_environments_with(option_name: str) -> list[str]:
+    """Return the names of the environments that have this option, sorted."""
     names = []
     for name, kind in all_environments().items():
-        if any(each.name == option for each in kind.options):
+        if any(option.name == option_name for option in kind.options):
             names.append(name)
     return sorted(names)
 
@@ -337,16 +366,20 @@ def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
 
 
 def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
-    """The checkers that the plan names, else the workload's. A checker of both keeps the workload's settings."""
+    """Return the checkers that the plan names, else those of its promises, else those of its workload."""
     if plan.promises and not plan.checkers:
         return tuple(promises.choose_checkers(plan, workload))
-    own = {checker.info.name: checker for checker in workload.checkers(plan)}
+    workload_checkers = {checker.info.name: checker for checker in workload.checkers(plan)}
     if not plan.checkers:
-        return tuple(own.values())
+        return tuple(workload_checkers.values())
     chosen = []
     for checker in suites.named(plan.checkers):
-        # Keep a combined checker: it is configured with the guarantees that the plan names.
-        chosen.append(checker if len(checker.info.judged) > 1 else own.get(checker.info.name, checker))
+        if len(checker.info.judged) > 1:
+            # A combined checker is already configured with the guarantees that the plan names.
+            chosen.append(checker)
+        else:
+            # The workload's instance of the same checker has the workload's settings.
+            chosen.append(workload_checkers.get(checker.info.name, checker))
     return tuple(chosen)
 
 
@@ -354,7 +387,7 @@ def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
 
 
 def _check_option(option: Option, value: Setting) -> Setting:
-    """Return the value in the option's type, if the option can have it."""
+    """Return the value in the option's type. Raises PlanError if the option cannot have this value."""
     name = option.name
     if type(option.default) is float and type(value) is int:
         value = float(value)
@@ -371,8 +404,8 @@ def _check_option(option: Option, value: Setting) -> Setting:
 
 def _check_passwords(plan: Plan) -> None:
     """Refuse a plan or a command that was copied from a stored run, where its passwords are masked."""
-    for name, found in plan.find_passwords().items():
-        if any(passwords.MASK in password for password in found):
+    for name, option_passwords in plan.find_passwords().items():
+        if any(passwords.MASK in password for password in option_passwords):
             raise PlanError(
                 f"The password in {flag(name)} is masked as {passwords.MASK}, since no run stores one. Give "
                 f"{flag(name)} again, with the password or, in a command, with a variable such as $DB_PASSWORD."
@@ -380,27 +413,29 @@ def _check_passwords(plan: Plan) -> None:
 
 
 def _check_numbers(plan: Plan) -> None:
-    # The comparisons are negated, so that they refuse NaN too.
-    for name in ABOVE_ZERO:
-        if not getattr(plan, name) > 0:
-            raise PlanError(f"The plan's {name} must be above zero, not {getattr(plan, name)!r}.")
+    """Refuse numbers that are out of range. The comparisons are negated, so that they refuse NaN too."""
+    for name in POSITIVE_FIELDS:
+        value = getattr(plan, name)
+        if not value > 0:
+            raise PlanError(f"The plan's {name} must be above zero, not {value!r}.")
     if not plan.quiet_s >= 0:
         raise PlanError(f"The plan's quiet_s must not be below zero, found {plan.quiet_s!r}.")
-    for name in (*ABOVE_ZERO, "quiet_s"):
-        most = MOST.get(name, int(LONGEST_S))
-        if (value := getattr(plan, name)) > most:
-            raise PlanError(f"{FLAGS[name]} can be at most {most:,}, not {value:,.12g}.")
+    for name in (*POSITIVE_FIELDS, "quiet_s"):
+        value = getattr(plan, name)
+        maximum = MAXIMA.get(name, int(LONGEST_S))
+        if value > maximum:
+            raise PlanError(f"{FLAGS[name]} can be at most {maximum:,}, not {value:,.12g}.")
     for name in THRESHOLDS:
         bound = getattr(plan.thresholds, name)
-        most_bound = 1 if name == "success_share_min" else LONGEST_S
-        if bound is not None and not 0 < bound <= most_bound:
+        max_bound = 1 if name == "success_share_min" else LONGEST_S
+        if bound is not None and not 0 < bound <= max_bound:
             raise PlanError(
-                f"The plan's threshold {name} cannot be {bound!r}: it must be above 0 and at most {most_bound:,.0f}."
+                f"The plan's threshold {name} cannot be {bound!r}: it must be above 0 and at most {max_bound:,.0f}."
             )
 
 
 def find_misfit(plan: Plan, system: System, workload: Workload) -> str:
-    """A sentence if the system's clients cannot do what the workload needs; else ""."""
+    """Say what the workload needs that the system's clients cannot do; "" if they can do everything."""
     missing = sorted(workload.find_needed(plan) - system.operations)
     if missing:
         return f"The {plan.workload} workload needs the operation {missing[0]}, which {plan.system} doesn't support."
@@ -439,7 +474,8 @@ def _check_environment(test: Test) -> None:
         raise PlanError(f"A world can be chosen on sim only, and the plan is for {plan.on}: leave out --world.")
     lacking: Mapping[str, str] = {}
     if isinstance(environment, Tunable):
-        if (reason := environment.refused(plan.options)) is not None:
+        reason = environment.refused(plan.options)
+        if reason is not None:
             raise InfrastructureError(f"Cannot start the {plan.on} environment: {reason}.")
         if plan.nemesis or plan.watch_files:
             lacking = environment.lacking(plan.options)
@@ -451,26 +487,49 @@ def _preflight(test: Test) -> None:
     test.build_environment().preflight(test.system)
 
 
+# ── advice after a refusal ───────────────────────────────────────────────────────────────────────────────────────────
+
+
 def _suggest_options(test: Test) -> str:
-    """A sentence with the options that would let this test run on this machine; "" if there are none."""
+    """Return a sentence with the options that would let this test run on this machine; "" if there are none."""
     current = test.plan.on
-    kinds = NEEDED if test.plan.episodes else test.plan.nemesis  # the other default faults are left out where they lack
     others = [on for on, kind in all_environments().items() if on != current and not kind.attaches]
+    # A default run needs only some of its faults. It leaves out the others where the environment lacks them.
+    kinds = NEEDED if test.plan.episodes else test.plan.nemesis
     suggestions = []
-    elsewhere = next((on for on in others if _works(test, on, kinds)), None)
-    if elsewhere is not None:
-        suggestions.append(f"--on {elsewhere}")
+
+    # Another environment that has all the faults.
+    alternative = next((on for on in others if _would_run(test, on, kinds)), None)
+    if alternative is not None:
+        suggestions.append(f"--on {alternative}")
+
+    # Fewer faults: in this environment, or in another one if none has them all.
     if test.plan.faults is None:
-        # Fewer faults: here, or elsewhere if no environment has them all.
-        for on in [current] if elsewhere else [current, *others]:
-            if _works(test, on, ()):
-                fewer = ",".join(kind for kind in kinds if _works(test, on, (kind,))) or "none"
-                suggestions.append(f"--nemesis {fewer}" if on == current else f"--on {on} --nemesis {fewer}")
-                break
-    return f" This works here: {', or '.join(suggestions)}." if suggestions else ""
+        candidates = [current] if alternative else [current, *others]
+        fewer_faults = _suggest_fewer_faults(test, candidates, kinds)
+        if fewer_faults:
+            suggestions.append(fewer_faults)
+
+    if not suggestions:
+        return ""
+    return f" This works here: {', or '.join(suggestions)}."
 
 
-def _works(test: Test, on: str, nemesis: Sequence[str]) -> bool:
+def _suggest_fewer_faults(test: Test, environments: Sequence[str], kinds: Sequence[str]) -> str:
+    """Return the options for the first environment that can run the test at all, with the faults that it has."""
+    for on in environments:
+        if not _would_run(test, on, ()):
+            continue
+        possible = [kind for kind in kinds if _would_run(test, on, (kind,))]
+        nemesis = ",".join(possible) or "none"
+        if on == test.plan.on:
+            return f"--nemesis {nemesis}"
+        return f"--on {on} --nemesis {nemesis}"
+    return ""
+
+
+def _would_run(test: Test, on: str, nemesis: Sequence[str]) -> bool:
+    """Whether the test passes all checks with this environment and these kinds of faults."""
     plan = msgspec.structs.replace(test.plan, on=on, nemesis=tuple(nemesis))
     changed = replace(test, plan=plan, environment=find_environment(on))
     try:

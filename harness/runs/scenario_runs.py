@@ -1,24 +1,36 @@
-"""What comes before and after the run of a scenario: its test, and the comparison with what it expects.
+"""Builds the test for a scenario, and compares its finished run with what the scenario expects.
 
-finished = execute(resolve_scenario(read_scenario(path)), folder)
-compare_with_scenario(finished).exit_code
+    test = resolve_scenario(read_scenario(path))
+    finished = execute(test, folder)
+    compare_with_scenario(finished).exit_code
+
+This module is outside `scenario/`, because it builds on `resolve` and `execute`, which import that package.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from operator import itemgetter
 from typing import Any, Final
 
 import msgspec
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import PlanError, SplitbrainError
+from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import FAILED, Outcome, Verdict, flat
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve, select
-from splitbrain.harness.runs.scenario.language import OPERATIONS, Scenario, ScenarioError, ScenarioStep, names, typed
-from splitbrain.harness.runs.scenario.play import KINDS
+from splitbrain.harness.runs.scenario.language import (
+    OPERATIONS,
+    Scenario,
+    ScenarioError,
+    ScenarioStep,
+    convert_options,
+    find_client_names,
+)
+from splitbrain.harness.runs.scenario.play import FAULT_KINDS
 
 PLAYED: Final = "played.json"
 """The file in the directory of a scenario's run that says whether it went as written."""
@@ -37,7 +49,7 @@ class Played:
         outcomes: The line number and outcome of each read and write.
         verdict, reason: The run's outcome, and why it is neither valid nor a violation.
         anomalies: Guarantee and name of each kind of anomaly.
-        sentences: One for each anomaly.
+        sentences: The description of each anomaly.
     """
 
     title: str
@@ -57,7 +69,7 @@ def write_played(run: Run, played: Played) -> None:
 
 
 def read_played(run: Run) -> Played | None:
-    """The stored comparison; None if the run has none."""
+    """Read the stored comparison; None if the run has none."""
     try:
         return msgspec.json.decode(run.read_optional(PLAYED), type=Played)
     except (msgspec.MsgspecError, UnicodeDecodeError):
@@ -68,7 +80,6 @@ def resolve_scenario(scenario: Scenario, system: str | None = None, on: str | No
     """Return the test whose main phase is this scenario.
 
     Args:
-        scenario: What to play.
         system, on: The names of the system and the environment; None for the defaults.
 
     Raises:
@@ -77,7 +88,7 @@ def resolve_scenario(scenario: Scenario, system: str | None = None, on: str | No
     fields: dict[str, Any] = {
         "workload": scenario.workload,
         "nodes": scenario.nodes,
-        "concurrency": max(1, len(names(scenario.steps))),
+        "concurrency": max(1, len(find_client_names(scenario.steps))),
         "seed": scenario.seed,
         "nemesis": (),
         "op_timeout_s": scenario.timeout_s,
@@ -89,7 +100,7 @@ def resolve_scenario(scenario: Scenario, system: str | None = None, on: str | No
     known = select(fields).options
     defaults = {option.name: option.default for option in known}
     choices = {option.name: option.choices for option in known}
-    fields["options"] = typed(scenario.options, defaults, scenario.name, choices)
+    fields["options"] = convert_options(scenario.options, defaults, scenario.name, choices)
     test = resolve(fields)
     _check_steps(scenario, test, fields)
     return replace(test, scenario=scenario)
@@ -110,7 +121,8 @@ def _check_steps(scenario: Scenario, test: Test, fields: dict[str, Any]) -> None
             nodes.add(step.words["name"])
         if step.kind in OPERATIONS and step.kind not in test.workload.operations:
             raise ScenarioError(f"{where}: the {scenario.workload} workload has no operation {step.kind}.")
-        if step.kind in KINDS and (fault := KINDS[step.kind][0]) not in possible_faults:
+        fault = FAULT_KINDS.get(step.kind)
+        if fault is not None and fault not in possible_faults:
             try:
                 resolve({**fields, "nemesis": (fault,), "target": "random"})
             except PlanError as error:
@@ -119,8 +131,11 @@ def _check_steps(scenario: Scenario, test: Test, fields: dict[str, Any]) -> None
 
 
 def _find_nodes(step: ScenarioStep) -> list[str]:
-    """The names of nodes that a step uses."""
-    nodes = [step.when[0]] if step.when is not None else []
+    """Return the names and aliases of the nodes that a step uses."""
+    nodes = []
+    if step.when is not None:
+        awaited_node, _ = step.when
+        nodes.append(awaited_node)
     if "node" in step.words:
         nodes.append(step.words["node"])
     if step.words.get("other", "all") != "all":
@@ -138,29 +153,15 @@ def compare_with_scenario(finished: FinishedRun) -> Played:
     result = finished.result
     anomalies = finished.anomalies()
     surprises = list(playback.surprises)
-    is_decided = result.outcome in ("valid", "violation")
-    if is_decided:
-        broken = {word for anomaly in anomalies for word in (anomaly.name, anomaly.guarantee)}
-        if result.outcome == "violation" and not broken:  # a checker need not list anomalies
-            broken = {verdict.checker for verdict in result.verdicts if verdict.answer == "invalid"}
-        surprises += _compare_verdict(scenario.steps, broken)
+    if result.outcome in ("valid", "violation"):
+        surprises += _find_unmet_expectations(scenario.steps, _find_broken_names(finished))
     surprises += _find_unexpected(scenario.steps, finished.malfunctions())
 
-    if result.interrupted or result.outcome in FAILED:
-        exit_code = result.exit_code
-    elif surprises:
-        exit_code = 1
-    elif not is_decided:
-        exit_code = result.exit_code
-    elif result.reason:  # the violation stands, but the run failed before its end
-        exit_code = SplitbrainError.exit_code
-    else:
-        exit_code = 0
-    steps = sorted(playback.steps, key=lambda step: step[0])
+    steps_by_time = sorted(playback.steps, key=itemgetter(0))
     return Played(
         title=scenario.title,
-        exit_code=exit_code,
-        steps=tuple(f"{time_ns / 1e9:8.3f} s  {text}" for time_ns, text in steps),
+        exit_code=_choose_exit_code(result, has_surprises=bool(surprises)),
+        steps=tuple(f"{time_ns / 1e9:8.3f} s  {text}" for time_ns, text in steps_by_time),
         surprises=tuple(surprises),
         outcomes=tuple(sorted(playback.outcomes)),
         verdict=result.outcome,
@@ -170,10 +171,34 @@ def compare_with_scenario(finished: FinishedRun) -> Played:
     )
 
 
+def _choose_exit_code(result: Result, *, has_surprises: bool) -> int:
+    if result.interrupted or result.outcome in FAILED:
+        return result.exit_code
+    if has_surprises:
+        return 1
+    if result.outcome not in ("valid", "violation"):
+        return result.exit_code
+    if result.reason:  # the violation stands, but the run failed before its end
+        return SplitbrainError.exit_code
+    return 0
+
+
+def _find_broken_names(finished: FinishedRun) -> set[str]:
+    """Return the names of the run's anomalies and broken guarantees, which are what an `expect` line can name."""
+    names = set()
+    for anomaly in finished.anomalies():
+        names.add(anomaly.name)
+        names.add(anomaly.guarantee)
+    result = finished.result
+    if result.outcome == "violation" and not names:  # a checker need not list anomalies
+        return {verdict.checker for verdict in result.verdicts if verdict.answer == "invalid"}
+    return names
+
+
 def _find_unexpected(steps: Sequence[ScenarioStep], malfunctions: Sequence[Verdict]) -> list[str]:
-    """A sentence for each kind of malfunction that no `expect` names."""
+    """Return a sentence for each kind of malfunction that no `expect` names."""
     expected = {step.words["what"] for step in steps if step.kind == "expect"}
-    # A malfunction that is not a violation is an error of the client, which nothing can expect.
+    # A malfunction that is not a violation is an error of the client, which no line can expect.
     errors = [verdict.reason for verdict in malfunctions if verdict.answer != "invalid"]
     if "nothing broken" in expected:  # that line reports all violations
         return errors
@@ -185,10 +210,12 @@ def _find_unexpected(steps: Sequence[ScenarioStep], malfunctions: Sequence[Verdi
     return errors + [f"no line expects {name}: {sentence}" for name, sentence in sentences.items()]
 
 
-def _compare_verdict(steps: Sequence[ScenarioStep], broken: set[str]) -> list[str]:
-    """A sentence for each `expect` that the verdict doesn't fulfil; `broken`: names of anomalies and guarantees."""
+def _find_unmet_expectations(steps: Sequence[ScenarioStep], broken: set[str]) -> list[str]:
+    """Return a sentence for each `expect` that the broken anomalies and guarantees don't match."""
     surprises = []
-    for step in (step for step in steps if step.kind == "expect"):
+    for step in steps:
+        if step.kind != "expect":
+            continue
         expected = step.words["what"]
         if expected == "nothing broken" and broken:
             surprises.append(f"line {step.line}: expected no violation, but found {', '.join(sorted(broken))}")

@@ -24,7 +24,7 @@ from splitbrain.harness.interfaces.product_protocol import is_listening
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import System
 
-LOOK_S: Final = 30.0
+QUERY_TIMEOUT_S: Final = 30.0
 """Deadline for one question to a node."""
 POLL_S: Final = 0.3
 RESTART_FACTOR: Final = 2.0
@@ -32,72 +32,72 @@ RESTART_FACTOR: Final = 2.0
 CLIENT_ERRORS: Final = ("exit:", "client:", "no-client:", "starting:", MALFORMED)
 """Errors of a client program. They say nothing about the server."""
 
-Ask = Callable[[str, Op], Awaitable[Op]]
+AskNode = Callable[[str, Op], Awaitable[Op]]
 """Sends a read through a new client of a node, outside the history, and returns its completion."""
 
 
 class ServerWatch:
-    """Collects the exits of servers, their states at the end, and who was seen to lead."""
+    """Collects the exits of servers, their states at the end of the run, and which nodes were seen to lead."""
 
     def __init__(self, system: System, cluster: Cluster) -> None:
         self._system = system
         self._cluster = cluster
         self._created_s = asyncio.get_running_loop().time()
-        self._origin_s = 0.0
+        self._history_began_s = 0.0
+        # These become the fields of `Servers`.
         self._late: list[str] = []
         self._stalled = ""
         self._leaders: list[str] = []
         self._states: dict[str, str] = {}
         self._last_lines: dict[str, str] = {}
-        self._events: int | None = None
+        self._event_count: int | None = None
 
     def begin(self) -> None:
         """Note that the history begins now. Times count from here, and earlier exits belong to the set-up."""
-        self._origin_s = asyncio.get_running_loop().time()
+        self._history_began_s = asyncio.get_running_loop().time()
 
     @property
     def restart_s(self) -> float:
         """How long a restart may take, judging by the first start."""
-        return RESTART_FACTOR * (self._origin_s - self._created_s)
+        return RESTART_FACTOR * (self._history_began_s - self._created_s)
 
     async def situation(self) -> Situation:
         """Ask the system who leads, and note the answer."""
         situation = await self._system.situation(self._cluster)
-        if situation.leader is not None and [situation.leader] != self._leaders[-1:]:
+        previous_leader = self._leaders[-1] if self._leaders else None
+        if situation.leader is not None and situation.leader != previous_leader:
             self._leaders.append(situation.leader)
         return situation
 
-    async def record_final_states(self, recorder: Recorder, ask: Ask) -> None:
-        """After the final reads, find out what has become of each server."""
-        is_well = all(op.f != NOT_WELL for op in recorder.events)
-        # Before a server is accused, it gets at least the time that its first start was allowed.
+    async def record_final_states(self, recorder: Recorder, ask: AskNode) -> None:
+        """After the final reads, find out whether each server runs, listens and serves."""
+        # Before a server is blamed, it gets at least the time that its first start was allowed.
         patience = self._system.patience
-        deadline_s = asyncio.get_running_loop().time() + max(patience.start_s, patience.recover_s, self.restart_s)
-        is_watched = self._cluster.processes is not None and self._cluster.list_exits() is not None
-        for node in self._cluster.nodes if is_watched else ():
-            with suppress(InfrastructureError, TimeoutError):  # the missing state is a gap in the evidence
-                state = await self._read_state(node)
-                if state == RUNNING and not is_well:
-                    state = await self._wait_for_port(node, deadline_s)
-                self._states[node] = state
+        wait_s = max(patience.start_s, patience.recover_s, self.restart_s)
+        deadline_s = asyncio.get_running_loop().time() + wait_s
+
+        has_recovered = all(op.f != NOT_WELL for op in recorder.events)
+        if self._cluster.processes is not None and self._cluster.list_exits() is not None:
+            for node in self._cluster.nodes:
+                with suppress(InfrastructureError, TimeoutError):  # the missing state is a gap in the evidence
+                    state = await self._read_state(node)
+                    if state == RUNNING and not has_recovered:
+                        state = await self._wait_for_port(node, deadline_s)
+                    self._states[node] = state
+
         await self._wait_for_service(recorder.events, ask, deadline_s)
-        if RUNNING in self._states.values() and _has_served_at_the_end(recorder.events):
+        if RUNNING in self._states.values() and _any_final_read_succeeded(recorder.events):
             await self._wait_until_all_parts_work(deadline_s)
-        if self._leaders:
+        if self._leaders:  # note who leads at the end
             with suppress(InfrastructureError, TimeoutError):
-                async with asyncio.timeout(LOOK_S):
+                async with asyncio.timeout(QUERY_TIMEOUT_S):
                     await self.situation()
-        self._events = len(recorder.events)
+        self._event_count = len(recorder.events)
 
     def write(self, run: Run) -> None:
         """Write what was seen so far, however the run ended."""
-        exits = self._cluster.list_exits()
-        if exits is not None:
-            during_the_run = [each for each in exits if each.noticed_s >= self._origin_s]
-            during_the_run.sort(key=lambda each: each.noticed_s)
-            exits = [self._with_history_times(each) for each in during_the_run]
         servers = Servers(
-            exits=None if exits is None else tuple(exits),
+            exits=self._list_exits(),
             states=self._states,
             last_lines=self._last_lines,
             late=tuple(sorted(self._late)),
@@ -105,45 +105,57 @@ class ServerWatch:
             are_nodes_assumed=self._system.are_nodes_assumed(),
             leaders=tuple(self._leaders),
             only_leader_answers=self._system.only_leader_answers,
-            events=self._events,
+            events=self._event_count,
         )
         with suppress(StoreError):  # the history may still show a violation
             run.write(FILE, msgspec.json.format(msgspec.json.encode(servers), indent=1) + b"\n")
 
+    def _list_exits(self) -> tuple[ServerExit, ...] | None:
+        """Return the exits since the history began, in order; None if the environment cannot see exits."""
+        all_exits = self._cluster.list_exits()
+        if all_exits is None:
+            return None
+        exits = [server_exit for server_exit in all_exits if server_exit.noticed_s >= self._history_began_s]
+        exits.sort(key=lambda server_exit: server_exit.noticed_s)
+        return tuple(self._with_history_times(server_exit) for server_exit in exits)
+
     async def _read_state(self, node: str) -> str:
         assert self._cluster.processes is not None
-        async with asyncio.timeout(LOOK_S):
+        async with asyncio.timeout(QUERY_TIMEOUT_S):
             state = await self._cluster.processes.state(node)
             if state != RUNNING:
                 await self._cluster.notice_exits(node)
         return state
 
     async def _wait_for_port(self, node: str, deadline_s: float) -> str:
-        """The state of a running server, once it accepts connections or its time is up."""
+        """Wait until a running server accepts connections, stops, or its time is up. Returns its state."""
         while not await is_listening(*self._cluster.address(node)):
             state = await self._read_state(node)
             if state != RUNNING:
                 return state
             if asyncio.get_running_loop().time() >= deadline_s:
-                self._last_lines[node] = passwords.hide(quote_log(self._cluster.log_tail(node)))
+                self._note_last_lines(node)
                 return NOT_LISTENING
             await asyncio.sleep(POLL_S)
         return RUNNING
 
-    async def _wait_for_service(self, events: Sequence[Op], ask: Ask, deadline_s: float) -> None:
-        """Ask the nodes that owe an answer to the final reads again, until they serve or their time is up."""
+    async def _wait_for_service(self, events: Sequence[Op], ask: AskNode, deadline_s: float) -> None:
+        """Repeat the failed final reads on nodes that should have served them, until they do or their time is up."""
         answers = find_final_answers(events)
-        owing = self._find_owing(events, answers)
-        while owing:
-            # Without its node, a read looks like those that the client has handled before.
-            reads = [msgspec.structs.replace(answers.refusals[node][-1].read, node=None) for node in owing]
-            completions = dict(zip(owing, await asyncio.gather(*map(ask, owing, reads)), strict=True))
-            self._late += [node for node in owing if completions[node].type == "ok"]
+        waiting = self._find_unexcused_nodes(events, answers)
+        while waiting:
+            requests = []
+            for node in waiting:
+                # Without its node, a read looks like those that the client has handled before.
+                read = msgspec.structs.replace(answers.refusals[node][-1].read, node=None)
+                requests.append(ask(node, read))
+            completions = dict(zip(waiting, await asyncio.gather(*requests), strict=True))
+            self._late += [node for node in waiting if completions[node].type == "ok"]
             if self._late and not answers.serving:
                 return  # the cluster is back, and the other nodes may be followers
-            owing = [node for node in owing if node not in self._late]
+            waiting = [node for node in waiting if node not in self._late]
             if asyncio.get_running_loop().time() >= deadline_s:
-                for node in owing:
+                for node in waiting:
                     await self._record_refusal(node, completions[node].error or "")
                 return
             await asyncio.sleep(POLL_S)
@@ -157,14 +169,13 @@ class ServerWatch:
                 self._stalled = passwords.hide(stalled)
                 return
             if loop.time() >= warning_s:
-                logging.getLogger("servers").warning(
-                    "Waiting up to %.0f s more: %s.", deadline_s - loop.time(), stalled
-                )
-                warning_s = deadline_s
+                left_s = deadline_s - loop.time()
+                logging.getLogger("servers").warning("Waiting up to %.0f s more: %s.", left_s, stalled)
+                warning_s = deadline_s  # warn only once
             await asyncio.sleep(POLL_S)
 
-    def _find_owing(self, events: Sequence[Op], answers: FinalAnswers) -> list[str]:
-        """The nodes that served no final read, although nothing excuses that."""
+    def _find_unexcused_nodes(self, events: Sequence[Op], answers: FinalAnswers) -> list[str]:
+        """Return the nodes that served no final read, although nothing excuses that."""
         from splitbrain.checkers.exits import may_stay_down
 
         suspects = find_lapsed(events, answers) if answers.serving else list(answers.refusals)
@@ -175,11 +186,15 @@ class ServerWatch:
         intact = [node for node in running if not may_stay_down(node, faults)]
         if answers.serving:
             return [node for node in suspects if node in intact]
-        # No node serves. That is right without a quorum, and some products wait for an operator after losing it.
-        function = answers.refusals[suspects[0]][-1].read.f
-        has_served = any(op.type == "ok" and op.f == function for op in events)
-        is_whole = len(intact) == len(self._cluster.nodes)
-        return suspects if has_served and is_whole and self._system.name == "own" else []
+
+        # No node serves. That is correct without a quorum, and some products wait for an operator after losing it.
+        # So only the user's own server is blamed, and only if all nodes are intact and this read has worked before.
+        last_refusal = answers.refusals[suspects[0]][-1]
+        has_worked_before = any(op.type == "ok" and op.f == last_refusal.read.f for op in events)
+        are_all_intact = len(intact) == len(self._cluster.nodes)
+        if has_worked_before and are_all_intact and self._system.name == "own":
+            return suspects
+        return []
 
     async def _record_refusal(self, node: str, error: str) -> None:
         """Blame a server for a read that still fails, if it is known to run and the client works."""
@@ -188,20 +203,26 @@ class ServerWatch:
         with suppress(InfrastructureError, TimeoutError):
             state = await self._read_state(node)
             self._states[node] = NOT_SERVING if state == RUNNING else state
-            self._last_lines[node] = passwords.hide(quote_log(self._cluster.log_tail(node)))
+            self._note_last_lines(node)
+
+    def _note_last_lines(self, node: str) -> None:
+        self._last_lines[node] = passwords.hide(quote_log(self._cluster.log_tail(node)))
 
     def _with_history_times(self, server_exit: ServerExit) -> ServerExit:
+        def to_history_time(loop_time_s: float) -> float:
+            return round(loop_time_s - self._history_began_s, 9)
+
+        back_s = None if server_exit.back_s is None else to_history_time(server_exit.back_s)
         return msgspec.structs.replace(
             server_exit,
             last_lines=passwords.hide(server_exit.last_lines),
-            started_s=round(server_exit.started_s - self._origin_s, 9),
-            noticed_s=round(server_exit.noticed_s - self._origin_s, 9),
-            back_s=None if server_exit.back_s is None else round(server_exit.back_s - self._origin_s, 9),
+            started_s=to_history_time(server_exit.started_s),
+            noticed_s=to_history_time(server_exit.noticed_s),
+            back_s=back_s,
         )
 
 
-def _has_served_at_the_end(events: Sequence[Op]) -> bool:
-    """Whether one of the final reads succeeded."""
+def _any_final_read_succeeded(events: Sequence[Op]) -> bool:
     for op in reversed(events):
         if op.f == FINAL_READS:
             break

@@ -1,6 +1,6 @@
-"""Which checkers judge a history of which model.
+"""Chooses the checkers that judge a history of each model. They are called the model's suite.
 
-    suite_of(Header(model="queue"))    the checkers of a queue
+    suite_of(Header(model="queue"))     # the checkers of a queue
 
 A model can have several checkers, each with its own verdict: a queue is checked for order and for lost elements.
 `--checkers` selects any registered checkers instead.
@@ -8,7 +8,7 @@ A model can have several checkers, each with its own verdict: a queue is checked
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
@@ -56,9 +56,11 @@ def named(names: Sequence[str]) -> list[Checker]:
     Several session guarantees become one checker, so that they share one order of writes.
 
     Raises:
-        PlanError: there is no such checker.
+        PlanError: There is no such checker.
     """
-    checkers = [_create(part) for name in names for part in name.split("+")]
+    checkers = []
+    for name in names:
+        checkers += [_create_registered(part) for part in name.split("+")]
     if len(checkers) < 2:
         return checkers
     from splitbrain.checkers.sessions.checker import merge_session_checkers
@@ -66,7 +68,7 @@ def named(names: Sequence[str]) -> list[Checker]:
     return merge_session_checkers(checkers)
 
 
-def _create(name: str) -> Checker:
+def _create_registered(name: str) -> Checker:
     from splitbrain.checkers.protocol import CheckerInfo
 
     checker: Checker = registry.load("checkers", name)()
@@ -78,7 +80,7 @@ def _create(name: str) -> Checker:
 def describe_checker(name: str) -> dict[str, str]:
     """Return the name, summary, role, cost and source of a checker. A broken plug-in has its error as its summary."""
     try:
-        info = _create(name).info
+        info = _create_registered(name).info
     except (PlanError, TypeError) as error:  # a TypeError if it needs arguments
         return {"name": name, "summary": str(error), "role": "", "cost": "", "source": ""}
     summary = registry.summary(registry.load("checkers", name))
@@ -111,47 +113,43 @@ def described() -> dict[str, list[dict[str, str]]]:
     }
 
 
-def _built_in(package: str, *names: str) -> Callable[[Header], list[Any]]:
-    """Return a factory of built-in checkers. It skips the registry, whose scan takes as long as a small check."""
-    return lambda _: [getattr(import_module(f"splitbrain.checkers.{package}"), name)() for name in names]
-
-
-def _linearizable(header: Header) -> list[Any]:
-    from splitbrain.checkers.linearizability import Linearizability
-
-    return [Linearizability(header.model)]
-
-
-def _queue(header: Header) -> list[Any]:
-    """Our workloads drain their queues, so lost elements can be found. Other histories are only checked for order."""
-    return [*_linearizable(header), *(_built_in("datatypes", "TotalQueue")(header) if header.workload else ())]
-
-
-_SUITES: Final[Mapping[str, Callable[[Header], list[Any]]]] = {
-    SESSION: _built_in("sessions", "Sessions"),
-    "bank": _built_in("transactions.bank", "Bank"),
-    "comments": _built_in("transactions.comments", "Comments"),
-    "counter": _built_in("datatypes", "LinearizableCounter"),
-    "counter-bounds": _built_in("datatypes.counter", "CounterBounds"),
-    "eventual-counter": _built_in("eventual.checker", "Eventual"),
-    "eventual-set": _built_in("eventual.checker", "Eventual"),
-    "kafka": _built_in("delivery.kafka", "LogConsistency"),
-    "list": _built_in("datatypes", "AppendOnly"),
-    "lock": _built_in("datatypes", "FencedLock"),
-    "long-fork": _built_in("transactions.long_fork", "LongFork"),
-    "queue": _queue,
-    "set": _built_in("datatypes", "SetFull"),
-    "set-final": _built_in("datatypes.final_set", "FinalSet"),
-    "set-full": _built_in("datatypes", "SetFull"),
-    TOTAL_QUEUE: _built_in("datatypes", "TotalQueue"),
-    "unique-ids": _built_in("datatypes.unique_ids", "UniqueIds"),
-    "watch": _built_in("delivery.watch", "WatchConsistency"),
-    **dict.fromkeys(TRANSACTIONS, _built_in("transactions", "Transactions")),
+_SUITES: Final[Mapping[str, str]] = {
+    SESSION: "sessions:Sessions",
+    "bank": "transactions.bank:Bank",
+    "comments": "transactions.comments:Comments",
+    "counter": "datatypes:LinearizableCounter",
+    "counter-bounds": "datatypes.counter:CounterBounds",
+    "eventual-counter": "eventual.checker:Eventual",
+    "eventual-set": "eventual.checker:Eventual",
+    "kafka": "delivery.kafka:LogConsistency",
+    "list": "datatypes:AppendOnly",
+    "lock": "datatypes:FencedLock",
+    "long-fork": "transactions.long_fork:LongFork",
+    "set": "datatypes:SetFull",
+    "set-final": "datatypes.final_set:FinalSet",
+    "set-full": "datatypes:SetFull",
+    TOTAL_QUEUE: "datatypes:TotalQueue",
+    "unique-ids": "datatypes.unique_ids:UniqueIds",
+    "watch": "delivery.watch:WatchConsistency",
+    **dict.fromkeys(TRANSACTIONS, "transactions:Transactions"),
 }
-"""The checkers of each model. Models that are not listed are checked for linearizability."""
+"""The usual checker of each model, as "module:class" below `checkers/`. Other models are checked for linearizability."""
 
 _REGISTERS: Final = ("cas-register", "register")
 """The most common models. Without real-time order, they are checked for sequential consistency."""
+
+
+def _create_built_in(location: str) -> Any:
+    """Create a built-in checker from "module:class". This skips the registry, whose scan costs as much as a check."""
+    module, _, class_name = location.partition(":")
+    checker_class = getattr(import_module(f"splitbrain.checkers.{module}"), class_name)
+    return checker_class()
+
+
+def _create_linearizability(header: Header) -> Any:
+    from splitbrain.checkers.linearizability import Linearizability
+
+    return Linearizability(header.model)
 
 
 def can_judge(checker: Checker, model: str) -> bool:
@@ -178,48 +176,54 @@ def require_fit(checkers: Sequence[Checker], model: str, functions: Collection[s
 
 
 def models() -> list[str]:
-    """Every name that a history's model may have."""
+    """Return every name that a history's model may have, sorted."""
     return sorted({*_SUITES, *registry.names("models")})
 
 
 def is_model(name: str) -> bool:
-    """Whether this is the name of a model."""
-    return name in _SUITES or name in _REGISTERS or name in models()
+    """Whether this is the name of a model. The common ones are recognized without scanning the registry."""
+    return name in _SUITES or name in (*_REGISTERS, "queue") or name in models()
 
 
-def suite_of(header: Header, level: str = "", asked: Collection[str] = ()) -> list[Any]:
-    """The checkers of a history.
+def suite_of(header: Header, level: str = "", functions: Collection[str] = ()) -> list[Any]:
+    """Create the checkers of a history.
 
     Args:
         header: Names the model, which selects the checkers.
         level: The isolation level of transactions; "" for what the header says.
-        asked: The functions that occur in the history. A set with operations other than add and read, and a counter
-            with arbitrary increments, need the general linearizability checker.
+        functions: The functions that occur in the history.
 
     Raises:
-        PlanError: there is no such level.
+        PlanError: There is no such level.
     """
-    if header.model in TRANSACTIONS and level:
+    model = header.model
+    if model in TRANSACTIONS and level:
         from splitbrain.checkers.transactions import Transactions
         from splitbrain.harness.history.levels import describe_unknown, level_of
 
         if level_of(level) is None:
             raise PlanError(f"--level: {describe_unknown(level)}.")
         return [Transactions(level)]
-    if header.order == "session" and header.model in _REGISTERS:
-        return _built_in("sessions", "Sequential")(header)
-    if header.model == "kafka" and "committed" in asked:
-        return [*_SUITES["kafka"](header), *_built_in("delivery.offsets", "OffsetConsistency")(header)]
-    by_element = header.model == "set" and not {*asked} <= {"add", "read"}
-    if by_element or (header.model == "counter" and "add" in asked):
-        return _linearizable(header)
-    return _SUITES.get(header.model, _linearizable)(header)
+    if model in _REGISTERS and header.order == "session":
+        return [_create_built_in("sessions:Sequential")]
+    if model == "kafka" and "committed" in functions:
+        return [_create_built_in(_SUITES["kafka"]), _create_built_in("delivery.offsets:OffsetConsistency")]
+    if model == "queue" and header.workload:
+        # Our workloads drain their queues, so lost elements can be found. Other histories are only checked for order.
+        return [_create_linearizability(header), _create_built_in(_SUITES[TOTAL_QUEUE])]
+
+    # The special checkers know only sets that grow and are read whole, and counters that grow by one.
+    is_general_set = model == "set" and not set(functions) <= {"add", "read"}
+    is_general_counter = model == "counter" and "add" in functions
+    if model not in _SUITES or is_general_set or is_general_counter:
+        return [_create_linearizability(header)]
+    return [_create_built_in(_SUITES[model])]
 
 
 def judged_guarantees(workload: str, promises: Promises) -> tuple[str, ...]:
-    """The guarantees that a workload's checkers judge."""
-    loaded = registry.load("workloads", workload)
-    options = {option.name: option.default for option in loaded.options}
-    checkers = loaded.checkers(Plan(workload=workload, options=options))
+    """Return those of the promised guarantees that the checkers of the named workload judge."""
+    plugin = registry.load("workloads", workload)
+    options = {option.name: option.default for option in plugin.options}
+    checkers = plugin.checkers(Plan(workload=workload, options=options))
     judged = {name for checker in checkers for name in checker.info.judged}
     return tuple(guarantee for guarantee in promises.guarantees if guarantee in judged)

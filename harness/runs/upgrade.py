@@ -4,11 +4,11 @@
     n3  old ───────────────────────────────────────┤ stop, start ├─ answers ── new ─
     n1  old ── the leader comes last ─────────────────────────────────────────────── …
 
-As an operator would, it waits for each node to answer before it takes the next. It does not wait for a partition to
+Like an operator, it waits for each node to answer before it replaces the next. It does not wait for a partition to
 heal. While a node is being replaced, no fault begins or ends, because that would spoil the fault's evidence.
 
-The history has every step (`history/upgrades.py`). `checkers/evidence.py` demands that all nodes were confirmed, and
-`checkers/exits.py` accuses a new version that does not start.
+The history records every step (`history/upgrades.py`). `checkers/evidence.py` requires that all nodes were confirmed,
+and `checkers/exits.py` reports a new version that does not start as a violation.
 
 Limits: steps that follow an upgrade, such as raising a feature version, are not taken.
 """
@@ -38,20 +38,20 @@ from splitbrain.harness.runs.promises import Resolved, may_kill_all
 
 POLL_S: Final = 0.2
 SETTLE_S: Final = 2.0
-"""How long clients work with each mix of versions at least, unless the run is too short for that."""
+"""The least time for which clients work with each mix of versions, unless the run is too short for that."""
 IMAGE_SOURCES: Final = ("", "official", "recipe")
 """Values of `--image` that leave the version to the system."""
 
 DOTTED_NUMBER: Final = re.compile(r"\d+(?:\.\d+)+")
-CLOCK_LOOKS: Final = 3
-"""How often in a row a node must seem out of libfaketime's reach. A process that is just starting may seem so once."""
+CLOCK_CHECKS: Final = 3
+"""How many checks in a row must find that clock faults miss a node. A process that is starting may fail one."""
 
 
 def check_upgrade(test: Resolved) -> None:
     """Refuse an upgrade that cannot be made here, or that the product's makers do not support.
 
     Raises:
-        PlanError: It says which of the two.
+        PlanError: The message says which of the two it is.
     """
     plan = test.plan
     if not plan.upgrade_options:
@@ -75,16 +75,20 @@ def check_upgrade(test: Resolved) -> None:
         raise PlanError(f"{option} needs --on docker: --on {plan.on} runs the one version that is installed.")
     system = test.system
     if version.startswith((f"{system.name}@", f"{system.name}:")):
-        raise PlanError(f"{option} takes only the version: write {option} {version[len(system.name) + 1 :]}.")
+        bare_version = version[len(system.name) + 1 :]
+        raise PlanError(f"{option} takes only the version: write {option} {bare_version}.")
     newer = system.at(version)
-    # Another image may hold any version. Then `RollingUpgrade` goes by what the servers report.
-    is_known = bool(system.requested_version) or plan.options["image"] in IMAGE_SOURCES
-    if is_known and (refusal := _find_refusal(system, system.version, newer.version)):
+    # A custom image may hold any version. Then `RollingUpgrade` checks what the servers report.
+    is_old_version_known = bool(system.requested_version) or plan.options["image"] in IMAGE_SOURCES
+    if not is_old_version_known:
+        return
+    refusal = _find_refusal(system, system.version, newer.version)
+    if refusal:
         raise PlanError(refusal)
 
 
 def _find_refusal(system: System, old: str, new: str) -> str:
-    """A sentence if this upgrade is not supported; else ""."""
+    """Say why this upgrade is not supported; "" if it is."""
     objection = system.upgrades.find_objection(old, new)
     if not objection:
         return ""
@@ -95,7 +99,7 @@ class RollingUpgrade:
     """The upgrade of one run.
 
     Args:
-        nemesis: Says which nodes its faults occupy, and stands still while a node is replaced.
+        nemesis: Says which nodes its faults occupy. It is locked while a node is replaced.
         situation: Asks the cluster who leads.
         record: Writes an event to the history.
         shifts_clocks: Whether the run has clock faults, which must reach the new version too.
@@ -119,12 +123,12 @@ class RollingUpgrade:
         self._situation = situation
         self._record = record
         self._shifts_clocks = shifts_clocks
-        self._exit_with_preload = ""  # the last lines of a new version that has been started again without libfaketime
-        self._wanted = str(plan.options.get("upgrade_to", ""))
-        self._reported: dict[str, str] = {}  # by node, before the upgrade; "" if it reports no version
-        self._unconfirmed: str | None = None
-        self._started_s = 0.0  # of the node that was replaced last, on the event loop's clock
-        self._is_refuted = False
+        self._wanted_version = str(plan.options.get("upgrade_to", ""))  # "" if the plan names an image or a command
+        self._old_versions: dict[str, str] = {}  # by node; "" if it reports no version
+        self._unconfirmed_node: str | None = None  # replaced, but has not answered yet
+        self._started_s = 0.0  # when the latest node was replaced, on the event loop's clock
+        self._is_refuted = False  # whether a replaced node reported the wrong version
+        self._exit_with_preload = ""  # the last lines of a new version that exited while libfaketime was loaded
 
     async def begin(self) -> None:
         """Record the version of every node.
@@ -132,20 +136,20 @@ class RollingUpgrade:
         Raises:
             SetupError: The servers have a version from which the upgrade is not supported.
         """
-        in_image = await self._ask_upgrade_image()
+        image_version = await self._ask_upgrade_image()
         for node in self._cluster.nodes:
-            reported = await self._system.find_version(self._cluster, node) or ""
-            if reported and self._wanted:
-                self._require_support(reported, self._name_new_version())
-            elif reported and in_image and not is_version(reported, in_image):  # two builds may have one version
-                self._require_support(reported, in_image)
-            self._reported[node] = reported
-        for node, reported in self._reported.items():
-            self._record(make_upgrade_event(node, "before", reported or self._name_old_version()))
+            version = await self._system.find_version(self._cluster, node) or ""
+            if version and self._wanted_version:
+                self._require_support(version, self._name_new_version())
+            elif version and image_version and not is_version(version, image_version):  # two builds may share a version
+                self._require_support(version, image_version)
+            self._old_versions[node] = version
+        for node, version in self._old_versions.items():
+            self._record(make_upgrade_event(node, "before", version or self._name_old_version()))
 
     @asynccontextmanager
     async def rolling(self, announce: Callable[[Op], None], stop: asyncio.Event) -> AsyncIterator[None]:
-        """While inside, replace the nodes.
+        """Replace the nodes in the background while the block runs.
 
         Args:
             announce: Tells the main phase that it need not wait for the upgrade any longer.
@@ -169,7 +173,7 @@ class RollingUpgrade:
         task = asyncio.create_task(roll(), name="rolling upgrade")
         try:
             yield
-            async with self._nemesis.turn:  # no node may be left between its stop and its start
+            async with self._nemesis.lock:  # no node may be left between its stop and its start
                 task.cancel()
         finally:
             task.cancel()
@@ -180,16 +184,20 @@ class RollingUpgrade:
 
     async def confirm_last(self) -> None:
         """Once the cluster has recovered, ask a node that had not answered when the main phase ended."""
-        if self._unconfirmed is not None:
-            await self._confirm(self._unconfirmed)
+        if self._unconfirmed_node is not None:
+            await self._confirm(self._unconfirmed_node)
 
     async def _ask_upgrade_image(self) -> str:
-        """The version in `--upgrade-image`; "" if it is unknown. An unsupported one may never start to tell it."""
+        """Return the version in `--upgrade-image`; "" if it is unknown.
+
+        The image is asked before the upgrade, because a server of an unsupported version may never start.
+        """
         command = self._system.upgrades.version_command
         if not command or not self._plan.options.get("upgrade_image"):
             return ""
-        number = DOTTED_NUMBER.search(await self._cluster.run_in_upgrade_image(command))
-        return number[0] if number else ""
+        output = await self._cluster.run_in_upgrade_image(command)
+        match = DOTTED_NUMBER.search(output)
+        return match[0] if match else ""
 
     async def _replace_all(self, release_main_phase: Callable[[], None]) -> None:
         loop = asyncio.get_running_loop()
@@ -204,16 +212,17 @@ class RollingUpgrade:
             pending.remove(node)
             while not await self._confirm(node):
                 if self._has_exited(node) and not await self._retry_without_preload(node):
-                    release_main_phase()
+                    release_main_phase()  # the node may never answer
                 await asyncio.sleep(POLL_S)
             await asyncio.sleep(min(SETTLE_S, share_s / 2))
 
     async def _replace_next(self, pending: list[str]) -> str:
         """Replace a follower if one is left, as soon as no fault occupies it. Returns the node."""
         while True:
-            leader = (await self._situation()).leader
-            candidates = [node for node in pending if node != leader] or pending
-            async with self._nemesis.turn:
+            situation = await self._situation()
+            followers = [node for node in pending if node != situation.leader]
+            candidates = followers or pending
+            async with self._nemesis.lock:
                 free = [node for node in candidates if node not in self._nemesis.find_occupied()]
                 if free:
                     await self._replace(free[0])
@@ -228,7 +237,7 @@ class RollingUpgrade:
         self._cluster.install_upgrade(node)
         self._started_s = asyncio.get_running_loop().time()
         self._record(make_upgrade_event(node, "started", self._name_new_version()))
-        self._unconfirmed = node
+        self._unconfirmed_node = node
         await processes.start(node)
 
     async def _confirm(self, node: str) -> bool:
@@ -236,17 +245,21 @@ class RollingUpgrade:
         reported = await self._system.find_version(self._cluster, node)
         if reported is None:
             return False
-        self._unconfirmed = None
+        self._unconfirmed_node = None
         await self._require_reachable_clock(node)
-        before = self._reported[node]
-        if reported and self._wanted:
-            self._is_refuted = reported == before or not is_version(reported, self._wanted)
-        elif reported and before and reported != before:
-            self._require_support(before, reported)  # only now is the version of `--upgrade-image` known
-        # Two builds may report the same version.
-        version = reported if self._wanted or reported != before else ""
+        old_version = self._old_versions[node]
+        if reported and self._wanted_version:
+            self._is_refuted = reported == old_version or not is_version(reported, self._wanted_version)
+        elif reported and old_version and reported != old_version:
+            self._require_support(old_version, reported)  # only now is the version of `--upgrade-image` known
+
+        # Two builds may report the same version. The history then names the new one by its image.
+        is_same_as_old = reported == old_version and not self._wanted_version
+        version = reported
+        if not reported or is_same_as_old:
+            version = self._name_new_version()
         step: Step = "refuted" if self._is_refuted else "confirmed"
-        self._record(make_upgrade_event(node, step, version or self._name_new_version()))
+        self._record(make_upgrade_event(node, step, version))
         return True
 
     def _has_exited(self, node: str) -> bool:
@@ -257,28 +270,32 @@ class RollingUpgrade:
         """
         exits = self._list_new_exits(node)
         if exits and exits[0].code in CANNOT_RUN and isinstance(self._system, OwnServer):
-            for each in exits:
-                each.is_normal = True
+            for server_exit in exits:
+                server_exit.is_normal = True
             raise SetupError(f"The new version cannot be run on {node}: {exits[0].last_lines}.")
-        return any(not each.is_normal for each in exits)
+        return any(not server_exit.is_normal for server_exit in exits)
 
     def _list_new_exits(self, node: str) -> list[ServerExit]:
-        """The exits of the new version of the node that was replaced last."""
+        """Return the exits of the new version of the node that was replaced last."""
         exits = self._cluster.list_exits() or ()
-        return [each for each in exits if each.node == node and each.started_s >= self._started_s]
+        return [
+            server_exit
+            for server_exit in exits
+            if server_exit.node == node and server_exit.started_s >= self._started_s
+        ]
 
     async def _retry_without_preload(self, node: str) -> bool:
-        """If a new version has exited with libfaketime loaded, start it without. Returns whether it did so.
+        """If a new version has exited with libfaketime loaded, start it without. Returns whether it was started.
 
         Some programs refuse a preloaded library. So only an exit without ours counts against the new version.
         """
         if not self._cluster.stop_preloading(node):
             return False
         assert self._cluster.processes is not None
-        async with self._nemesis.turn:
-            for each in self._list_new_exits(node):
-                each.is_normal = True
-                self._exit_with_preload = each.last_lines
+        async with self._nemesis.lock:
+            for server_exit in self._list_new_exits(node):
+                server_exit.is_normal = True
+                self._exit_with_preload = server_exit.last_lines
             await self._cluster.processes.start(node)
         return True
 
@@ -292,7 +309,7 @@ class RollingUpgrade:
         clocks = self._cluster.clocks
         if not self._shifts_clocks or not isinstance(clocks, MayMissPrograms):
             return
-        for _ in range(CLOCK_LOOKS):
+        for _ in range(CLOCK_CHECKS):
             reason = await clocks.why_missed(node)
             if not reason:
                 return
@@ -300,7 +317,8 @@ class RollingUpgrade:
         raise SetupError(f"Clock faults would miss the new version on {node}: {reason}.")
 
     def _require_support(self, old: str, new: str) -> None:
-        if refusal := _find_refusal(self._system, old, new):
+        refusal = _find_refusal(self._system, old, new)
+        if refusal:
             raise SetupError(refusal)
 
     def _name_old_version(self) -> str:
@@ -311,6 +329,6 @@ class RollingUpgrade:
         return OLD
 
     def _name_new_version(self) -> str:
-        if self._wanted:
-            return self._system.at(self._wanted).version
+        if self._wanted_version:
+            return self._system.at(self._wanted_version).version
         return str(self._plan.options.get("upgrade_image") or NEW)

@@ -8,7 +8,7 @@ from typing import Any
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.faults.fault import end_repeated
+from splitbrain.harness.faults.fault import cancel_repeating_faults
 from splitbrain.harness.interfaces.protocols import Cluster, LinkShape
 
 NODES = ("n1", "n2", "n3")
@@ -192,5 +192,5 @@ def run_virtual(work: Coroutine[Any, Any, Any]) -> Any:
     try:
         return loop.run_until_complete(work)
     finally:
-        loop.run_until_complete(end_repeated())  # a pending task would log an error in some later test
+        loop.run_until_complete(cancel_repeating_faults())  # a pending task would log an error in some later test
         loop.close()

@@ -2,10 +2,10 @@
 
 - `drawing`    turns a plan that names kinds of faults into a list of faults
 - `episodes`   the table of short chains of aimed faults, from which the default run and hunts draw
-- `checking`   validates the lists before the run
+- `validation` checks the lists before the run
 - `script`     generators that execute the lists
 - `pacing`     the generator that executes episodes, at the pace of the system
-- `watch`      counts events of nodes and clients, and fires triggers
+- `triggers`   counts events of nodes and clients, and fires triggers
 - `overtime`   extends the main phase until every kind of fault has happened
 - `recording`  turns a finished run back into lists
 

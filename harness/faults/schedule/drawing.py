@@ -29,14 +29,15 @@ def draw_faults(plan: Plan, streams: Streams) -> tuple[PlannedFault, ...]:
         return plan.faults
     if not plan.nemesis or split_target(plan.target)[0] == "none":
         return ()
-    if names := [name for name in plan.episodes if find_episode(name).kinds.issubset(plan.nemesis)]:
-        return draw_episodes(names, Profile(), plan.time_limit_s, streams.stream("schedule"))
+    episodes = [name for name in plan.episodes if find_episode(name).kinds.issubset(plan.nemesis)]
+    if episodes:
+        return draw_episodes(episodes, Profile(), plan.time_limit_s, streams.stream("schedule"))
     if not plan.combine:
         return tuple(_draw_sequence(plan, plan.nemesis, streams.stream("schedule")))
-    drawn = [
-        fault for kind in plan.nemesis for fault in _draw_sequence(plan, (kind,), streams.stream(f"schedule/{kind}"))
-    ]
-    return tuple(sorted(drawn, key=lambda fault: fault.at_s))
+    faults = []
+    for kind in plan.nemesis:
+        faults += _draw_sequence(plan, (kind,), streams.stream(f"schedule/{kind}"))
+    return tuple(sorted(faults, key=lambda fault: fault.at_s))
 
 
 def _draw_sequence(plan: Plan, kinds: tuple[str, ...], random: Random) -> list[PlannedFault]:
@@ -45,18 +46,20 @@ def _draw_sequence(plan: Plan, kinds: tuple[str, ...], random: Random) -> list[P
     unused = list(kinds)
     time_s = _draw_around(plan.interval_s, random)
     while (time_s < plan.time_limit_s or unused) and len(faults) < FAULTS_MAX:
-        kind = unused.pop(random.randrange(len(unused))) if unused else kinds[random.randrange(len(kinds))]
+        if unused:
+            kind = unused.pop(random.randrange(len(unused)))
+        else:
+            kind = kinds[random.randrange(len(kinds))]
         duration_s = _draw_around(plan.duration_s, random)
-        faults.append(
-            PlannedFault(
-                kind=kind,
-                at_s=time_s,
-                duration_s=duration_s,
-                target=plan.target,
-                partition=plan.partition,
-                draw=random.getrandbits(32),
-            )
+        fault = PlannedFault(
+            kind=kind,
+            at_s=time_s,
+            duration_s=duration_s,
+            target=plan.target,
+            partition=plan.partition,
+            draw=random.getrandbits(32),
         )
+        faults.append(fault)
         time_s += duration_s + _draw_around(plan.interval_s, random)
     if faults[-1].at_s >= plan.time_limit_s:
         return _scale_times(faults, plan.time_limit_s / time_s)
@@ -64,13 +67,13 @@ def _draw_sequence(plan: Plan, kinds: tuple[str, ...], random: Random) -> list[P
 
 
 def _scale_times(faults: Sequence[PlannedFault], share: float) -> list[PlannedFault]:
-    """The faults with all times multiplied by `share`, for a run that is too short for them."""
-    return [
-        msgspec.structs.replace(
-            fault, at_s=round(fault.at_s * share, 6), duration_s=round((fault.duration_s or 0) * share, 6)
-        )
-        for fault in faults
-    ]
+    """Multiply all times by `share`, to fit the faults into a run that is too short for them."""
+    scaled = []
+    for fault in faults:
+        at_s = round(fault.at_s * share, 6)
+        duration_s = round((fault.duration_s or 0) * share, 6)
+        scaled.append(msgspec.structs.replace(fault, at_s=at_s, duration_s=duration_s))
+    return scaled
 
 
 def _draw_around(mean_s: float, random: Random) -> float:

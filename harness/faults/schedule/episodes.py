@@ -1,7 +1,7 @@
-"""Episodes: short chains of aimed, overlapping faults. Each is made for a way in which leader-follower systems break.
+"""Episodes: short chains of aimed, overlapping faults. Each provokes a known mistake of leader-follower systems.
 
 The default run and every round of a hunt draw their faults from this one table. A fault is aimed by role when it
-begins, and most last until a successor serves, so one list suits a fast system and a slow one (`pacing.py`).
+begins, and most faults last until a successor serves. So the same list suits fast and slow systems (`pacing.py`).
 
 >>> from splitbrain.harness.randomness.streams import Streams
 >>> faults = draw_episodes(["kill-in-cut"], Profile(), 10.0, Streams(1).stream("schedule"))
@@ -22,6 +22,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.harness.faults.fault import draw_log_uniform
 from splitbrain.harness.faults.targets import VOTER
 from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.plan.script import THERE, Cue, PlannedFault, Until
@@ -30,7 +31,7 @@ from splitbrain.harness.randomness.streams import Random
 FAULTS_MAX: Final = 100_000
 """Bounds the list of a very long run."""
 PAUSE_S: Final = (0.4, 0.7)
-"""The shortest pause between two episodes. Clients read back the recent writes in it."""
+"""Range of the shortest pause between two episodes. During it, clients read back the recent writes."""
 STALE_READS_S: Final = 0.4
 """How long clients need to ask an old leader for what its successor has written."""
 ELECTION_S_MIN: Final = 0.4
@@ -44,15 +45,15 @@ QUORUM_NODES: Final = 3
 
 @dataclass(frozen=True)
 class FaultMaker:
-    """Draws the faults of an episode. `unit_s` is the time that an election takes."""
+    """Draws the faults of an episode. `election_s` is the time that an election takes."""
 
-    unit_s: float
+    election_s: float
     random: Random
 
-    def units(self, low: float, high: float) -> float:
-        """Draw between `low` and `high` election times, in seconds. The logarithm is uniform."""
-        count = math.exp(self.random.uniform(math.log(low), math.log(high)))
-        return round(count * self.unit_s, 6)
+    def elections(self, low: float, high: float) -> float:
+        """Draw a duration between `low` and `high` election times, log-uniformly. Returns seconds."""
+        count = draw_log_uniform(self.random, (low, high))
+        return round(count * self.election_s, 6)
 
     def fault(
         self,
@@ -79,7 +80,8 @@ class FaultMaker:
 
     def replace_leader(self, kind: str, *, cue: Cue = "started", at_s: float = 0.0) -> PlannedFault:
         """Hit the leader until a successor serves, and a little longer, so that clients can see both."""
-        return self.fault(kind, "leader", max(STALE_READS_S, self.units(0.7, 1.5)), until="served", cue=cue, at_s=at_s)
+        duration_s = max(STALE_READS_S, self.elections(0.7, 1.5))
+        return self.fault(kind, "leader", duration_s, until="served", cue=cue, at_s=at_s)
 
 
 Chain = Callable[[FaultMaker], list[PlannedFault]]
@@ -87,7 +89,7 @@ Chain = Callable[[FaultMaker], list[PlannedFault]]
 
 @dataclass(frozen=True)
 class Episode:
-    """One row of the table.
+    """One episode of the table.
 
     Attributes:
         kinds: The kinds of its faults.
@@ -111,7 +113,7 @@ EPISODES: Final[dict[str, Episode]] = {}
 def _episode(
     name: str, kinds: str, *, weight: float = 1.0, needs_disk: bool = False, nodes_min: int = 2
 ) -> Callable[[Chain], Chain]:
-    """Enter a function into the table."""
+    """Return a decorator that adds a function to EPISODES. `kinds` are separated by spaces."""
 
     def enter(build: Chain) -> Chain:
         EPISODES[name] = Episode(
@@ -132,7 +134,7 @@ def _cut_leader(draw: FaultMaker) -> list[PlannedFault]:
     The old leader may go on reading, or acknowledge what it has not replicated. The new one may serve before it has
     applied its log.
     """
-    return [draw.fault("partition", "leader", draw.units(1.0, 2.5), until="served")]
+    return [draw.fault("partition", "leader", draw.elections(1.0, 2.5), until="served")]
 
 
 @_episode("cut-then-kill", "partition kill", weight=MINOR, nodes_min=QUORUM_NODES)
@@ -145,22 +147,24 @@ def _cut_then_kill(draw: FaultMaker) -> list[PlannedFault]:
     """
     cut = draw.replace_leader("partition")
     assert cut.duration_s is not None
-    return [cut, draw.replace_leader("kill", cue="replaced", at_s=round(cut.duration_s + draw.units(0.5, 1.5), 6))]
+    kill_at_s = round(cut.duration_s + draw.elections(0.5, 1.5), 6)
+    return [cut, draw.replace_leader("kill", cue="replaced", at_s=kill_at_s)]
 
 
 @_episode("kill-leader", "kill", needs_disk=True, nodes_min=1)
 def _kill_leader(draw: FaultMaker) -> list[PlannedFault]:
     """Kill the leader, and start it again when another is elected."""
-    return [draw.fault("kill", "leader", draw.units(0.1, 1.0), until="elected")]
+    return [draw.fault("kill", "leader", draw.elections(0.1, 1.0), until="elected")]
 
 
 @_episode("clock-in-cut", "partition clock")
 def _clock_in_cut(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off and set its clock back, so that a lease on the wall clock outlives the election."""
-    cut = draw.fault("partition", "leader", draw.units(1.0, 2.0), until="served")
+    cut = draw.fault("partition", "leader", draw.elections(1.0, 2.0), until="served")
     assert cut.duration_s is not None
     jump = draw.fault("clock", THERE, cut.duration_s, until="served")
-    return [cut, replace(jump, offset_ms=-round(draw.random.uniform(*JUMP_MS)))]
+    offset_ms = -round(draw.random.uniform(*JUMP_MS))
+    return [cut, replace(jump, offset_ms=offset_ms)]
 
 
 @_episode("cut-successors", "partition")
@@ -169,8 +173,8 @@ def _cut_successors(draw: FaultMaker) -> list[PlannedFault]:
 
     The logs diverge, and entries of old generations are committed or overwritten (figure 8 of the Raft paper).
     """
-    first = draw.fault("partition", "leader", draw.units(0.02, 0.5), until="elected")
-    second = draw.fault("partition", "leader", draw.units(0.02, 0.5), until="elected", cue="lifted")
+    first = draw.fault("partition", "leader", draw.elections(0.02, 0.5), until="elected")
+    second = draw.fault("partition", "leader", draw.elections(0.02, 0.5), until="elected", cue="lifted")
     return [first, second, draw.replace_leader("partition", cue="lifted")]
 
 
@@ -183,8 +187,9 @@ def _pause_leader(draw: FaultMaker) -> list[PlannedFault]:
 @_episode("wake-in-cut", "pause partition", weight=0.6)
 def _wake_in_cut(draw: FaultMaker) -> list[PlannedFault]:
     """Pause the leader, and let it wake up behind a cut, where nobody can tell it of its successor."""
-    pause = draw.fault("pause", "leader", draw.units(0.2, 0.5), until="served")
-    return [pause, draw.fault("partition", THERE, draw.units(1.2, 2.0), until="served")]
+    pause = draw.fault("pause", "leader", draw.elections(0.2, 0.5), until="served")
+    cut = draw.fault("partition", THERE, draw.elections(1.2, 2.0), until="served")
+    return [pause, cut]
 
 
 # ── nodes restart ────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -192,7 +197,8 @@ def _wake_in_cut(draw: FaultMaker) -> list[PlannedFault]:
 
 def _crash_all_after_cut(draw: FaultMaker, kind: str) -> list[PlannedFault]:
     cut = draw.replace_leader("partition")
-    return [cut, draw.fault(kind, "all", draw.units(0.05, 0.3), cue="lifted", at_s=draw.units(0.05, 1.5))]
+    crash = draw.fault(kind, "all", draw.elections(0.05, 0.3), cue="lifted", at_s=draw.elections(0.05, 1.5))
+    return [cut, crash]
 
 
 @_episode("kill-all-after-cut", "partition kill", weight=1.5, needs_disk=True)
@@ -204,7 +210,7 @@ def _kill_all_after_cut(draw: FaultMaker) -> list[PlannedFault]:
 @_episode("power-all", "power", weight=1.5, needs_disk=True, nodes_min=1)
 def _power_all(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the power of all nodes under load. What was acknowledged before it was synced is gone."""
-    return [draw.fault("power", "all", draw.units(0.05, 0.3))]
+    return [draw.fault("power", "all", draw.elections(0.05, 0.3))]
 
 
 @_episode("restart-voter", "partition kill", weight=0.6, needs_disk=True, nodes_min=QUORUM_NODES)
@@ -213,47 +219,49 @@ def _restart_voter(draw: FaultMaker) -> list[PlannedFault]:
 
     A voter that forgets its generation obeys the old leader again.
     """
-    cut = draw.fault("partition", "leader", draw.units(0.4, 0.8), until="served")
-    restart = draw.fault("kill", VOTER, draw.units(0.8, 1.0), cue="replaced", at_s=draw.units(0.1, 0.3))
+    cut = draw.fault("partition", "leader", draw.elections(0.4, 0.8), until="served")
+    restart = draw.fault("kill", VOTER, draw.elections(0.8, 1.0), cue="replaced", at_s=draw.elections(0.1, 0.3))
     # The voter is still down when the cut moves, so the successor cannot remind it.
-    moved = draw.fault("partition", "leader", draw.units(3.0, 4.0), at_s=draw.units(0.7, 0.8))
+    moved = draw.fault("partition", "leader", draw.elections(3.0, 4.0), at_s=draw.elections(0.7, 0.8))
     return [cut, restart, moved]
 
 
 @_episode("lagging-successor", "partition kill", weight=1.5, needs_disk=True, nodes_min=QUORUM_NODES)
 def _lagging_successor(draw: FaultMaker) -> list[PlannedFault]:
     """Let a follower fall far behind and catch up, perhaps from a snapshot. Then make it lead."""
-    behind = draw.fault("kill", "follower-1", draw.units(4.0, 8.0))
+    behind = draw.fault("kill", "follower-1", draw.elections(4.0, 8.0))
     # The other follower misses the last writes, so it cannot win the election.
-    rival = draw.fault("partition", "follower-2", draw.units(0.5, 0.7), cue="lifted", at_s=draw.units(2.0, 3.0))
-    return [behind, rival, draw.replace_leader("kill", at_s=draw.units(0.3, 0.4))]
+    rival = draw.fault("partition", "follower-2", draw.elections(0.5, 0.7), cue="lifted", at_s=draw.elections(2.0, 3.0))
+    return [behind, rival, draw.replace_leader("kill", at_s=draw.elections(0.3, 0.4))]
 
 
 @_episode("kill-in-cut", "partition kill", weight=0.6, needs_disk=True)
 def _kill_in_cut(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off, and restart it there, with entries that nobody else has."""
-    cut = draw.fault("partition", "leader", draw.units(1.0, 2.0), until="served")
-    return [cut, draw.fault("kill", THERE, draw.units(0.05, 0.5), at_s=draw.units(0.2, 1.2))]
+    cut = draw.fault("partition", "leader", draw.elections(1.0, 2.0), until="served")
+    restart = draw.fault("kill", THERE, draw.elections(0.05, 0.5), at_s=draw.elections(0.2, 1.2))
+    return [cut, restart]
 
 
 @_episode("restart-in-election", "partition kill", weight=MINOR, needs_disk=True, nodes_min=QUORUM_NODES)
 def _restart_in_election(draw: FaultMaker) -> list[PlannedFault]:
     """Restart a voter quickly during an election. One that forgets its vote gives it twice."""
     cut = draw.replace_leader("partition")
-    return [cut, draw.fault("kill", VOTER, 0.0, at_s=draw.units(0.5, 1.2))]
+    restart = draw.fault("kill", VOTER, duration_s=0.0, at_s=draw.elections(0.5, 1.2))
+    return [cut, restart]
 
 
 @_episode("kill-all", "kill", weight=1.5, needs_disk=True, nodes_min=1)
 def _kill_all(draw: FaultMaker) -> list[PlannedFault]:
     """Kill all nodes under load."""
-    return [draw.fault("kill", "all", draw.units(0.05, 0.5))]
+    return [draw.fault("kill", "all", draw.elections(0.05, 0.5))]
 
 
 @_episode("kill-successors", "kill", weight=0.6, needs_disk=True)
 def _kill_successors(draw: FaultMaker) -> list[PlannedFault]:
     """Kill the leader, then each successor as soon as it is elected."""
-    first = draw.fault("kill", "leader", 0.0, until="elected")
-    second = draw.fault("kill", "leader", 0.0, until="elected", cue="lifted")
+    first = draw.fault("kill", "leader", duration_s=0.0, until="elected")
+    second = draw.fault("kill", "leader", duration_s=0.0, until="elected", cue="lifted")
     return [first, second, draw.replace_leader("kill", cue="lifted")]
 
 
@@ -266,7 +274,8 @@ def _power_all_after_cut(draw: FaultMaker) -> list[PlannedFault]:
 @_episode("power-followers", "partition power", weight=MINOR, needs_disk=True, nodes_min=QUORUM_NODES)
 def _power_followers(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the power of the followers, and let them elect without the leader. They must have what they confirmed."""
-    return [draw.fault("power", "followers", draw.units(0.3, 0.5)), draw.replace_leader("partition")]
+    power_failure = draw.fault("power", "followers", draw.elections(0.3, 0.5))
+    return [power_failure, draw.replace_leader("partition")]
 
 
 # ── links fail in part ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -278,28 +287,29 @@ def _lost_replies(draw: FaultMaker) -> list[PlannedFault]:
 
     It executes forwarded requests, but its replies are lost, so followers retry.
     """
-    brief = draw.fault("partition", "leader", draw.units(0.3, 0.8), shape="mute")
-    duration_s = draw.units(0.3, 1.0)
-    at_s = draw.units(0.3, 0.8)
-    return [brief, draw.fault("partition", "leader", duration_s, until="served", cue="lifted", at_s=at_s, shape="mute")]
+    brief = draw.fault("partition", "leader", draw.elections(0.3, 0.8), shape="mute")
+    duration_s = draw.elections(0.3, 1.0)
+    at_s = draw.elections(0.3, 0.8)
+    lasting = draw.fault("partition", "leader", duration_s, until="served", cue="lifted", at_s=at_s, shape="mute")
+    return [brief, lasting]
 
 
 @_episode("deaf-leader", "partition")
 def _deaf_leader(draw: FaultMaker) -> list[PlannedFault]:
     """Drop what the leader receives. Followers store its entries, but it never sees their acknowledgements."""
-    return [draw.fault("partition", "leader", draw.units(0.5, 1.5), until="elected", shape="deaf")]
+    return [draw.fault("partition", "leader", draw.elections(0.5, 1.5), until="elected", shape="deaf")]
 
 
 @_episode("bridge", "partition", weight=MINOR, nodes_min=QUORUM_NODES)
 def _bridge(draw: FaultMaker) -> list[PlannedFault]:
     """Let two sides see each other only through one follower, so that each can have a majority."""
-    return [draw.fault("partition", VOTER, draw.units(0.5, 1.5), until="elected", shape="bridge")]
+    return [draw.fault("partition", VOTER, draw.elections(0.5, 1.5), until="elected", shape="bridge")]
 
 
 @_episode("cut-follower", "partition", weight=MINOR)
 def _cut_follower(draw: FaultMaker) -> list[PlannedFault]:
     """Cut a follower off, and the leader as soon as the follower is back. The follower must not serve or win."""
-    behind = draw.fault("partition", VOTER, draw.units(1.0, 3.0))
+    behind = draw.fault("partition", VOTER, draw.elections(1.0, 3.0))
     return [behind, draw.replace_leader("partition", cue="lifted")]
 
 
@@ -307,16 +317,18 @@ def _cut_follower(draw: FaultMaker) -> list[PlannedFault]:
 def _splits(draw: FaultMaker) -> list[PlannedFault]:
     """Split the cluster three times in a row, at random. That soon separates every pair (Majumdar and Niksic, 2018)."""
     shapes = ("random-halves", "random-halves", "majorities-ring", "blocks", "one-way")
-    return [
-        draw.fault("partition", "random", draw.units(0.5, 4.0), cue="lifted", shape=draw.random.choice(shapes))
-        for _ in range(3)
-    ]
+    splits = []
+    for _ in range(3):
+        duration_s = draw.elections(0.5, 4.0)
+        shape = draw.random.choice(shapes)
+        splits.append(draw.fault("partition", "random", duration_s, cue="lifted", shape=shape))
+    return splits
 
 
 @_episode("skew-clocks", "partition clock", weight=0.6)
 def _skew_clocks(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off while the clocks of the others are wrong. Leases end early, and timestamps go backwards."""
-    jump = draw.fault("clock", "followers", draw.units(1.0, 2.0), until="served")
+    jump = draw.fault("clock", "followers", draw.elections(1.0, 2.0), until="served")
     offset_ms = draw.random.choice((-1, 1)) * round(draw.random.uniform(*JUMP_MS))
     return [replace(jump, offset_ms=offset_ms), draw.replace_leader("partition")]
 
@@ -324,14 +336,14 @@ def _skew_clocks(draw: FaultMaker) -> list[PlannedFault]:
 @_episode("cut-with-slow-links", "partition latency")
 def _cut_with_slow_links(draw: FaultMaker) -> list[PlannedFault]:
     """Replace the leader while links are slow, which widens every gap between storing, committing and applying."""
-    slow = draw.fault("latency", "all", draw.units(1.0, 2.0), until="served")
-    return [slow, draw.replace_leader("partition", at_s=draw.units(0.5, 1.0))]
+    slow = draw.fault("latency", "all", draw.elections(1.0, 2.0), until="served")
+    return [slow, draw.replace_leader("partition", at_s=draw.elections(0.5, 1.0))]
 
 
 @_episode("cut-everyone", "partition")
 def _cut_everyone(draw: FaultMaker) -> list[PlannedFault]:
     """Cut all links. The leader gives up its pending writes, but may be elected again and commit them after all."""
-    return [draw.fault("partition", "all", draw.units(1.0, 3.0))]
+    return [draw.fault("partition", "all", draw.elections(1.0, 3.0))]
 
 
 # ── a node that has missed writes returns to an election ─────────────────────────────────────────────────────────────
@@ -340,8 +352,8 @@ def _cut_everyone(draw: FaultMaker) -> list[PlannedFault]:
 @_episode("stale-candidate", "partition pause", nodes_min=QUORUM_NODES)
 def _stale_candidate(draw: FaultMaker) -> list[PlannedFault]:
     """Pause a follower, and wake it up just after the leader is cut off. It has had no time to catch up."""
-    behind = draw.fault("pause", VOTER, draw.units(0.02, 0.5), until="last")
-    return [behind, draw.replace_leader("partition", at_s=draw.units(0.7, 1.5))]
+    behind = draw.fault("pause", VOTER, draw.elections(0.02, 0.5), until="last")
+    return [behind, draw.replace_leader("partition", at_s=draw.elections(0.7, 1.5))]
 
 
 @_episode("stale-after-restart", "partition kill pause", needs_disk=True, nodes_min=QUORUM_NODES)
@@ -350,9 +362,9 @@ def _stale_after_restart(draw: FaultMaker) -> list[PlannedFault]:
 
     If generations start again after the restart, the follower's old log looks newer than the others.
     """
-    behind = draw.fault("partition", VOTER, draw.units(0.02, 0.3), until="last")
-    restart = draw.fault("kill", "all", draw.units(0.05, 0.3), at_s=draw.units(0.2, 0.5))
-    return [behind, restart, draw.replace_leader("pause", cue="lifted", at_s=draw.units(2.5, 3.5))]
+    behind = draw.fault("partition", VOTER, draw.elections(0.02, 0.3), until="last")
+    restart = draw.fault("kill", "all", draw.elections(0.05, 0.3), at_s=draw.elections(0.2, 0.5))
+    return [behind, restart, draw.replace_leader("pause", cue="lifted", at_s=draw.elections(2.5, 3.5))]
 
 
 # ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -371,15 +383,16 @@ def find_episode(name: str) -> Episode:
     except PlanError as error:
         raise PlanError(f"There is no episode {name!r}.{nearest(name, EPISODES)}") from error
 
-    def draw_one(draw: FaultMaker) -> list[PlannedFault]:
-        target = draw.random.choice(("leader", "leader", "one"))
-        return [draw.fault(name, target, draw.units(0.5, 6.0))]
+    def draw_single_fault(draw: FaultMaker) -> list[PlannedFault]:
+        target = draw.random.choice(("leader", "leader", "one"))  # the leader two times in three
+        return [draw.fault(name, target, draw.elections(0.5, 6.0))]
 
     ends_process = kind.holds and name not in ("pause", "freeze")
+    is_in_table = any(name in episode.kinds for episode in EPISODES.values())
     return Episode(
         kinds=frozenset({name}),
-        build=draw_one,
-        weight=MINOR if any(name in episode.kinds for episode in EPISODES.values()) else 1.0,
+        build=draw_single_fault,
+        weight=MINOR if is_in_table else 1.0,
         needs_disk=ends_process or "disks" in kind.needs,
         nodes_min=2 if "net" in kind.needs else 1,
     )
@@ -396,7 +409,8 @@ def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool) -> li
     names = []
     for name in (*EPISODES, *sorted(kinds)):
         episode = find_episode(name)
-        if episode.kinds.issubset(kinds) and nodes >= episode.nodes_min and (keeps_data or not episode.needs_disk):
+        is_survivable = nodes >= episode.nodes_min and (keeps_data or not episode.needs_disk)
+        if is_survivable and episode.kinds.issubset(kinds):
             names.append(name)
     return names
 
@@ -410,11 +424,12 @@ def draw_episodes(names: Sequence[str], profile: Profile, length_s: float, rando
         names: The episodes, as `find_episode` takes them.
         profile: What is known of the system. Times are multiples of its election time.
         length_s: The length of the main phase.
-        random: The source of all choices.
     """
-    draw = FaultMaker(unit_s=max(ELECTION_S_MIN, profile.election_s), random=random)
+    if not names:
+        return ()
+    draw = FaultMaker(election_s=max(ELECTION_S_MIN, profile.election_s), random=random)
     # With its pause, hardly any episode is shorter than two elections.
-    count = max(len(names), math.ceil(length_s / (2 * draw.unit_s))) if names else 0
+    count = max(len(names), math.ceil(length_s / (2 * draw.election_s)))
     waiting = list(names)
     faults: list[PlannedFault] = []
     for number in range(1, count + 1):

@@ -6,10 +6,11 @@
                                           partition ├──────────┤
                                                       overtime ↑ the main phase ends here
 
-A run without one of its kinds would be untested. In the simulation faults keep their times, so there is no overtime.
+A run that misses one of its kinds would be untested. In the simulation, faults keep their times, so there is no
+overtime.
 
-On real nodes an injection can take seconds. The clients also work until one that is under way has ended, or the fault
-would meet idle servers. Likewise, they work until a rolling upgrade is over.
+On real nodes an injection can take seconds. The clients also keep working until the current injection has ended, or the
+fault would meet idle servers. Likewise, they keep working until a rolling upgrade is over.
 
 Limits: overtime is at most as long as the main phase itself.
 """
@@ -34,7 +35,7 @@ class WithOvertime(msgspec.Struct, frozen=True):
         awaits_injection: Whether an injection that is under way is a reason for overtime.
         is_injecting: Whether there is such an injection.
         awaits_upgrade: Whether a rolling upgrade is still under way.
-        late: Whether overtime has begun.
+        is_overtime: Whether overtime has begun.
     """
 
     limited: TimeLimit
@@ -42,32 +43,35 @@ class WithOvertime(msgspec.Struct, frozen=True):
     awaits_injection: bool = False
     is_injecting: bool = False
     awaits_upgrade: bool = False
-    late: bool = False
+    is_overtime: bool = False
 
     def op(self, ctx: Context) -> Next:
         needs_time = bool(self.missing) or self.is_injecting or self.awaits_upgrade
-        if self.late and not needs_time:
+        if self.is_overtime and not needs_time:
             return None
         step = self.limited.op(ctx)
         if step is not None:
             op, rest = step
             return op, msgspec.structs.replace(self, limited=rest)
-        if self.late or not needs_time:
+        if self.is_overtime or not needs_time:
             return None
-        again = TimeLimit(self.limited.generator, self.limited.length_ns)
-        return msgspec.structs.replace(self, limited=again, late=True).op(ctx)
+        restarted = TimeLimit(self.limited.generator, self.limited.length_ns)
+        return msgspec.structs.replace(self, limited=restarted, is_overtime=True).op(ctx)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         """Remove a kind from `missing` when it starts in regular time, or is lifted in overtime."""
         if self.awaits_upgrade and event.f == UPGRADE_OVER:
             return msgspec.structs.replace(self, awaits_upgrade=False)
         missing = self.missing
-        if missing and event.process == NEMESIS and (event.type == "invoke") != self.late:
-            missing = missing - {event.f.removeprefix("stop-" if self.late else "start-")}
+        if missing and event.process == NEMESIS:
+            if not self.is_overtime and event.type == "invoke":
+                missing = missing - {event.f.removeprefix("start-")}
+            elif self.is_overtime and event.type != "invoke":
+                missing = missing - {event.f.removeprefix("stop-")}
         is_injecting = self.is_injecting
         if self.awaits_injection and event.process == NEMESIS and event.f.startswith("start-"):
             is_injecting = event.type == "invoke"
         limited = self.limited.update(ctx, event)
         if limited is self.limited and missing is self.missing and is_injecting == self.is_injecting:
-            return self
+            return self  # most events change nothing, so don't allocate
         return msgspec.structs.replace(self, limited=limited, missing=missing, is_injecting=is_injecting)

@@ -2,9 +2,11 @@
 
     cut the leader ├── successor elected ── its first write ── duration_s ──┤ first write ── pause ──├ next episode
 
-The script learns of leaders from the events `LEADER_SEEN`, and of service from acknowledged writes. After a long
-outage it pauses about as long, so a system that recovers slowly gets fewer faults, and still serves. Every wait is
-bounded, so a system that never elects or never recovers gets faults all the same.
+The script learns of leaders from `LEADER_SEEN` events, and knows that the system serves when a write is acknowledged.
+After a long outage it pauses about as long, so a system that recovers slowly gets fewer faults, and still has time to
+serve. Every wait is bounded, so even a system that never elects or never recovers gets faults.
+
+`plan/script.py` explains the fields `cue` and `until`, which say what a fault waits for.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.harness.faults.schedule.script import FAR, RETRY_NS, SECOND_NS, State
+from splitbrain.harness.faults.schedule.script import AWAITING_TRIGGER, RETRY_NS, SECOND_NS, Stage
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.functions import is_write
@@ -28,10 +30,10 @@ WAIT_SHARE: Final = 1 / 3
 """The largest share of the main phase that one wait may take."""
 ELECTION_NS_MAX: Final = 120 * SECOND_NS
 USUAL_OUTAGE_NS: Final = SECOND_NS
-"""An outage up to this length earns no extra pause."""
+"""An outage up to this length causes no extra pause."""
 REST_DECAY: Final = 2 / 3
 """The share of an extra pause that is kept for the next episode. Otherwise long and short pauses would alternate."""
-BLIND_SHARE: Final = 0.2
+HIDDEN_ELECTION_SHARE: Final = 0.2
 """Where no leader can be seen, an election is assumed to take at least this share of the longest wait for one."""
 
 
@@ -49,7 +51,7 @@ class FaultProgress(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     index: int
-    state: State = "waiting"
+    stage: Stage = "waiting"
     tried_ns: int | None = None
     retry_ns: int = 0
     began_ns: int | None = None
@@ -61,23 +63,24 @@ class FaultProgress(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Pace(msgspec.Struct, frozen=True, kw_only=True):
-    """What the run has shown of the system so far, in nanoseconds.
+    """How fast the system has been so far, and how long the script therefore waits. Times are in nanoseconds.
 
     Attributes:
-        wait_max_ns: Bounds every wait.
-        elect_ns, recover_ns: How long to wait for a successor, and for service after an episode.
+        wait_max_ns: The limit of every wait.
+        elect_ns: How long to wait for a successor.
+        recover_ns: How long to wait for service after an episode.
         elects: Whether the system replaces a leader by itself.
-        election_ns: The longest election; None before the first.
+        longest_election_ns: None before the first election.
         written_ns: When the last write was acknowledged.
         outage_ns: The longest time between two acknowledged writes since the last recovery.
-        rest_ns: The pause that the last outages have earned.
+        rest_ns: The extra pause before the next episode, because of recent outages.
     """
 
     wait_max_ns: int
     elect_ns: int
     recover_ns: int
     elects: bool = True
-    election_ns: int | None = None
+    longest_election_ns: int | None = None
     written_ns: int = 0
     outage_ns: int = 0
     rest_ns: int = 0
@@ -85,22 +88,23 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def spare_ns(self) -> int:
         """Ample time for one more election."""
-        return 3 * (self.election_ns or 0) + USUAL_OUTAGE_NS
+        return 3 * (self.longest_election_ns or 0) + USUAL_OUTAGE_NS
 
     def limit_wait_ns(self, fault: PlannedFault) -> int:
-        """How long a fault waits for what it lasts `until`."""
-        if fault.until == "elected" and self.election_ns is not None:
+        """Return how long a fault waits for its `until` event."""
+        if fault.until == "elected" and self.longest_election_ns is not None:
             # Not every such fault causes an election, so it waits only as long as one would take.
-            return min(self.elect_ns, 2 * self.election_ns)
+            return min(self.elect_ns, 2 * self.longest_election_ns)
         return self.elect_ns
 
     def with_election(self, took_ns: int) -> Pace:
-        longest_ns = max(took_ns, self.election_ns or 0)
-        return replace(self, election_ns=longest_ns, elect_ns=min(self.wait_max_ns, max(self.elect_ns, 2 * longest_ns)))
+        longest_ns = max(took_ns, self.longest_election_ns or 0)
+        elect_ns = max(self.elect_ns, 2 * longest_ns)
+        return replace(self, longest_election_ns=longest_ns, elect_ns=min(elect_ns, self.wait_max_ns))
 
     def without_election(self) -> Pace:
         """Wait twice as long next time, unless the system has shown how long it needs, or never elects."""
-        if self.election_ns is not None or not self.elects:
+        if self.longest_election_ns is not None or not self.elects:
             return self
         return replace(self, elect_ns=min(2 * self.elect_ns, self.wait_max_ns, ELECTION_NS_MAX))
 
@@ -118,32 +122,34 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         episodes: The indexes of each episode's faults.
         end_ns: When the main phase ends.
-        number: The position of the current episode.
-        steps: The progress of its faults.
-        healed_ns: When the episode before it ended.
+        episode_index: The position of the current episode in `episodes`.
+        steps: The progress of each of its faults; empty after the last episode.
+        healed_ns: When the previous episode ended.
         recovered_ns: When a write succeeded after that; None if none has.
         leader: The leader that was seen last.
-        is_blind: Whether no leader can be seen in this system.
-        writers: The processes whose write began after the last fault was injected or lifted.
+        is_leader_hidden: Whether no leader can be seen in this system.
+        writers: The processes whose write began after the last fault was injected or lifted. Only their success shows
+            that the system serves now.
     """
 
     faults: tuple[PlannedFault, ...]
     episodes: tuple[tuple[int, ...], ...]
     pace: Pace
     end_ns: int
-    number: int = -1
+    episode_index: int = -1
     steps: tuple[FaultProgress, ...] = ()
     healed_ns: int = 0
     recovered_ns: int | None = None
     leader: str | None = None
-    is_blind: bool = False
+    is_leader_hidden: bool = False
     writers: frozenset[int | str] = frozenset()
 
     @classmethod
     def of(cls, faults: Sequence[PlannedFault], patience: Patience, time_limit_s: float) -> EpisodeScript:
         """Build the script for a system with this `patience`, and a main phase of this length."""
         indexes = [index for index, fault in enumerate(faults) if fault.episode]
-        episodes = tuple(tuple(group) for _, group in groupby(indexes, key=lambda index: faults[index].episode))
+        groups = groupby(indexes, key=lambda index: faults[index].episode)
+        episodes = tuple(tuple(group) for _, group in groups)
         wait_max_ns = _to_ns(time_limit_s * WAIT_SHARE)
         pace = Pace(
             wait_max_ns=wait_max_ns,
@@ -157,79 +163,106 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
     # ── what happens next ────────────────────────────────────────────────────────────────────────────────────────────
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
-        """The next start or stop."""
+        """Emit the next start or stop."""
         if not self.steps:
             return None
         if not ctx.is_free(NEMESIS):
             return BUSY, self
-        due = []
+        candidates = []
         for position, step in enumerate(self.steps):
             due_ns = self._find_due_ns(position)
             if due_ns is not None:
-                # Of all that is due now, stops come first: a start may need what they release.
-                due.append((max(due_ns, step.retry_ns, ctx.time_ns), step.state == "waiting", due_ns, position))
-        if not due:
-            return FAR, self
-        at_ns, starts, _, position = min(due)
+                at_ns = max(due_ns, step.retry_ns, ctx.time_ns)
+                is_start = step.stage == "waiting"
+                # At equal times, stops sort first: a start may need what they release.
+                candidates.append((at_ns, is_start, due_ns, position))
+        if not candidates:
+            return AWAITING_TRIGGER, self
+
+        at_ns, is_start, _, position = min(candidates)
         step = self.steps[position]
-        fault = self.faults[step.index]
-        if starts:
-            op = Op(process=NEMESIS, time=at_ns, f=f"start-{fault.kind}", value=self._describe_start(position))
+        kind = self._fault_at(position).kind
+        if is_start:
+            op = Op(process=NEMESIS, time=at_ns, f=f"start-{kind}", value=self._build_start_value(position))
             tried_ns = at_ns if step.tried_ns is None else step.tried_ns
-            return op, self._with_step(position, replace(step, state="starting", tried_ns=tried_ns))
-        op = Op(process=NEMESIS, time=at_ns, f=f"stop-{fault.kind}", value={"planned": step.index})
-        return op, self._with_step(position, replace(step, state="stopping"))
+            step = replace(step, stage="starting", tried_ns=tried_ns)
+        else:
+            op = Op(process=NEMESIS, time=at_ns, f=f"stop-{kind}", value={"planned": step.index})
+            step = replace(step, stage="stopping")
+        return op, self._with_step(position, step)
 
     def _find_due_ns(self, position: int) -> int | None:
-        """When a step starts or stops unless an event brings that forward; None if it waits for another step."""
-        step = self.steps[position]
-        fault = self.faults[step.index]
-        if step.state == "in force":
-            release_ns = self._find_release_ns(step)
-            return None if release_ns is None else release_ns + _to_ns(fault.duration_s or 0.0)
-        if step.state != "waiting":
+        """Return when a step starts or stops, unless an event brings that forward; None if it waits for another step."""
+        stage = self.steps[position].stage
+        if stage == "in force":
+            return self._find_stop_ns(position)
+        if stage != "waiting":
             return None
         if position == 0:
-            ready_ns = self.healed_ns + self.pace.recover_ns if self.recovered_ns is None else self.recovered_ns
-            return ready_ns + min(self.pace.wait_max_ns, max(_to_ns(fault.at_s), self.pace.rest_ns))
+            return self._find_episode_start_ns()
+        return self._find_start_ns(position)
+
+    def _find_episode_start_ns(self) -> int:
+        """The first fault comes a pause after the system serves again, or after the wait for that has timed out."""
+        ready_ns = self.recovered_ns
+        if ready_ns is None:
+            ready_ns = self.healed_ns + self.pace.recover_ns
+        pause_ns = max(_to_ns(self._fault_at(0).at_s), self.pace.rest_ns)
+        return ready_ns + min(pause_ns, self.pace.wait_max_ns)
+
+    def _find_start_ns(self, position: int) -> int | None:
+        """A later fault comes `at_s` after its cue, which is something that happens to the fault before it."""
         if self._waits_for_its_kind(position):
             return None
-        before = self.steps[position - 1]
-        if fault.cue == "started":
-            cue_ns = before.began_ns
-        elif fault.cue == "replaced" and before.served_ns is not None:
-            cue_ns = before.served_ns
-            if fault.until and cue_ns + _to_ns(fault.at_s) + self.pace.spare_ns > self.end_ns:
+        fault = self._fault_at(position)
+        previous = self.steps[position - 1]
+        delay_ns = _to_ns(fault.at_s)
+        if fault.cue == "replaced":
+            if previous.served_ns is None:
+                # If the previous fault ends without a successor, this one is due at once, and is then given up.
+                return previous.ended_ns
+            start_ns = previous.served_ns + delay_ns
+            if fault.until and start_ns + self.pace.spare_ns > self.end_ns:
                 # The final heal would lift it before the election, and a store without a disk need not survive that.
                 return None
-        elif fault.cue == "replaced":
-            return before.ended_ns  # to be given up
-        else:
-            cue_ns = before.ended_ns
-        return None if cue_ns is None else cue_ns + _to_ns(fault.at_s)
+            return start_ns
+        cue_ns = previous.began_ns if fault.cue == "started" else previous.ended_ns
+        if cue_ns is None:
+            return None
+        return cue_ns + delay_ns
 
     def _waits_for_its_kind(self, position: int) -> bool:
-        """Whether an earlier fault of the same kind is in force. Two cuts, for example, cannot be told apart."""
-        kind = self.faults[self.steps[position].index].kind
+        """Whether an earlier fault of the same kind has not ended. Two cuts, for example, cannot be told apart."""
+        kind = self._fault_at(position).kind
         return any(self.faults[step.index].kind == kind and step.ended_ns is None for step in self.steps[:position])
 
-    def _find_release_ns(self, step: FaultProgress) -> int | None:
-        """When the duration of a fault in force begins to count; None if it waits for another step."""
+    def _find_stop_ns(self, position: int) -> int | None:
+        """An active fault is lifted `duration_s` after its `until` event."""
+        until_ns = self._find_until_ns(position)
+        if until_ns is None:
+            return None
+        return until_ns + _to_ns(self._fault_at(position).duration_s or 0.0)
+
+    def _find_until_ns(self, position: int) -> int | None:
+        """Return when an active fault's `until` event happened, or when the wait for it times out."""
+        step = self.steps[position]
+        fault = self._fault_at(position)
         assert step.began_ns is not None
-        fault = self.faults[step.index]
         if not fault.until:
             return step.began_ns
         if fault.until == "last":
             return self.steps[-1].began_ns
-        happened_ns = step.elected_ns if fault.until == "elected" and not self.is_blind else step.served_ns
+        # If no leader can be seen, an acknowledged write is the only sign of an election.
+        waits_for_election = fault.until == "elected" and not self.is_leader_hidden
+        happened_ns = step.elected_ns if waits_for_election else step.served_ns
         if happened_ns is None:
             return step.began_ns + self.pace.limit_wait_ns(fault)
-        if self.is_blind:
-            return max(happened_ns, step.began_ns + round(self.pace.elect_ns * BLIND_SHARE))
+        if self.is_leader_hidden:
+            return max(happened_ns, step.began_ns + round(self.pace.elect_ns * HIDDEN_ELECTION_SHARE))
         return happened_ns
 
-    def _describe_start(self, position: int) -> dict[str, Any]:
-        """The value of the operation that starts a fault; see `FaultNemesis`."""
+    def _build_start_value(self, position: int) -> dict[str, Any]:
+        """Return the value of the operation that starts a fault. `FaultNemesis` explains its fields."""
         value: dict[str, Any] = {"planned": self.steps[position].index}
         if position > 0 and self.steps[position - 1].node is not None:
             value["node"] = self.steps[position - 1].node
@@ -238,10 +271,10 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
         return value
 
     def _has_missed_its_cue(self, position: int) -> bool:
-        if position == 0 or self.faults[self.steps[position].index].cue != "replaced":
+        if position == 0 or self._fault_at(position).cue != "replaced":
             return False
-        before = self.steps[position - 1]
-        return before.elected_ns is None or before.served_ns is None
+        previous = self.steps[position - 1]
+        return previous.elected_ns is None or previous.served_ns is None
 
     # ── what has happened ────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -268,63 +301,86 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
         pace = self.pace.with_write(now_ns)
         if event.process not in self.writers:
             return replace(self, pace=pace)
-        if self.recovered_ns is None and self.steps[0].state == "waiting":
+        if self.recovered_ns is None and self.steps[0].stage == "waiting":  # the first success between two episodes
             return replace(self, pace=pace.with_recovery(), recovered_ns=now_ns)
         steps = []
         for step in self.steps:
-            has_successor = step.elected_ns is not None or self.is_blind
-            is_served = step.state == "in force" and has_successor and step.served_ns is None
-            steps.append(replace(step, served_ns=now_ns) if is_served else step)
+            has_successor = step.elected_ns is not None or self.is_leader_hidden
+            if step.stage == "in force" and has_successor and step.served_ns is None:
+                step = replace(step, served_ns=now_ns)
+            steps.append(step)
         return replace(self, pace=pace, steps=tuple(steps))
 
     def _follow_leader(self, leader: str | None, now_ns: int) -> EpisodeScript:
         pace = self.pace
         steps = []
         for step in self.steps:
-            is_replaced = step.state == "in force" and step.elected_ns is None and leader not in (None, step.leader)
-            steps.append(replace(step, elected_ns=now_ns) if is_replaced else step)
-            if is_replaced and step.began_ns is not None and self.faults[step.index].until in ("elected", "served"):
-                pace = pace.with_election(now_ns - step.began_ns)
-        return replace(self, leader=leader, is_blind=leader is None, pace=pace, steps=tuple(steps))
+            is_successor = leader is not None and leader != step.leader
+            if step.stage == "in force" and step.elected_ns is None and is_successor:
+                step = replace(step, elected_ns=now_ns)
+                if step.began_ns is not None and self.faults[step.index].until in ("elected", "served"):
+                    pace = pace.with_election(now_ns - step.began_ns)
+            steps.append(step)
+        return replace(self, leader=leader, is_leader_hidden=leader is None, pace=pace, steps=tuple(steps))
 
     def _follow_fault(self, position: int, event: Op) -> EpisodeScript:
+        """Handle the completion of a step's start or stop."""
         step = self.steps[position]
         now_ns = event.time or 0
         pace = self.pace
         is_refused = event.type == "fail" and event.error != NOTHING_TO_LIFT
-        if step.state == "starting" and is_refused:
-            is_hopeless = self._has_missed_its_cue(position) or now_ns - (step.tried_ns or 0) >= pace.elect_ns
-            if is_hopeless:
-                step = replace(step, state="refused", began_ns=now_ns, ended_ns=now_ns)
-            else:
-                step = replace(step, state="waiting", retry_ns=now_ns + RETRY_NS)
-        elif step.state == "starting":
-            nodes = event.value.get("nodes") or [None]
-            # If a successor was seen during the injection, the leader that was hit is the one to be replaced.
-            hit_leader = event.value.get("roles") == ["leader"]
-            leader = nodes[0] if hit_leader else self.leader
-            step = replace(step, state="in force", began_ns=now_ns, node=nodes[0], leader=leader)
-            if self.leader not in (None, leader):
-                step = replace(step, elected_ns=now_ns)
-        elif is_refused:
-            step = replace(step, state="in force", retry_ns=now_ns + RETRY_NS)
+        if step.stage == "starting" and is_refused:
+            step = self._step_after_refused_start(position, now_ns)
+        elif step.stage == "starting":
+            step = self._step_after_start(step, event)
+        elif is_refused:  # it could not be lifted
+            step = replace(step, stage="in force", retry_ns=now_ns + RETRY_NS)
         else:
-            if self.faults[step.index].until == "served" and step.elected_ns is None and not self.is_blind:
+            has_waited_in_vain = self._fault_at(position).until == "served" and step.elected_ns is None
+            if has_waited_in_vain and not self.is_leader_hidden:
                 pace = pace.without_election()
-            step = replace(step, state="over", ended_ns=now_ns)
-        script = replace(self._with_step(position, step), pace=pace, writers=frozenset())
-        if all(each.ended_ns is not None for each in script.steps):
+            step = replace(step, stage="over", ended_ns=now_ns)
+
+        script = self._with_step(position, step)
+        script = replace(script, pace=pace, writers=frozenset())
+        if all(step.ended_ns is not None for step in script.steps):
             return script._begin_next_episode(now_ns)
         return script
 
+    def _step_after_refused_start(self, position: int, now_ns: int) -> FaultProgress:
+        """Retry for as long as an election may take. Then give the fault up."""
+        step = self.steps[position]
+        trying_ns = now_ns - (step.tried_ns or 0)
+        if self._has_missed_its_cue(position) or trying_ns >= self.pace.elect_ns:
+            return replace(step, stage="refused", began_ns=now_ns, ended_ns=now_ns)
+        return replace(step, stage="waiting", retry_ns=now_ns + RETRY_NS)
+
+    def _step_after_start(self, step: FaultProgress, completion: Op) -> FaultProgress:
+        now_ns = completion.time or 0
+        nodes = completion.value.get("nodes")
+        node = nodes[0] if nodes else None
+        # A successor may have been seen during the injection. Then the leader that was hit is already replaced.
+        has_hit_leader = completion.value.get("roles") == ["leader"]
+        leader = node if has_hit_leader else self.leader
+        step = replace(step, stage="in force", began_ns=now_ns, node=node, leader=leader)
+        if self.leader is not None and self.leader != leader:
+            step = replace(step, elected_ns=now_ns)
+        return step
+
     def _begin_next_episode(self, now_ns: int) -> EpisodeScript:
-        number = self.number + 1
-        indexes = self.episodes[number] if number < len(self.episodes) else ()
-        steps = tuple(FaultProgress(index=index) for index in indexes)
-        return replace(self, number=number, steps=steps, healed_ns=now_ns, recovered_ns=None)
+        episode_index = self.episode_index + 1
+        steps: tuple[FaultProgress, ...] = ()
+        if episode_index < len(self.episodes):
+            steps = tuple(FaultProgress(index=index) for index in self.episodes[episode_index])
+        return replace(self, episode_index=episode_index, steps=steps, healed_ns=now_ns, recovered_ns=None)
+
+    def _fault_at(self, position: int) -> PlannedFault:
+        return self.faults[self.steps[position].index]
 
     def _with_step(self, position: int, step: FaultProgress) -> EpisodeScript:
-        return replace(self, steps=(*self.steps[:position], step, *self.steps[position + 1 :]))
+        steps = list(self.steps)
+        steps[position] = step
+        return replace(self, steps=tuple(steps))
 
 
 def _to_ns(seconds: float) -> int:

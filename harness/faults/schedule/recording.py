@@ -18,7 +18,6 @@ def exact_plan(plan: Plan, faults: Sequence[PlannedFault], events: Sequence[Op],
     """Return a copy of the plan that lists every fault and operation.
 
     Args:
-        plan: The plan that was run.
         faults: The faults as they were drawn or listed.
         events: The whole history.
         final_index: Index of the first event of the final phase; `len(events)` if there was none.
@@ -29,38 +28,56 @@ def exact_plan(plan: Plan, faults: Sequence[PlannedFault], events: Sequence[Op],
 
 
 def _list_operations(plan: Plan, events: Sequence[Op], final_index: int) -> tuple[PlannedOp, ...]:
-    final_ns = next((op.time or 0 for op in events[final_index:] if op.process != NEMESIS), 0)
-    return tuple(
-        PlannedOp(
-            at_s=((op.time or 0) - (final_ns if index >= final_index else 0)) / 1e9,
+    """List the clients' invocations. The time of a final read counts from the first event of the final reads."""
+    final_start_ns = 0
+    for op in events[final_index:]:
+        if op.process != NEMESIS:
+            final_start_ns = op.time or 0
+            break
+
+    operations = []
+    for index, op in enumerate(events):
+        if op.type != "invoke" or not isinstance(op.process, int):
+            continue
+        is_final = index >= final_index
+        phase_start_ns = final_start_ns if is_final else 0
+        time_ns = op.time or 0
+        operation = PlannedOp(
+            at_s=(time_ns - phase_start_ns) / 1e9,
             worker=op.process % plan.concurrency,
             f=op.f,
             key=op.key,
             value=op.value,
             node=op.node,
-            phase="final" if index >= final_index else "main",
+            phase="final" if is_final else "main",
         )
-        for index, op in enumerate(events)
-        if op.type == "invoke" and isinstance(op.process, int)
-    )
+        operations.append(operation)
+    return tuple(operations)
 
 
 def _list_faults(faults: Sequence[PlannedFault], events: Sequence[Op]) -> tuple[PlannedFault, ...]:
-    """Keep the list up to the last fault that the run tried or waited for. So the history's indexes fit the new list.
+    """Cut the list after the last fault that the run tried or waited for, and note what each fault hit.
 
-    A failed attempt takes time. A trigger that never fired, or the episode that was to come next, keeps the main phase
-    going and has the cluster watched. Leaving out any of these would shift the timing.
+    No earlier fault is removed, so the indexes in the history fit the new list. Faults that never happened can still
+    affect the timing: a failed attempt takes time, and a trigger that never fired, or the episode that was to come
+    next, keeps the main phase going and has the cluster watched.
     """
-    hits: dict[int, str] = {}
+    hits: dict[int, str] = {}  # by the index of each fault that was tried
     for op in events:
         if op.process == NEMESIS and op.f.startswith("start-") and isinstance(op.value, dict):
             index = op.value.get("planned")
             if isinstance(index, int):
                 hits[index] = str(op.value.get("detail", ""))
-    last_tried = max((index for index in hits if faults[index].episode), default=-1)
-    next_episode = next((fault.episode for fault in faults[last_tried + 1 :] if fault.episode), None)
-    count = 0
+
+    last_tried_in_episode = max((index for index in hits if faults[index].episode), default=-1)
+    later_episodes = [fault.episode for fault in faults[last_tried_in_episode + 1 :] if fault.episode]
+    next_episode = later_episodes[0] if later_episodes else None
+    kept_count = 0
     for index, fault in enumerate(faults):
         if index in hits or fault.after is not None or fault.episode == next_episode:
-            count = index + 1
-    return tuple(msgspec.structs.replace(faults[index], hit=hits.get(index, "")) for index in range(count))
+            kept_count = index + 1
+
+    kept = []
+    for index, fault in enumerate(faults[:kept_count]):
+        kept.append(msgspec.structs.replace(fault, hit=hits.get(index, "")))
+    return tuple(kept)

@@ -4,10 +4,11 @@ An operation starts at its planned time, or as soon as its worker is free. A fau
 its trigger fires. It waits until no other fault is active or, if faults may overlap, none of the same kind. Its
 duration counts from the end of the injection.
 
-If lifting fails, for example because another fault is in the way, it is retried. A fault that cannot start, for
-example for lack of a leader, is retried for as long as an election may take, or for ever while none of its kind has
-happened. The history has each refusal. The nemesis does one thing at a time, in chronological order; of all that is
-overdue, stops come first.
+If lifting fails, for example because another fault is in the way, it is retried. If a fault cannot start, for example
+because there is no leader, it is retried for as long as an election may take. The first fault of a kind is retried
+without limit. The history records each refusal.
+
+The nemesis does one thing at a time, in chronological order. If several things are overdue, stops come first.
 
 Faults that belong to an episode are left to `pacing.py`.
 
@@ -20,7 +21,7 @@ Faults that belong to an episode are left to `pacing.py`.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -31,7 +32,7 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 
 SECOND_NS: Final = 1_000_000_000
-FAR: Final = Pending(2**62)
+AWAITING_TRIGGER: Final = Pending(2**62)
 """Waits for a trigger that may never fire; the phase's time limit ends the wait."""
 RETRY_NS: Final = SECOND_NS // 2
 """Delay before retrying a fault that could not be injected or lifted."""
@@ -40,71 +41,94 @@ TRIGGERED: Final = "trigger"
 WITHDRAWN: Final = "trigger-withdrawn"
 """Likewise, for a crash point whose fault did not start in time. The fault waits for its trigger again."""
 
-Queue = tuple[tuple[int, int, PlannedOp], ...]
-"""One worker's operations: (nanoseconds since the phase began, index in the whole list, operation)."""
-State = Literal["waiting", "starting", "in force", "stopping", "over", "refused"]
+Stage = Literal["waiting", "starting", "in force", "stopping", "over", "refused"]
+
+
+class _QueuedOp(NamedTuple):
+    """A listed operation. These sort by time, and then by their position in the list."""
+
+    at_ns: int  # since the phase began
+    position: int
+    planned: PlannedOp
 
 
 class ClientScript(msgspec.Struct, frozen=True):
-    """Listed operations, each by its own worker. Build it with `of`."""
+    """Emits listed operations, each on its own worker. Build it with `of`.
 
-    queues: tuple[Queue, ...]
+    Attributes:
+        queues: For each worker, its operations in order.
+        cursors: For each worker, the index of its next operation in its queue.
+        start_ns: When the phase began; None until the script is first asked.
+    """
+
+    queues: tuple[tuple[_QueuedOp, ...], ...]
     cursors: tuple[int, ...]
     start_ns: int | None = None
 
     @classmethod
     def of(cls, ops: Sequence[PlannedOp], workers: int) -> ClientScript:
         """Build the script, leaving out the operations of workers that do not exist."""
-        queues: list[list[tuple[int, int, PlannedOp]]] = [[] for _ in range(workers)]
-        for index, op in enumerate(ops):
+        queues: list[list[_QueuedOp]] = [[] for _ in range(workers)]
+        for position, op in enumerate(ops):
             if op.worker < workers:
-                queues[op.worker].append((round(op.at_s * SECOND_NS), index, op))
-        return cls(tuple(tuple(sorted(queue, key=lambda entry: entry[:2])) for queue in queues), (0,) * workers)
+                queues[op.worker].append(_QueuedOp(at_ns=round(op.at_s * SECOND_NS), position=position, planned=op))
+        return cls(queues=tuple(tuple(sorted(queue)) for queue in queues), cursors=(0,) * workers)
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
-        """The earliest operation of any free worker."""
+        """Emit the earliest operation of any free worker."""
         start_ns = ctx.time_ns if self.start_ns is None else self.start_ns
-        heads = [
-            (queue[index][0], queue[index][1], worker)
-            for worker, (queue, index) in enumerate(zip(self.queues, self.cursors, strict=True))
-            if index < len(queue)
-        ]
-        if not heads:
+        is_exhausted = True
+        candidates = []
+        for worker, queue in enumerate(self.queues):
+            cursor = self.cursors[worker]
+            if cursor < len(queue):
+                is_exhausted = False
+                if ctx.is_free(worker):
+                    candidates.append((queue[cursor], worker))
+        if is_exhausted:
             return None
-        free = [head for head in heads if ctx.is_free(head[2])]
-        if not free:
+        if not candidates:
             return BUSY, ClientScript(self.queues, self.cursors, start_ns)
-        at_ns, _, worker = min(free)
-        index = self.cursors[worker]
-        planned = self.queues[worker][index][2]
-        cursors = (*self.cursors[:worker], index + 1, *self.cursors[worker + 1 :])
+
+        earliest, worker = min(candidates)
+        planned = earliest.planned
         op = Op(
             process=ctx.process(worker),
-            time=max(start_ns + at_ns, ctx.time_ns),
+            time=max(start_ns + earliest.at_ns, ctx.time_ns),
             f=planned.f,
             key=planned.key,
             value=planned.value,
             node=planned.node,
         )
-        return op, ClientScript(self.queues, cursors, start_ns)
+        cursors = list(self.cursors)
+        cursors[worker] += 1
+        return op, ClientScript(self.queues, tuple(cursors), start_ns)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         return self
 
 
 class FaultState(msgspec.Struct, frozen=True):
-    """The progress of one fault. `next_ns` is the time of its next start or stop; None while that is unknown."""
+    """The progress of one fault.
 
-    state: State = "waiting"
+    Attributes:
+        next_ns: The time of its next start or stop; None while that is unknown, or if there is none.
+        node: Where its trigger fired.
+        refusals: How often its start has failed.
+    """
+
+    stage: Stage = "waiting"
     next_ns: int | None = None
     node: str | None = None
     refusals: int = 0
 
 
 class FaultScript(msgspec.Struct, frozen=True):
-    """Listed faults; see the module docstring. Build it with `of`.
+    """Emits the starts and stops of listed faults, by the rules in the module docstring. Build it with `of`.
 
     Attributes:
+        overlap: Whether faults of different kinds may be active at the same time.
+        states: The progress of each fault.
         refusals_max: How often a start is retried.
         keeps_pauses: Whether a fault that ends late delays the next one by as much, once every kind has happened.
     """
@@ -123,9 +147,11 @@ class FaultScript(msgspec.Struct, frozen=True):
         states = []
         for fault in faults:
             if fault.episode:
-                states.append(FaultState("refused"))  # so that this script skips it: `EpisodeScript` runs it
+                states.append(FaultState(stage="refused"))  # so that this script skips it: `EpisodeScript` runs it
+            elif fault.after is None:
+                states.append(FaultState(next_ns=round(fault.at_s * SECOND_NS)))
             else:
-                states.append(FaultState(next_ns=round(fault.at_s * SECOND_NS) if fault.after is None else None))
+                states.append(FaultState())  # its trigger will set the time
         return cls(
             faults=tuple(faults),
             overlap=overlap,
@@ -135,36 +161,29 @@ class FaultScript(msgspec.Struct, frozen=True):
         )
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
-        """The next start or stop."""
+        """Emit the next start or stop."""
         if not ctx.is_free(NEMESIS):
             return BUSY, self
-        active_kinds = {
-            fault.kind
-            for fault, state in zip(self.faults, self.states, strict=True)
-            if state.state in ("starting", "in force", "stopping")
-        }
-        # Of all that is due at one time, or overdue, stops come first: a start may need what they release.
-        due = [
-            (max(state.next_ns, ctx.time_ns), state.state == "waiting", state.next_ns, index)
-            for index, state in enumerate(self.states)
-            if state.next_ns is not None
-            and (
-                state.state == "in force"
-                or not (self.faults[index].kind in active_kinds if self.overlap else active_kinds)
-            )
-        ]
-        if not due:
-            return (FAR, self) if any(state.state == "waiting" for state in self.states) else None
-        at_ns, starts, _, index = min(due)
-        fault = self.faults[index]
+        index = self._choose_next(ctx.time_ns)
+        if index is None:
+            if any(state.stage == "waiting" for state in self.states):
+                return AWAITING_TRIGGER, self
+            return None
+
         state = self.states[index]
-        op = Op(
-            process=NEMESIS,
-            time=at_ns,
-            f=f"{'start' if starts else 'stop'}-{fault.kind}",
-            value={"planned": index} if state.node is None else {"planned": index, "node": state.node},
-        )
-        return op, self._with_state(index, replace(state, state="starting" if starts else "stopping", next_ns=None))
+        assert state.next_ns is not None
+        kind = self.faults[index].kind
+        if state.stage == "waiting":
+            f = f"start-{kind}"
+            next_state = replace(state, stage="starting", next_ns=None)
+        else:
+            f = f"stop-{kind}"
+            next_state = replace(state, stage="stopping", next_ns=None)
+        value: dict[str, int | str] = {"planned": index}
+        if state.node is not None:
+            value["node"] = state.node
+        op = Op(process=NEMESIS, time=max(state.next_ns, ctx.time_ns), f=f, value=value)
+        return op, self._with_state(index, next_state)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         """Advance a fault's state when its trigger fires, or when its start or stop completes."""
@@ -176,66 +195,112 @@ class FaultScript(msgspec.Struct, frozen=True):
         fault = self.faults[index]
         state = self.states[index]
         now_ns = event.time or 0
+
         if event.f == WITHDRAWN:
             return self._with_state(index, FaultState())
         if event.f == TRIGGERED:
-            if state.state != "waiting" or fault.after is None:
+            if state.stage != "waiting" or fault.after is None:
                 return self
-            at_ns = now_ns + round(fault.after.delay_s * SECOND_NS)
-            return self._with_state(index, FaultState("waiting", at_ns, event.value.get("node")))
+            start_ns = now_ns + round(fault.after.delay_s * SECOND_NS)
+            return self._with_state(index, FaultState(stage="waiting", next_ns=start_ns, node=event.value.get("node")))
         if event.type == "fail" and event.error != NOTHING_TO_LIFT:
-            if state.state == "stopping":
-                return self._with_state(index, FaultState("in force", now_ns + RETRY_NS, state.node))
-            has_passed = fault.after is not None and fault.after.is_file_call  # a crash point cannot be made up for
-            if (has_passed or state.refusals >= self.refusals_max) and self._was_injected(fault.kind):
-                return self._with_state(index, FaultState("refused"))
-            return self._with_state(index, FaultState("waiting", now_ns + RETRY_NS, state.node, state.refusals + 1))
-        if state.state == "starting":
-            stop_ns = None if fault.duration_s is None else now_ns + round(fault.duration_s * SECOND_NS)
-            return self._with_state(index, FaultState("in force", stop_ns))
-        return self._with_state(index, FaultState("over"))._keep_pause(index, now_ns)
+            return self._with_state(index, self._state_after_refusal(index, now_ns))
+        if state.stage == "starting":
+            stop_ns = None
+            if fault.duration_s is not None:
+                stop_ns = now_ns + round(fault.duration_s * SECOND_NS)
+            return self._with_state(index, FaultState(stage="in force", next_ns=stop_ns))
+        lifted = self._with_state(index, FaultState(stage="over"))
+        return lifted._keep_pause(index, now_ns)
 
-    def _keep_pause(self, index: int, lifted_ns: int) -> FaultScript:
-        """Give the fault that follows the one just lifted its planned pause. One of a new kind must not be delayed."""
+    def _choose_next(self, now_ns: int) -> int | None:
+        """Return the index of the fault to start or stop next; None if no fault has a time and is free to go."""
+        active_kinds = set()
+        for fault, state in zip(self.faults, self.states, strict=True):
+            if state.stage in ("starting", "in force", "stopping"):
+                active_kinds.add(fault.kind)
+
+        candidates = []
+        for index, state in enumerate(self.states):
+            if state.next_ns is None:
+                continue
+            is_start = state.stage == "waiting"
+            is_blocked = self.faults[index].kind in active_kinds if self.overlap else bool(active_kinds)
+            if is_start and is_blocked:
+                continue
+            # Everything overdue counts as due now. Then stops come first, because a start may need what they release.
+            due_ns = max(state.next_ns, now_ns)
+            candidates.append((due_ns, is_start, state.next_ns, index))
+        if not candidates:
+            return None
+        *_, index = min(candidates)
+        return index
+
+    def _state_after_refusal(self, index: int, now_ns: int) -> FaultState:
+        """Decide whether to try again after the nemesis has refused to start or stop a fault."""
+        fault = self.faults[index]
+        state = self.states[index]
+        retry_ns = now_ns + RETRY_NS
+        if state.stage == "stopping":
+            return FaultState(stage="in force", next_ns=retry_ns, node=state.node)
+        is_crash_point = fault.after is not None and fault.after.is_file_call  # its moment has passed
+        has_no_tries_left = is_crash_point or state.refusals >= self.refusals_max
+        if has_no_tries_left and self._was_injected(fault.kind):
+            return FaultState(stage="refused")
+        return FaultState(stage="waiting", next_ns=retry_ns, node=state.node, refusals=state.refusals + 1)
+
+    def _keep_pause(self, lifted_index: int, lifted_ns: int) -> FaultScript:
+        """Delay the fault that follows the one just lifted, so that it gets its planned pause."""
         if not self.keeps_pauses:
             return self
-        lifted = self.faults[index]
-        for position in range(index + 1, len(self.faults)):
-            fault = self.faults[position]
-            state = self.states[position]
-            if state.state != "waiting" or state.next_ns is None or (self.overlap and fault.kind != lifted.kind):
-                continue
-            if not all(self._was_injected(kind) for kind in {later.kind for later in self.faults[position:]}):
-                return self
-            pause_s = fault.at_s - lifted.at_s - (lifted.duration_s or 0.0)
-            next_ns = max(state.next_ns, lifted_ns + round(pause_s * SECOND_NS))
-            return self._delay_from(position, next_ns)
-        return self
+        lifted = self.faults[lifted_index]
+        successors = self._find_waiting_after(lifted_index)
+        if not successors:
+            return self
+        first = successors[0]
+        # A delay could push a kind that has not happened yet beyond the end of the run.
+        remaining_kinds = {fault.kind for fault in self.faults[first:]}
+        if not all(self._was_injected(kind) for kind in remaining_kinds):
+            return self
 
-    def _delay_from(self, position: int, next_ns: int) -> FaultScript:
-        """Move a start to `next_ns`. The faults that it would hold up must not overtake it."""
+        pause_s = self.faults[first].at_s - lifted.at_s - (lifted.duration_s or 0.0)
+        earliest_ns = lifted_ns + round(pause_s * SECOND_NS)
+        earliest_ns = max(earliest_ns, self.states[first].next_ns or 0)
+        # Delay the later faults too where necessary, so that none overtakes the first.
         states = list(self.states)
-        for later in range(position, len(states)):
-            state = states[later]
-            is_held_up = not self.overlap or self.faults[later].kind == self.faults[position].kind
-            if is_held_up and state.state == "waiting" and state.next_ns is not None:
-                states[later] = replace(state, next_ns=max(state.next_ns, next_ns))
+        for index in successors:
+            state = states[index]
+            states[index] = replace(state, next_ns=max(state.next_ns or 0, earliest_ns))
         return replace(self, states=tuple(states))
 
+    def _find_waiting_after(self, index: int) -> list[int]:
+        """Return the later faults that wait for their time, and cannot be active together with this one."""
+        kind = self.faults[index].kind
+        indexes = []
+        for later in range(index + 1, len(self.faults)):
+            state = self.states[later]
+            is_exclusive = not self.overlap or self.faults[later].kind == kind
+            if is_exclusive and state.stage == "waiting" and state.next_ns is not None:
+                indexes.append(later)
+        return indexes
+
     def _was_injected(self, kind: str) -> bool:
-        injected = ("in force", "stopping", "over")
-        states = zip(self.faults, self.states, strict=True)
-        return any(fault.kind == kind and state.state in injected for fault, state in states)
+        for fault, state in zip(self.faults, self.states, strict=True):
+            if fault.kind == kind and state.stage in ("in force", "stopping", "over"):
+                return True
+        return False
 
     def _with_state(self, index: int, state: FaultState) -> FaultScript:
-        return replace(self, states=(*self.states[:index], state, *self.states[index + 1 :]))
+        states = list(self.states)
+        states[index] = state
+        return replace(self, states=tuple(states))
 
 
 def main_script(ops: Sequence[PlannedOp], workers: int) -> Generator:
-    """The listed operations of the main phase."""
+    """Return the generator of the listed operations of the main phase."""
     return ClientScript.of([op for op in ops if op.phase == "main"], workers)
 
 
 def final_script(ops: Sequence[PlannedOp], workers: int) -> Generator:
-    """The listed operations of the final phase."""
+    """Return the generator of the listed operations of the final phase."""
     return ClientScript.of([op for op in ops if op.phase == "final"], workers)

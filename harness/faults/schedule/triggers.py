@@ -2,14 +2,15 @@
 
 If the cluster implements `ObservesNodes`, log lines, disk calls and sends are reported as they happen. A kill, power
 loss or exact partition can then strike before the disk call or send takes effect. In other environments the leader is
-polled, which is enough for the event "elected". Client events are available everywhere. File calls of
-real servers are left to `faults/crash_points.py`.
+polled, which is enough for the event "elected". Client events are available everywhere. `faults/crash_points.py`
+handles the file calls of real servers.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from itertools import chain
 from typing import Final
@@ -30,12 +31,25 @@ from splitbrain.harness.plan.script import (
 
 ELECTED: Final = "elected"
 POLL_S: Final = 0.05
-STRIKING: Final = ("kill", "power")
-PARTITION: Final = "partition"
+
+
+@dataclass
+class _TriggerCount:
+    """A fault that waits for a trigger, its index in the list of faults, and how many matching events there were."""
+
+    index: int
+    fault: PlannedFault
+    trigger: Trigger
+    count: int = 0
 
 
 class TriggerWatch:
     """Counts events for the triggers of a list of faults.
+
+    Args:
+        events: The system's log patterns, by event name.
+        announce: Passes an event to the generator.
+        now_ns: The time since the history began.
 
     Attributes:
         leader: The last known leader.
@@ -51,20 +65,23 @@ class TriggerWatch:
         leader: str | None = None,
     ) -> None:
         self.leader = leader
-        self._triggers = [(index, fault, fault.after) for index, fault in enumerate(faults) if fault.after is not None]
+        self.struck: list[tuple[int, str]] = []
+        self._triggers: list[_TriggerCount] = []
+        for index, fault in enumerate(faults):
+            if fault.after is not None:
+                self._triggers.append(_TriggerCount(index=index, fault=fault, trigger=fault.after))
         self._patterns = {event: re.compile(pattern) for event, pattern in events.items()}
         self._announce = announce
         self._now_ns = now_ns
-        self._counts = [0] * len(self._triggers)
         self._observed: ObservesNodes | None = None
         self._nodes: frozenset[str] = frozenset()
         self._is_over = False
-        self.struck: list[tuple[int, str]] = []
 
     def begin(self, cluster: Cluster) -> None:
         """Subscribe to node events, if the cluster reports them."""
         if self._triggers and isinstance(cluster, ObservesNodes):
-            self._observed, self._nodes = cluster, frozenset(cluster.nodes)
+            self._observed = cluster
+            self._nodes = frozenset(cluster.nodes)
             cluster.listen(self.node_event)
 
     def end(self) -> None:
@@ -73,15 +90,17 @@ class TriggerWatch:
 
     def wants_polling(self) -> bool:
         """Whether a trigger depends on elections that no log announces."""
-        triggers = [trigger for _, _, trigger in self._triggers]
-        return self._observed is None and any(each.event == ELECTED or each.node == "leader" for each in triggers)
+        if self._observed is not None:
+            return False
+        triggers = [waiting.trigger for waiting in self._triggers]
+        return any(trigger.event == ELECTED or trigger.node == "leader" for trigger in triggers)
 
     def client_event(self, op: Op) -> None:
         """Count a history event if it is a successful client operation, or names a leader that no log announces."""
         if op.process == NEMESIS and op.f == LEADER_SEEN and op.value["known_by"] != "log":
             if self.leader is None:
                 self.leader = op.value["node"]  # it has led since before the main phase
-            self.polled(op.value["node"])
+            self.note_leader(op.value["node"])
         if self._triggers and op.type == "ok" and op.process != NEMESIS:
             self._count_event(ACKNOWLEDGED, op.node or "")
 
@@ -89,7 +108,6 @@ class TriggerWatch:
         """Count an event of a node.
 
         Args:
-            node: Where it happened.
             event: "log", or an effect such as "sync", "sync done" or "send".
             text: The log line, or the path or peer of the effect.
         """
@@ -102,8 +120,8 @@ class TriggerWatch:
                     self.leader = node
                 self._count_event(name, node)
 
-    def polled(self, leader: str | None) -> None:
-        """Record the polled leader. A change counts as an election."""
+    def note_leader(self, leader: str | None) -> None:
+        """Record a leader that was polled or inferred. A change counts as an election."""
         if leader is not None and leader != self.leader:
             self.leader = leader
             self._count_event(ELECTED, leader)
@@ -111,31 +129,37 @@ class TriggerWatch:
     def _count_event(self, event: str, node: str, path: str = "") -> None:
         if self._is_over:
             return
-        for number, (index, fault, trigger) in enumerate(self._triggers):
+        for waiting in self._triggers:
+            trigger = waiting.trigger
             awaited = trigger.event if trigger.when == "before" else f"{trigger.event} done"
             if event != awaited or not trigger.matches_node(node, self.leader):
                 continue
             if trigger.file and not fnmatchcase(mask_numbers(path), trigger.glob):
                 continue
-            if self._now_ns() < fault.at_s * 1e9:
+            if self._now_ns() < waiting.fault.at_s * 1e9:
                 continue
-            self._counts[number] += 1
-            if self._counts[number] == trigger.count:
-                if self._try_strike(fault, trigger, node):
-                    self.struck.append((index, node))
-                value = {"planned": index, "node": node}
-                self._announce(Op(process=NEMESIS, type="info", f=TRIGGERED, time=self._now_ns(), value=value))
+            waiting.count += 1
+            if waiting.count == trigger.count:
+                self._fire(waiting, node)
+
+    def _fire(self, waiting: _TriggerCount, node: str) -> None:
+        if self._try_strike(waiting.fault, waiting.trigger, node):
+            self.struck.append((waiting.index, node))
+        value = {"planned": waiting.index, "node": node}
+        self._announce(Op(process=NEMESIS, type="info", f=TRIGGERED, time=self._now_ns(), value=value))
 
     def _try_strike(self, fault: PlannedFault, trigger: Trigger, node: str) -> bool:
         """Inject the fault now if its trigger is a disk call or a send. The nemesis proves it afterwards."""
         if self._observed is None or trigger.event not in EFFECTS or trigger.delay_s:
             return False
-        if fault.kind in STRIKING:
+        if fault.kind in ("kill", "power"):
             self._observed.strike(node, power=fault.kind == "power")
             return True
-        if fault.kind == PARTITION and fault.cuts is not None and self._nodes.issuperset(chain(*fault.cuts)):
-            self._observed.sever(fault.cuts)
-            return True
+        if fault.kind == "partition" and fault.cuts is not None:
+            ends = chain.from_iterable(fault.cuts)
+            if self._nodes.issuperset(ends):  # only the nemesis can resolve a role, such as "leader"
+                self._observed.sever(fault.cuts)
+                return True
         return False
 
 
@@ -143,11 +167,12 @@ def check_triggers(faults: Sequence[PlannedFault], events: Mapping[str, str], ob
     """Raise PlanError for a trigger that could never fire.
 
     Args:
-        faults: The plan's faults.
         events: The system's log patterns, by event name.
         observed: Whether the environment reports node events as they happen.
     """
-    known = {ACKNOWLEDGED, ELECTED, *FILE_CALLS, *(events if observed else ()), *(EFFECTS if observed else ())}
+    known = {ACKNOWLEDGED, ELECTED, *FILE_CALLS}
+    if observed:
+        known.update(events, EFFECTS)
     for index, fault in enumerate(faults):
         if fault.after is None:
             continue

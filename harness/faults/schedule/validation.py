@@ -15,14 +15,13 @@ from splitbrain.harness.history.holders import ACQUIRE, LOCK_HOLDER
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import THERE, PlannedFault, split_target
+from splitbrain.harness.plan.script import THERE, PlannedFault, PlannedOp, split_target
 
 
 def check_lists(plan: Plan, system: System, *, observed: bool) -> None:
     """Validate each listed fault and operation.
 
     Args:
-        plan: Holds the lists.
         system: Defines the valid operations and log events.
         observed: Whether the environment reports node events as they happen (`ObservesNodes`).
 
@@ -37,24 +36,20 @@ def check_lists(plan: Plan, system: System, *, observed: bool) -> None:
         except PlanError as error:
             raise PlanError(f"Fault {index + 1} of the plan: {error}") from error
     check_triggers(plan.faults or (), system.events, observed)
-    operations = system.operations
     for index, op in enumerate(plan.operations or ()):
-        where = f"Operation {index + 1} of the plan"
-        if not 0 <= op.worker < plan.concurrency:
-            last = plan.concurrency - 1
-            raise PlanError(f"{where}: there is no worker {op.worker}; the concurrency makes {last} the last.")
-        if op.at_s < 0:
-            raise PlanError(f"{where}: at_s must not be below zero, found {op.at_s:g}.")
-        if op.f not in operations:
-            raise PlanError(f"{where}: the system offers no {op.f!r}.{nearest(op.f, operations)}")
-        if op.node is not None and op.node not in plan.node_names():
-            raise PlanError(f"{where}: there is no node {op.node!r}.{nearest(op.node, plan.node_names())}")
+        _check_operation(plan, system, op, where=f"Operation {index + 1} of the plan")
 
 
 def check_targets(plan: Plan, operations: Collection[str]) -> None:
     """Raise PlanError if the plan targets the lock holder but the workload takes no locks."""
-    targets = [fault.target for fault in plan.faults] if plan.faults is not None else [plan.target] * bool(plan.nemesis)
-    if any(split_target(target)[0] == LOCK_HOLDER for target in targets) and ACQUIRE not in operations:
+    if plan.faults is not None:
+        targets = [fault.target for fault in plan.faults]
+    elif plan.nemesis:
+        targets = [plan.target]
+    else:
+        return
+    aims_at_lock_holder = any(split_target(target)[0] == LOCK_HOLDER for target in targets)
+    if aims_at_lock_holder and ACQUIRE not in operations:
         raise PlanError(
             f"The target {LOCK_HOLDER!r} needs a workload that takes locks, as --workload lock;"
             f" {plan.workload!r} takes none."
@@ -66,7 +61,8 @@ def check_programs(plan: Plan, system: System) -> None:
 
     The holder of a lease is a program too, so that target is refused for a system without one.
     """
-    _check_program(plan.target, () if plan.faults is not None else plan.nemesis, system, plan.on)
+    drawn_kinds = plan.nemesis if plan.faults is None else ()
+    _check_program(plan.target, drawn_kinds, system, plan.on)
     for index, fault in enumerate(plan.faults or ()):
         try:
             _check_program(fault.target, [fault.kind], system, plan.on)
@@ -85,13 +81,25 @@ def _check_program(target: str, kinds: Collection[str], system: System, on: str)
     if program not in system.programs:
         known = ", ".join(system.programs)
         raise PlanError(f"Target {target!r}: {system.name} has no program {program!r}. Its programs: {known}.")
-    aimed = [kind for kind in kinds if find_fault(kind).hits_programs]
-    if aimed and len(system.programs) > 1 and environment_traits(on).attaches:
+    any_hits_programs = any(find_fault(kind).hits_programs for kind in kinds)
+    if any_hits_programs and len(system.programs) > 1 and environment_traits(on).attaches:
         raise PlanError(f"Target {target!r}: the {on} environment can only hit whole nodes; leave out ':{program}'.")
     # A plan may mix faults, and a system may have a program in its default target. So one fault that fits is enough.
-    if kinds and not aimed and target != system.defaults.get("target"):
-        able = ", ".join(name for name, kind in general_faults().items() if kind.hits_programs)
-        raise PlanError(f"Target {target!r}: {', '.join(kinds)} cannot hit one program. These faults can: {able}.")
+    if kinds and not any_hits_programs and target != system.defaults.get("target"):
+        suitable = ", ".join(name for name, kind in general_faults().items() if kind.hits_programs)
+        raise PlanError(f"Target {target!r}: {', '.join(kinds)} cannot hit one program. These faults can: {suitable}.")
+
+
+def _check_operation(plan: Plan, system: System, op: PlannedOp, where: str) -> None:
+    if not 0 <= op.worker < plan.concurrency:
+        last = plan.concurrency - 1
+        raise PlanError(f"{where}: there is no worker {op.worker}; the concurrency makes {last} the last.")
+    if op.at_s < 0:
+        raise PlanError(f"{where}: at_s must not be below zero, found {op.at_s:g}.")
+    if op.f not in system.operations:
+        raise PlanError(f"{where}: the system offers no {op.f!r}.{nearest(op.f, system.operations)}")
+    if op.node is not None and op.node not in plan.node_names():
+        raise PlanError(f"{where}: there is no node {op.node!r}.{nearest(op.node, plan.node_names())}")
 
 
 def _check_fault(plan: Plan, fault: PlannedFault) -> None:
@@ -108,7 +116,8 @@ def _check_fault(plan: Plan, fault: PlannedFault) -> None:
         validate(fault.target, plan.node_names())
     if fault.partition not in SHAPES:
         raise PlanError(f"there is no partition shape {fault.partition!r}.{nearest(fault.partition, SHAPES)}")
-    for node in (node for cut in fault.cuts or () for node in cut):
-        validate_end(node, plan.node_names())
+    for cut in fault.cuts or ():
+        for end in cut:
+            validate_end(end, plan.node_names())
     if fault.after is not None and fault.after.count < 1:
         raise PlanError(f"count must be at least 1, found {fault.after.count}.")

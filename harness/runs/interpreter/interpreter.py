@@ -12,8 +12,7 @@ The loop has three steps:
 2. Start every operation that is due.
 3. Sleep until the next completion, deadline or operation. Only a generator that is pending without a time is polled.
 
-Example: `benchmarks/runs/interpreter.py`. Limits: a client that blocks the thread blocks the run; operations per second
-are in docs/explanation/performance.md.
+Limits: a client that blocks the thread blocks the run. `benchmarks/runs/interpreter.py` measures the throughput.
 """
 
 from __future__ import annotations
@@ -38,9 +37,11 @@ from splitbrain.harness.runs.interpreter.timeouts import Timeouts
 from splitbrain.harness.runs.interpreter.worker import ClientInvoker, Invoker, NemesisInvoker, OpenClient, Worker
 
 POLL_NS: Final = 1_000_000
-FLUSH_S: Final = 0.1
+"""How soon to ask a generator again that is pending and does not say until when."""
+FLUSH_INTERVAL_S: Final = 0.1
 CLOSE_TIMEOUT_S: Final = 2.0
 FOREVER_S: Final = 1e9
+"""A wait that is at least this long gets no timer."""
 MAX_PROBLEMS: Final = 50
 
 
@@ -50,7 +51,7 @@ class Interpreter:
     Args:
         recorder: Writes the history and provides the clock.
         concurrency: The number of client workers.
-        open_client: Opens the client for a process.
+        open_client: Called with a worker's number and a process; returns a new client.
         nemesis: Runs fault operations; None for a run without faults.
         random: The stream for all random choices of generators.
         op_timeout_s, nemesis_timeout_s: After this time, an operation of a client or the nemesis ends `info`.
@@ -81,36 +82,45 @@ class Interpreter:
         self._nemesis = nemesis
         self._nemesis_timeout_ns = round(nemesis_timeout_s * 1e9)
         self._ctx = ThreadContext.start(concurrency, random, nemesis=nemesis is not None)
+
+        # The current call of `run`.
         self._generator: Generator = None
-        self._upcoming: tuple[Op, Generator] | None = None
-        """An operation that isn't due yet, and the generator that follows it."""
-        self._invocations: dict[int | str, Op] = {}  # the latest one of each thread
-        self._workers: dict[int | str, Worker] = {}
-        self._abandoned: list[Worker] = []
-        self._completions: deque[tuple[Worker, Op]] = deque()
-        self._announcements: deque[Op] = deque()
-        self._deadlines: list[tuple[int, int, Op]] = []  # a heap of (deadline, index, invocation)
-        self._nemesis_deadline: tuple[int, Op] | None = None
-        self._wake: asyncio.Future[None] | None = None
-        self._timer: asyncio.TimerHandle | None = None
-        self._timer_ns = 0
+        self._upcoming: tuple[Op, Generator] | None = (
+            None  # an operation that isn't due yet, and the generator after it
+        )
         self._stop: asyncio.Event | None = None
         self._disk_failed = False
 
-    # ── what the controller does ─────────────────────────────────────────────────────────────────────────────────────
+        # A thread is a client worker's number, or NEMESIS.
+        self._workers: dict[int | str, Worker] = {}
+        self._invocations: dict[int | str, Op] = {}  # the latest one of each thread
+        self._abandoned: list[Worker] = []  # cancelled after a timeout, but perhaps still running
+
+        # What the main loop has yet to process.
+        self._completions: deque[tuple[Worker, Op]] = deque()
+        self._announcements: deque[Op] = deque()
+        self._deadlines: list[tuple[int, int, Op]] = []  # a heap of (deadline, index in the history, invocation)
+        self._nemesis_deadline: tuple[int, Op] | None = None
+
+        # How the main loop sleeps.
+        self._wake: asyncio.Future[None] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_ns = 0
+
+    # ── called by the controller ─────────────────────────────────────────────────────────────────────────────────────
 
     async def run(
         self, generator: Generator, *, stop: asyncio.Event | None = None, impatient: frozenset[int] = frozenset()
     ) -> None:
-        """Carry out a generator until it is exhausted and everything it began has ended.
+        """Run a generator until it is exhausted and all its operations have ended.
 
         Args:
             stop: Once it is set, no more operations start, not even one that the generator has already emitted.
             impatient: Workers with a short timeout. Their processes are retired afterwards, together with that timeout.
 
         Raises:
-            SplitbrainError: the generator emitted an operation that cannot be started.
-            StoreError: the history could not be written.
+            SplitbrainError: The generator emitted an operation that cannot be started.
+            StoreError: The history could not be written.
         """
         loop = asyncio.get_running_loop()
         self._generator = generator
@@ -120,22 +130,22 @@ class Interpreter:
         flusher = loop.create_task(self._flush_periodically(), name="flush history")
         helpers = [flusher]
         if stop is not None:
-            helpers.append(loop.create_task(self._watch(stop), name="watch stop"))
+            helpers.append(loop.create_task(self._wake_up_at_stop(stop), name="watch stop"))
         try:
-            await self._pump(loop)
+            await self._run_main_loop(loop)
         finally:
             for helper in helpers:
                 helper.cancel()
             await asyncio.wait(helpers)  # else asyncio warns about a pending task that was destroyed
             self._wake = None
             self._recorder.flush()
-        if flusher.done() and not flusher.cancelled() and (error := flusher.exception()) is not None:
-            raise error
+        if flusher.done() and not flusher.cancelled():
+            flusher.result()  # raises the write error that ended it
         for worker in sorted(impatient):
             self._ctx = self._ctx.retired(worker)
 
     def skip_processes(self, count: int) -> None:
-        """Give no worker a process number below `count`: a scenario has used these."""
+        """Retire processes until every worker's process number is at least `count`. A scenario has used the others."""
         for thread in range(self._ctx.table.concurrency):
             while self._ctx.processes[thread] < count:
                 self._ctx = self._ctx.retired(thread)
@@ -154,7 +164,7 @@ class Interpreter:
         if self._timer is not None:
             self._timer.cancel()
 
-    # ── what workers do ──────────────────────────────────────────────────────────────────────────────────────────────
+    # ── called by workers and watchers ───────────────────────────────────────────────────────────────────────────────
 
     def completed(self, worker: Worker, op: Op) -> None:
         """Queue a completion for the main loop to record."""
@@ -171,23 +181,27 @@ class Interpreter:
         if text not in self.problems and len(self.problems) < MAX_PROBLEMS:
             self.problems.append(text)
 
-    # ── the pump ─────────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── the main loop ────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _pump(self, loop: asyncio.AbstractEventLoop) -> None:
+    async def _run_main_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         self._upcoming = None
         while True:
-            if self._drain(self._recorder.elapsed_ns()):
+            had_events = self._process_events(self._recorder.elapsed_ns())
+            if had_events:
                 self._upcoming = None  # the events may have changed the generator, so ask it again
-            wake_ns = self._begin_all()
+            wake_ns = self._start_due_operations()
             if wake_ns is None and self._is_idle():
                 return
-            await self._wait(loop, wake_ns)
+            await self._sleep(loop, wake_ns)
 
-    def _begin_all(self) -> int | None:
+    def _start_due_operations(self) -> int | None:
         """Start every operation that is due. Returns when to call again, or None if the generator is exhausted."""
         now_ns = self._recorder.elapsed_ns()
         while True:
-            step = None if self._is_stopped() else self._upcoming or self._ask(now_ns)
+            if self._is_stopped():
+                self._upcoming = None
+                return None
+            step = self._upcoming or self._ask_generator(now_ns)
             self._upcoming = None
             if step is None:
                 return None
@@ -199,12 +213,13 @@ class Interpreter:
                 if answer.until_ns == BUSY.until_ns and self._is_idle():
                     raise SplitbrainError("The generator waits for a thread, and all of them are free: it is stuck.")
                 return answer.until_ns
-            if (answer.time or 0) > now_ns:
-                self._upcoming = answer, rest
-                return answer.time
-            now_ns = self._begin(answer, rest)
+            due_ns = answer.time or 0
+            if due_ns > now_ns:
+                self._upcoming = step
+                return due_ns
+            now_ns = self._start_operation(answer, rest)
 
-    def _ask(self, now_ns: int) -> tuple[Op | Pending, Generator] | None:
+    def _ask_generator(self, now_ns: int) -> tuple[Op | Pending, Generator] | None:
         if self._ctx.time_ns != now_ns:
             self._ctx = self._ctx.at(now_ns)
         return ask(self._generator, self._ctx)
@@ -215,7 +230,7 @@ class Interpreter:
     def _is_idle(self) -> bool:
         return not self._completions and self._ctx.all_free()
 
-    def _begin(self, op: Op, rest: Generator) -> int:
+    def _start_operation(self, op: Op, rest: Generator) -> int:
         """Record an invocation and pass it to its worker; an `info` is only recorded. Returns the recorded time."""
         if op.type != "invoke":
             self._generator = rest
@@ -226,7 +241,8 @@ class Interpreter:
             raise SplitbrainError(f"A generator emitted {op.f} for the process {op.process}, which is not free.")
         recorded = self._recorder.record(op)
         now_ns = recorded.time or 0
-        self._ctx = ctx = ctx.busy(thread, now_ns)
+        ctx = ctx.busy(thread, now_ns)
+        self._ctx = ctx
         self._generator = tell(rest, ctx, recorded)
         if isinstance(thread, int):
             timeout_ns = round(self.timeouts.seconds(thread, op.process) * 1e9)
@@ -238,40 +254,50 @@ class Interpreter:
         worker.begin(recorded)
         return now_ns
 
-    def _drain(self, now_ns: int) -> bool:
+    def _process_events(self, now_ns: int) -> bool:
         """Process announcements, completions and timeouts. Returns whether there were any."""
-        any_ended = bool(self._announcements)
+        had_events = bool(self._announcements)
         while self._announcements:
             self._generator = tell(self._generator, self._ctx, self._announcements.popleft())
         while self._completions:
             worker, op = self._completions.popleft()
             if not worker.abandoned:
-                self._end(worker.thread, op)
-                any_ended = True
+                self._record_completion(worker.thread, op)
+                had_events = True
         for op in self._pop_overdue(now_ns):
-            worker = self._workers.pop(self._ctx.thread(op.process))
-            worker.abandon()
-            self._abandoned = [*(other for other in self._abandoned if not other.task.done()), worker]
-            self._end(worker.thread, op.info("timeout"))
-            any_ended = True
-        return any_ended
+            self._time_out(op)
+            had_events = True
+        return had_events
 
-    def _end(self, thread: int | str, op: Op) -> None:
+    def _time_out(self, op: Op) -> None:
+        """End an operation with `info`, and abandon its worker. The thread gets a new one for its next operation."""
+        worker = self._workers.pop(self._ctx.thread(op.process))
+        worker.abandon()
+        self._abandoned = [other for other in self._abandoned if not other.task.done()]
+        self._abandoned.append(worker)
+        self._record_completion(worker.thread, op.info("timeout"))
+
+    def _record_completion(self, thread: int | str, op: Op) -> None:
         if self._answers is not None and thread != NEMESIS:
             op = self._answers.sanitize(self._invocations[thread], op)
         recorded = self._recorder.record(op)
         self._ctx = self._ctx.freed(thread, recorded.time or 0)
         self._generator = tell(self._generator, self._ctx, recorded)
-        if recorded.type == "info" and isinstance(thread, int):
+        if not isinstance(thread, int):  # the nemesis
+            return
+        if recorded.type == "info":
+            # The operation may still take effect, so its process must not send another one.
             self._ctx = self._ctx.retired(thread)
-        elif recorded.type == "ok" and isinstance(thread, int):
+        elif recorded.type == "ok":
             latency_ns = (recorded.time or 0) - (self._invocations[thread].time or 0)
             self.timeouts.note_success(thread, latency_ns / 1e9)
 
     def _pop_overdue(self, now_ns: int) -> Sequence[Op]:
-        """Return the operations that have timed out."""
+        """Remove and return the operations that have timed out."""
         overdue = []
         deadlines = self._deadlines
+        # A completed operation stays in the heap until it reaches the top. After this loop, the top is the earliest
+        # deadline of an operation that is still running.
         while deadlines:
             deadline_ns, _, op = deadlines[0]
             if self._is_running(op):
@@ -297,24 +323,29 @@ class Interpreter:
         if isinstance(thread, int):
             invoker = ClientInvoker(thread, self._open_client)
         else:
-            assert self._nemesis is not None, "there is a nemesis thread only where there is a nemesis"
+            assert self._nemesis is not None, "a run without a nemesis has no nemesis thread"
             invoker = NemesisInvoker(self._nemesis)
-        worker = self._workers[thread] = Worker(thread, invoker, self, asyncio.get_running_loop())
+        worker = Worker(thread, invoker, self, asyncio.get_running_loop())
+        self._workers[thread] = worker
         return worker
 
     # ── waiting ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _wait(self, loop: asyncio.AbstractEventLoop, until_ns: int | None) -> None:
+    async def _sleep(self, loop: asyncio.AbstractEventLoop, until_ns: int | None) -> None:
         """Sleep until an event arrives, a deadline passes or `until_ns` is reached."""
         if self._completions or self._announcements:
             return
-        moments = [] if until_ns is None else [until_ns]
+        wake_times_ns = []
+        if until_ns is not None:
+            wake_times_ns.append(until_ns)
         if self._deadlines:
-            moments.append(self._deadlines[0][0])
+            client_deadline_ns, _, _ = self._deadlines[0]
+            wake_times_ns.append(client_deadline_ns)
         if self._nemesis_deadline is not None:
-            moments.append(self._nemesis_deadline[0])
-        if moments:
-            self._set_timer(loop, min(moments))
+            nemesis_deadline_ns, _ = self._nemesis_deadline
+            wake_times_ns.append(nemesis_deadline_ns)
+        if wake_times_ns:
+            self._set_timer(loop, min(wake_times_ns))
         self._wake = loop.create_future()
         try:
             await self._wake
@@ -328,8 +359,9 @@ class Interpreter:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        # Slightly less, so that rounding to seconds and back never adds a nanosecond.
-        delay_s = math.nextafter(max(0, moment_ns - self._recorder.elapsed_ns()) / 1e9, 0.0)
+        delay_ns = max(0, moment_ns - self._recorder.elapsed_ns())
+        # Round down, so that converting to seconds and back never adds a nanosecond.
+        delay_s = math.nextafter(delay_ns / 1e9, 0.0)
         if delay_s < FOREVER_S:
             self._timer = loop.call_later(delay_s, self._on_timer)
             self._timer_ns = moment_ns
@@ -342,7 +374,7 @@ class Interpreter:
         if self._wake is not None and not self._wake.done():
             self._wake.set_result(None)
 
-    async def _watch(self, stop: asyncio.Event) -> None:
+    async def _wake_up_at_stop(self, stop: asyncio.Event) -> None:
         await stop.wait()
         self._wake_up()
 
@@ -350,7 +382,7 @@ class Interpreter:
         """Flush the history even while nothing is being recorded. A write error ends the run."""
         try:
             while True:
-                await asyncio.sleep(FLUSH_S)
+                await asyncio.sleep(FLUSH_INTERVAL_S)
                 self._recorder.flush()
         except Exception:
             self._disk_failed = True

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Protocol
+from typing import Final, Protocol
 
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import SplitbrainError
@@ -20,6 +20,8 @@ from splitbrain.harness.interfaces.protocols import Client, Nemesis
 
 OpenClient = Callable[[int, int], Client]
 """(worker, process) → a fresh client."""
+MAX_ERROR_CHARACTERS: Final = 300
+"""An error is cut to this length in the history."""
 
 
 class Supervisor(Protocol):
@@ -83,8 +85,9 @@ class Worker:
                 try:
                     completion = _check_completion(op, await invoke(op))
                 except (Exception, SystemExit) as error:  # whatever a client raises, the outcome is unknown
-                    completion = op.info(f"{type(error).__name__}: {error}"[:300])
-                    self._supervisor.problem(f"{op.f} raised {type(error).__name__}: {error}")
+                    description = f"{type(error).__name__}: {error}"
+                    completion = op.info(description[:MAX_ERROR_CHARACTERS])
+                    self._supervisor.problem(f"{op.f} raised {description}")
                     system_files.report_mistake(error)
                 if not self.abandoned:
                     self._inbox = self._loop.create_future()
@@ -101,13 +104,13 @@ class Worker:
 
 
 class ClientInvoker:
-    """The clients of one worker: a fresh one for each process."""
+    """Runs a worker's operations on clients. Each process gets a fresh client."""
 
-    __slots__ = ("_client", "_open", "_process", "_worker")
+    __slots__ = ("_client", "_open_client", "_process", "_worker")
 
     def __init__(self, worker: int, open_client: OpenClient) -> None:
         self._worker = worker
-        self._open = open_client
+        self._open_client = open_client
         self._client: Client | None = None
         self._process = -1
 
@@ -119,9 +122,10 @@ class ClientInvoker:
         if client is None:
             assert isinstance(op.process, int)
             try:
-                client = self._client = self._open(self._worker, op.process)
+                client = self._open_client(self._worker, op.process)
             except (OSError, SplitbrainError) as error:
-                return op.fail(f"no-client: {error}"[:300])  # nothing was sent
+                return op.fail(f"no-client: {error}"[:MAX_ERROR_CHARACTERS])  # nothing was sent
+            self._client = client
             self._process = op.process
         return await client.invoke(op)
 
@@ -134,7 +138,7 @@ class ClientInvoker:
 
 
 class NemesisInvoker:
-    """The nemesis, which outlives its worker."""
+    """Runs a worker's operations on the nemesis, which outlives the worker."""
 
     __slots__ = ("invoke",)
 

@@ -106,10 +106,10 @@ class Scenario:
     """A parsed scenario file.
 
     Attributes:
-        name: The file, for error messages.
-        text: All of it. A run stores it, so that it can be replayed.
-        title: Its first line.
-        options: Its `with` lines, as text.
+        name: The file's name, for error messages.
+        text: The whole file. A run stores it, so that it can be replayed.
+        title: The first line.
+        options: The values of its `with` lines, as text.
     """
 
     name: str
@@ -124,15 +124,15 @@ class Scenario:
 
 
 def parse(text: str, name: str = "scenario") -> Scenario:
-    """Read a scenario.
+    """Parse the text of a scenario. `name` stands for the file in error messages.
 
     Raises:
-        ScenarioError: naming the line, what was found and what was wanted.
+        ScenarioError: A line is wrong. The message says which, what was found and what was expected.
     """
-    lines = [(number, line.partition("#")[0].strip()) for number, line in enumerate(text.splitlines(), 1)]
-    lines = [(number, line) for number, line in lines if line]
+    lines = _find_content_lines(text)
     if not lines:
         raise ScenarioError(f"{name}: the file is empty; its first line is the title.")
+    _, title = lines[0]
     settings: dict[str, str] = {}
     options: dict[str, str] = {}
     steps: list[ScenarioStep] = []
@@ -140,23 +140,24 @@ def parse(text: str, name: str = "scenario") -> Scenario:
         where = f"{name}, line {number}"
         if line.startswith("with "):
             options |= _parse_options(line.removeprefix("with "), where)
-        elif (setting := _parse_setting(line, where)) is not None:
+        elif line.partition(" ")[0] in SETTINGS:
+            settings |= _parse_setting(line, where)
             if steps:
                 raise ScenarioError(f"{where}: settings must come before the first step, found {line!r}.")
-            settings |= setting
         else:
             steps.append(_parse_step(line, number, where))
     if not any(step.kind == "expect" for step in steps):
         raise ScenarioError(f"{name}: there is no `expect`; say what is broken in the end, or `expect nothing broken`.")
+    timeout_ms = int(settings.get("timeout", "2000 ms").removesuffix(" ms"))
     return Scenario(
         name=name,
         text=text,
-        title=lines[0][1],
+        title=title,
         steps=tuple(steps),
         nodes=int(settings.get("nodes", "3")),
         workload=settings.get("workload", "register"),
         seed=int(settings.get("seed", "1")),
-        timeout_s=int(settings.get("timeout", "2000 ms").split()[0]) / 1000,
+        timeout_s=timeout_ms / 1000,
         options=options,
     )
 
@@ -177,58 +178,90 @@ def read_scenario(path: Path) -> Scenario:
 
 
 def read_stored_scenario(run: Run) -> Scenario | None:
-    """The scenario that a stored run played; None if it followed a workload."""
+    """Read the scenario that a stored run played; None if it followed a workload."""
     file = run.file(FILE)
     return read_scenario(file) if file.is_file() else None
 
 
-def _parse_setting(line: str, where: str) -> dict[str, str] | None:
-    word, _, value = line.partition(" ")
-    if word not in SETTINGS:
-        return None
-    if re.fullmatch(SETTINGS[word][0], value) is None:
-        raise ScenarioError(f"{where}: {word} expects {SETTINGS[word][1]}, found {value!r}.")
-    return {word: value}
+def _find_content_lines(text: str) -> list[tuple[int, str]]:
+    """Return (line number, line) for each line that is not empty once its comment is removed."""
+    lines = []
+    for number, line in enumerate(text.splitlines(), start=1):
+        content = line.partition("#")[0].strip()
+        if content:
+            lines.append((number, content))
+    return lines
+
+
+def _parse_setting(line: str, where: str) -> dict[str, str]:
+    name, _, value = line.partition(" ")
+    syntax, description = SETTINGS[name]
+    if re.fullmatch(syntax, value) is None:
+        raise ScenarioError(f"{where}: {name} expects {description}, found {value!r}.")
+    return {name: value}
 
 
 def _parse_options(text: str, where: str) -> dict[str, str]:
-    pairs = [part.split() for part in text.split(",")]
-    for pair in pairs:
-        if len(pair) != 2:
-            raise ScenarioError(f"{where}: `with` expects NAME VALUE, with commas between; found {' '.join(pair)!r}.")
-    return {name.replace("-", "_"): value for name, value in pairs}
+    options = {}
+    for part in text.split(","):
+        words = part.split()
+        if len(words) != 2:
+            raise ScenarioError(f"{where}: `with` expects NAME VALUE, with commas between; found {' '.join(words)!r}.")
+        name, value = words
+        options[name.replace("-", "_")] = value
+    return options
 
 
 def _parse_step(line: str, number: int, where: str) -> ScenarioStep:
-    text, arrow, expected = line.partition("->")
+    """Parse `[when NODE EVENT,] [meanwhile] STEP [-> OUTCOME]`."""
+    text, arrow, outcome = line.partition("->")
     text = text.strip()
+    expected = outcome.strip() if arrow else None
+
     when = None
-    meanwhile = False
-    if (waits := WHEN.fullmatch(text)) is not None:
-        when = (waits["node"], waits["event"])
-        text = waits["rest"]
-    if text.startswith("meanwhile "):
-        meanwhile = True
-        text = text.removeprefix("meanwhile ")
+    when_match = WHEN.fullmatch(text)
+    if when_match is not None:
+        when = (when_match["node"], when_match["event"])
+        text = when_match["rest"]
+    meanwhile = text.startswith("meanwhile ")
+    text = text.removeprefix("meanwhile ")
+
     for kind, form in FORMS.items():
-        if (match := re.fullmatch(form, text)) is not None:
-            if (arrow or meanwhile) and kind not in OPERATIONS:
-                raise ScenarioError(f"{where}: only a read or a write has an outcome or takes `meanwhile`: {line!r}.")
-            words = {part: value for part, value in match.groupdict().items() if value is not None}
-            return ScenarioStep(kind, words, number, line, expected.strip() if arrow else None, meanwhile, when)
-    raise ScenarioError(f"{where}: not understood: {line!r}.{_hint(text)}")
+        match = re.fullmatch(form, text)
+        if match is None:
+            continue
+        if (arrow or meanwhile) and kind not in OPERATIONS:
+            raise ScenarioError(f"{where}: only a read or a write has an outcome or takes `meanwhile`: {line!r}.")
+        words = {group: value for group, value in match.groupdict().items() if value is not None}
+        return ScenarioStep(
+            kind=kind, words=words, line=number, text=line, expected=expected, meanwhile=meanwhile, when=when
+        )
+    raise ScenarioError(f"{where}: not understood: {line!r}.{_suggest_form(text)}")
 
 
-def _hint(text: str) -> str:
-    first = text.split()[0] if text else ""
+def _suggest_form(text: str) -> str:
+    """Show the syntax of the step that begins with the same word, or else the nearest first word."""
+    first_word = text.split()[0] if text else ""
     for kind, form in FORMS.items():
-        if kind.split()[0] == first:
-            plain = re.sub(r"\(\?P<(\w+)>(?:[^()]|\[[^\]]*\])*\)", lambda part: part[1].upper(), form)
-            return f" Wanted: {re.sub(r'[(][?]:|[)][?]|.s[*]', '', plain)}"
-    return nearest(first, {kind.split()[0] for kind in FORMS})
+        if kind.split()[0] == first_word:
+            return f" Wanted: {_describe_form(form)}"
+    return nearest(first_word, {kind.split()[0] for kind in FORMS})
 
 
-def typed(
+def _describe_form(form: str) -> str:
+    """Turn the regular expression of a step into text for people.
+
+    >>> _describe_form(FORMS["write"])
+    'write KEY=VALUE by CLIENT on NODE'
+    """
+    named_group = r"\(\?P<(\w+)>(?:[^()]|\[[^\]]*\])*\)"
+    with_placeholders = re.sub(named_group, lambda group: group[1].upper(), form)
+    for syntax in ("(?:", ")?", r"\s*"):
+        with_placeholders = with_placeholders.replace(syntax, "")
+    return with_placeholders
+
+
+def convert_options(
     options: dict[str, str], defaults: dict[str, Setting], name: str, choices: Mapping[str, Sequence[str]] = NO_CHOICES
 ) -> dict[str, Setting]:
     """Convert a scenario's options to the types of their defaults, and fill in the rest.
@@ -242,22 +275,23 @@ def typed(
     Raises:
         ScenarioError: An option is unknown or has an invalid value.
     """
-    result = dict(defaults)
+    values = dict(defaults)
     for option, text in options.items():
         if option not in defaults and option.replace("_", "-") in defaults:
             option = option.replace("_", "-")
         if option not in defaults:
             raise ScenarioError(f"{name}: there is no option {option!r}.{nearest(option, defaults)}")
-        default = defaults[option]
+        option_type = type(defaults[option])
         try:
-            result[option] = parse_truth(text) if isinstance(default, bool) else type(default)(text)
+            value = parse_truth(text) if option_type is bool else option_type(text)
         except (ValueError, ArgumentTypeError) as error:
-            raise ScenarioError(f"{name}: {option} must be {type(default).__name__}, not {text!r}.") from error
-        if choices.get(option) and result[option] not in choices[option]:
+            raise ScenarioError(f"{name}: {option} must be {option_type.__name__}, not {text!r}.") from error
+        if choices.get(option) and value not in choices[option]:
             raise ScenarioError(f"{name}: {option} cannot be {text!r}.{nearest(text, choices[option])}")
-    return result
+        values[option] = value
+    return values
 
 
-def names(steps: Iterable[ScenarioStep]) -> set[str]:
+def find_client_names(steps: Iterable[ScenarioStep]) -> set[str]:
     """Return the names of the clients in these steps."""
     return {step.words["client"] for step in steps if "client" in step.words}

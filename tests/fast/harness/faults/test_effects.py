@@ -11,8 +11,8 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.faults.catalogue import find_fault, general_faults, system_faults, validate_faults
 from splitbrain.harness.faults.clock import DriftSample
 from splitbrain.harness.faults.disk import nodes_to_damage
-from splitbrain.harness.faults.fault import NotNow, end_repeated
-from splitbrain.harness.faults.links import is_calm, links_of, shows
+from splitbrain.harness.faults.fault import NotNow, cancel_repeating_faults
+from splitbrain.harness.faults.links import is_calm, links_of, matches_shape
 from splitbrain.harness.faults.membership import Membership
 from splitbrain.harness.faults.nemesis import lifting_order
 from splitbrain.harness.faults.targets import resolve
@@ -284,7 +284,7 @@ def test_the_old_leader_is_the_leader_at_the_time_of_an_earlier_fault() -> None:
     ],
 )
 def test_a_link_shape_is_proven_only_if_round_trips_show_it(shape: LinkShape, during: Any, seen: bool) -> None:
-    assert shows(shape, [0.1] * 9, during) is seen
+    assert matches_shape(shape, [0.1] * 9, during) is seen
 
 
 def test_a_link_is_calm_when_nothing_is_lost_and_nothing_is_late() -> None:
@@ -398,7 +398,7 @@ def test_a_repeating_fault_ends_with_the_run_even_if_it_is_not_lifted(kind: str)
         nemesis = SingleFaults(Plan(nemesis=(kind,), nodes=3, target="n2"), machines, leader)
         await nemesis.do(f"start-{kind}")
         await asyncio.sleep(5)
-        await end_repeated()
+        await cancel_repeating_faults()
         seen = machines.kills, dict(machines.offsets)
         await asyncio.sleep(5)
         return seen, (machines.kills, dict(machines.offsets))

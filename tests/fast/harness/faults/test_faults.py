@@ -248,7 +248,7 @@ def test_links_of_a_machine_without_power_prove_nothing():
         planned = PlannedFault(kind="partition", partition="isolate")
         context = FaultContext("partition", planned, "n2", Plan(nodes=3), cluster, Streams(1).stream("faults"))
         runner = FaultRunner("partition-1", find_fault("partition"), context)
-        scene = Scene(dark=frozenset(dark))
+        scene = Scene(offline=frozenset(dark))
         op = Op(process=NEMESIS, f="any")
         return await runner.inject(op, scene), await runner.lift(op, scene)
 

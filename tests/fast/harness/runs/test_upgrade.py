@@ -299,7 +299,7 @@ def test_a_new_version_that_also_exits_without_libfaketime_is_accused():
 def test_an_upgrade_that_fails_is_no_interruption(interrupts, is_the_users):
     controller = Controller(run=None, plan=PLAN, environment=None, system=Store(), workload=None)
     controller._upgrade = object()
-    controller.interrupted = interrupts
+    controller.interrupt_count = interrupts
     assert controller._describe_stop().startswith(STOPPED) != is_the_users
 
 

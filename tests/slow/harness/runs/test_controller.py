@@ -242,7 +242,7 @@ def test_the_first_interrupt_ends_the_main_phase_but_keeps_the_final_reads(make_
     controller.execute()
     assert controller.environment.loop.time() < 10
     assert controller.observers[0].phases == PHASES
-    assert controller.interrupted == 1
+    assert controller.interrupt_count == 1
     events = read_history(controller.run.history_path).events
     assert [op.value for op in events if op.f == "interrupted"] == ["the main phase ended early"]
     assert controller.environment.undone == controller.environment.made
@@ -267,7 +267,9 @@ def test_the_signal_handlers_are_put_back(make_controller):
 
 def test_a_violation_ends_the_main_phase_and_the_later_phases_still_run(make_controller):
     controller = make_controller(time_limit_s=60.0)
-    controller.watch = lambda op: "linearizability was broken by operation 7: a sentence." if op.index == 9 else None
+    controller.find_violation = lambda op: (
+        "linearizability was broken by operation 7: a sentence." if op.index == 9 else None
+    )
     controller.execute()
     assert controller.environment.loop.time() < 10
     assert controller.observers[0].phases == PHASES
@@ -282,7 +284,7 @@ def test_a_watch_that_fails_is_dismissed_and_the_run_goes_on(make_controller):
         raise ValueError("oh")
 
     controller = make_controller()
-    controller.watch = watch
+    controller.find_violation = watch
     controller.execute()
     assert "The watch for violations failed: ValueError: oh" in controller.problems
     assert "interrupted" not in {op.f for op in read_history(controller.run.history_path).events}

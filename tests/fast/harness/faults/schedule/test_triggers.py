@@ -73,10 +73,10 @@ def test_without_node_events_a_polled_leader_change_counts_as_an_election():
     watch = TriggerWatch([fault], {}, announced.append, lambda: 0, "n1")
     watch.begin(object())
     assert watch.wants_polling()
-    watch.polled("n1")
-    watch.polled(None)
+    watch.note_leader("n1")
+    watch.note_leader(None)
     assert announced == []
-    watch.polled("n3")
+    watch.note_leader("n3")
     assert len(announced) == 1
 
 

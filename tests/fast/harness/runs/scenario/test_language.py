@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.runs.scenario.language import FORMS, parse, typed
+from splitbrain.harness.runs.scenario.language import FORMS, convert_options, parse
 
 END = "\nexpect nothing broken"
 
@@ -41,7 +41,10 @@ def test_settings_and_switches_stand_before_the_steps():
     scenario = parse(f"T\nnodes 5\nseed 9\ntimeout 500 ms\nwith read lease, lease-ms 40\nelect{END}")
     assert (scenario.nodes, scenario.seed, scenario.timeout_s) == (5, 9, 0.5)
     assert scenario.options == {"read": "lease", "lease_ms": "40"}
-    assert typed(scenario.options, {"read": "leader", "lease_ms": 250}, "f") == {"read": "lease", "lease_ms": 40}
+    assert convert_options(scenario.options, {"read": "leader", "lease_ms": 250}, "f") == {
+        "read": "lease",
+        "lease_ms": 40,
+    }
 
 
 @pytest.mark.parametrize(
@@ -65,11 +68,11 @@ def test_a_syntax_error_names_its_line(text, message):
 
 def test_an_option_with_a_wrong_name_or_type_is_refused():
     with pytest.raises(UsageError, match=r"no option 'reed'\. Did you mean 'read'"):
-        typed({"reed": "x"}, {"read": "leader"}, "f")
+        convert_options({"reed": "x"}, {"read": "leader"}, "f")
     with pytest.raises(UsageError, match="lease_ms must be int, not 'soon'"):
-        typed({"lease_ms": "soon"}, {"lease_ms": 250}, "f")
+        convert_options({"lease_ms": "soon"}, {"lease_ms": 250}, "f")
     with pytest.raises(UsageError, match=r"f: read cannot be 'leadr'"):
-        typed({"read": "leadr"}, {"read": "leader"}, "f", {"read": ("leader", "follower")})
+        convert_options({"read": "leadr"}, {"read": "leader"}, "f", {"read": ("leader", "follower")})
 
 
 def test_every_form_is_documented_in_the_module_docstring():
@@ -80,7 +83,7 @@ def test_every_form_is_documented_in_the_module_docstring():
 
 
 def test_a_boolean_option_is_parsed_as_on_the_command_line():
-    assert typed({"fencing": "on"}, {"fencing": False}, "f") == {"fencing": True}
-    assert typed({"fencing": "off"}, {"fencing": True}, "f") == {"fencing": False}
+    assert convert_options({"fencing": "on"}, {"fencing": False}, "f") == {"fencing": True}
+    assert convert_options({"fencing": "off"}, {"fencing": True}, "f") == {"fencing": False}
     with pytest.raises(UsageError, match="fencing must be bool, not 'ture'"):
-        typed({"fencing": "ture"}, {"fencing": True}, "f")
+        convert_options({"fencing": "ture"}, {"fencing": True}, "f")
