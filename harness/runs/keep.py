@@ -3,8 +3,8 @@
     folder = begin_run(test, store)
     kept = keep(execute(test, folder), store)
 
-With `begin_run`, the run is in the store from its start, even if the harness is killed. A run that was made in a scratch
-folder is moved into the store by `keep`.
+With `begin_run`, the run is in the store from its start, even if the harness is killed. If the run was made in a
+scratch folder, `keep` moves it into the store.
 """
 
 from __future__ import annotations

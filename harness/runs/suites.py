@@ -133,7 +133,7 @@ _SUITES: Final[Mapping[str, str]] = {
     "watch": "delivery.watch:WatchConsistency",
     **dict.fromkeys(TRANSACTIONS, "transactions:Transactions"),
 }
-"""The usual checker of each model, as "module:class" below `checkers/`. Other models are checked for linearizability."""
+"""The usual checker of each model, as "module:class" below `checkers/`. The default is linearizability."""
 
 _REGISTERS: Final = ("cas-register", "register")
 """The most common models. Without real-time order, they are checked for sequential consistency."""

@@ -192,7 +192,7 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
         return op, self._with_step(position, step)
 
     def _find_due_ns(self, position: int) -> int | None:
-        """Return when a step starts or stops, unless an event brings that forward; None if it waits for another step."""
+        """Return when a step starts or stops, unless an event comes first; None if it waits for another step."""
         stage = self.steps[position].stage
         if stage == "in force":
             return self._find_stop_ns(position)

@@ -215,7 +215,7 @@ class Interpreter:
                 return answer.until_ns
             due_ns = answer.time or 0
             if due_ns > now_ns:
-                self._upcoming = step
+                self._upcoming = (answer, rest)
                 return due_ns
             now_ns = self._start_operation(answer, rest)
 
