@@ -186,7 +186,7 @@ def _pack_histograms(
 ) -> dict[str, Any]:
     """Pack two histograms: `rate` by (outcome, end slice), and `latency` by (outcome, start slice, latency bin).
 
-    `counted` in assets/data.js does the same for the operations that a filter keeps.
+    `buildHistograms` in assets/data.js does the same for the operations that a filter keeps.
     """
     known = took >= 0
     status = operations.status[known].astype(np.int64)

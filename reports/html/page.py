@@ -60,7 +60,25 @@ from splitbrain.reports.text import (
     sanitize,
 )
 
-SCRIPTS: Final = ("data", "filter", "lanes", "draw", "charts", "details", "timeline", "controls", "page")
+SCRIPTS: Final = (
+    "data",
+    "wording",
+    "filter",
+    "lanes",
+    "draw",
+    "draw_nodes",
+    "draw_operations",
+    "charts",
+    "details",
+    "order",
+    "panels",
+    "export",
+    "timeline",
+    "address",
+    "controls",
+    "pointer",
+    "page",
+)
 """In the order in which they are joined into one script."""
 ANOMALIES_MAX = 100
 EXAMPLES_MAX = 5

@@ -39,8 +39,15 @@ def read_assets(*names: str) -> str:
 
 
 def bundle_scripts(*names: str) -> str:
-    """Join scripts of `assets/`, named without ".js", in one strict-mode function scope."""
-    return '"use strict";\n(() => {\n' + read_assets(*(f"{name}.js" for name in names)) + "\n})();\n"
+    """Join scripts of `assets/`, named without ".js", in one strict-mode function scope.
+
+    Every page carries the result, so it leaves out indentation and the lines that are only comments. That is safe
+    because no string in the scripts spans lines.
+    """
+    source = read_assets(*(f"{name}.js" for name in names))
+    lines = [line.strip() for line in source.splitlines()]
+    code = [line for line in lines if line and not line.startswith(("//", "/**", "* ", "*/")) and line != "*"]
+    return "\n".join(['"use strict";', "(() => {", *code, "})();", ""])
 
 
 def content_policy(style: str, script: str) -> str:

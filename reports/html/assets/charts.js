@@ -1,46 +1,73 @@
-// The latency and rate charts. The run is cut into a power of two of slices, so that panning does not flicker.
+// Draws the charts of latency and rate from histograms (see buildHistograms in data.js).
+// The number of slices in a run is a power of two, and slices never move, so that panning does not flicker.
 
-
-/** Histograms of the window, in slices of about five pixels: computed now for few operations, else precomputed. */
-function countsInView(state) {
-  const { model, view, plot, mask } = state, span = model.last - model.first, parts = 2 ** Math.ceil(Math.log2((plot / 5) * (span / (view.to - view.from)))), slice = span / parts;
-  const [first, after] = rowsBetween(model, view.from, view.to), isWhole = model.n === model.total || Boolean(state.filter), few = isWhole && after - first <= DIRECT;
-  if (few && parts > state.whole.columns) {
-    const start = Math.floor((view.from - model.first) / slice), columns = Math.ceil((view.to - model.first) / slice) - start;
-    return { ...counted(model, mask, model.first + start * slice, slice, columns), few };
+/**
+ * The histograms for the window, in slices of about five pixels. They are computed now if the window has few operations
+ * (`few`), and taken from those of the whole run otherwise.
+ */
+function findHistograms(state) {
+  const { model, view, plot, mask } = state;
+  const runLength = model.last - model.first;
+  const slices = 2 ** Math.ceil(Math.log2((plot / 5) * (runLength / (view.to - view.from))));
+  const slice = runLength / slices;
+  const [first, after] = rowsBetween(model, view.from, view.to);
+  // The page of a huge history has only a sample of its operations. Without a filter, the charts must count them all.
+  const mayCountRows = model.n === model.total || Boolean(state.filter);
+  const few = mayCountRows && after - first <= DIRECT_MAX;
+  if (few && slices > state.whole.columns) {
+    const firstSlice = Math.floor((view.from - model.first) / slice);
+    const columns = Math.ceil((view.to - model.first) / slice) - firstSlice;
+    return { ...buildHistograms(model, mask, model.first + firstSlice * slice, slice, columns), few };
   }
-  return { ...levelWith(model, state.whole, parts), few };
+  let histograms = state.whole;
+  while (histograms.columns > slices) {
+    histograms.coarser ??= halveHistograms(model, histograms);
+    histograms = histograms.coarser;
+  }
+  return { ...histograms, few };
 }
 
-/** The same counts in fewer slices; each level is made once, from the next finer one. */
-function levelWith(model, counts, parts) {
-  while (counts.columns > parts) counts = counts.coarser ??= halved(model, counts);
-  return counts;
+/** The same counts in half as many slices. */
+function halveHistograms({ bins }, { from, slice, columns, rate, latency }) {
+  const halvedRate = new Uint32Array(rate.length / 2);
+  const halvedLatency = new Uint32Array(latency.length / 2);
+  for (let column = 0; column < halvedRate.length; column++) {
+    halvedRate[column] = rate[2 * column] + rate[2 * column + 1];
+    const source = 2 * column * bins;
+    for (let bin = 0; bin < bins; bin++) {
+      halvedLatency[column * bins + bin] = latency[source + bin] + latency[source + bins + bin];
+    }
+  }
+  return { from, slice: slice * 2, columns: columns / 2, rate: halvedRate, latency: halvedLatency };
 }
 
-function halved({ bins }, { from, slice, columns, rate, latency }) {
-  const rates = new Uint32Array(rate.length / 2), latencies = new Uint32Array(latency.length / 2);
-  for (let at = 0; at < rates.length; at++) {
-    rates[at] = rate[2 * at] + rate[2 * at + 1];
-    for (let bin = 0, to = at * bins, one = 2 * at * bins; bin < bins; bin++, to++, one++) latencies[to] = latency[one] + latency[one + bins];
-  }
-  return { from, slice: slice * 2, columns: columns / 2, rate: rates, latency: latencies };
+/** The slices of the histograms that the window shows: [first, one after the last]. */
+function findVisibleColumns(view, { from, slice, columns }) {
+  const left = Math.max(0, Math.floor((view.from - from) / slice));
+  const right = Math.min(columns, Math.ceil((view.to - from) / slice));
+  return [left, right];
 }
 
 function drawCharts(state, ctx) {
-  const { at, gutter, plot, palette } = state, counts = state.counts = countsInView(state);
-  writeName(state, ctx, "latency", at.latency + 8, palette.faint);
-  writeName(state, ctx, "per s", at.rate + RATE - 8, palette.faint);
-  drawScale(state, ctx);
-  clipped(ctx, gutter, at.latency, plot, LATENCY, () => (counts.few ? drawPoints(state, ctx) : drawShades(state, ctx, counts)));
-  clipped(ctx, gutter, at.latency, plot, LATENCY, () => drawQuantiles(state, ctx, counts));
-  drawRate(state, ctx, counts);
+  const { at, gutter, plot, palette } = state;
+  const histograms = findHistograms(state);
+  state.hasPoints = histograms.few;
+  drawName(ctx, "latency", at.latency + 8, palette.faint);
+  drawName(ctx, "per s", at.rate + RATE - 8, palette.faint);
+  drawLatencyScale(state, ctx);
+  withClip(ctx, gutter, at.latency, plot, LATENCY, () => {
+    if (histograms.few) drawPoints(state, ctx);
+    else drawHeatMap(state, ctx, histograms);
+  });
+  withClip(ctx, gutter, at.latency, plot, LATENCY, () => drawQuantiles(state, ctx, histograms));
+  drawRate(state, ctx, histograms);
 }
 
 /** The height of a latency, on a logarithmic scale that stays the same for the whole run. */
 const latencyY = ({ model, at }, took) => at.latency + LATENCY - 4 - levelOf(model, took) * (LATENCY - 8);
 
-function drawScale(state, ctx) {
+/** Draws a line at each power of ten. */
+function drawLatencyScale(state, ctx) {
   const { model, gutter, plot, palette } = state;
   ctx.font = SANS;
   ctx.textAlign = "right";
@@ -55,120 +82,211 @@ function drawScale(state, ctx) {
 
 /** Draws a translucent point for each operation, with unsuccessful ones on top. */
 function drawPoints(state, ctx) {
-  const { model, view, mask, palette } = state, { start, status, level } = model, scale = state.plot / (view.to - view.from), [first, after] = rowsBetween(model, view.from, view.to);
-  const { canvas, ctx: strip, image, pixels, width } = buffer(state, "points", Math.ceil(state.plot), LATENCY), ok = palette.packed.ok & 0xffffff, size = after - first < 600 ? 3 : 2, more = size > 2 ? 255 : 110, troubled = [];
-  const put = (row, colour, opacity) => {
-    const left = Math.round((start[row] - view.from) * scale) - 1, top = Math.round(LATENCY - 4 - level[row] * (LATENCY - 8)) - 1;
-    if (left < 0 || left + size >= state.plot) return;
-    for (let y = top; y < top + size; y++) for (let x = left, at = y * width + left; x < left + size; x++, at++) pixels[at] = colour | (Math.min(255, (pixels[at] >>> 24) + opacity) << 24);
-  };
-  for (let row = first; row < after; row++) {
-    if (!mask[row] || level[row] < 0) continue;
-    if (status[row]) troubled.push(row);
-    else put(row, ok, more);
-  }
-  for (const [rank, colour] of [[FAIL, palette.packed.fail], [INFO, palette.packed.info]]) for (const row of troubled) if (status[row] === rank) put(row, colour & 0xffffff, 255);
-  strip.putImageData(image, 0, 0);
-  ctx.drawImage(canvas, state.gutter, state.at.latency);
-}
+  const { model, view, mask, palette } = state;
+  const { start, status, level } = model;
+  const scale = state.plot / (view.to - view.from);
+  const [first, after] = rowsBetween(model, view.from, view.to);
+  const scratch = takeScratchImage(state, "points", Math.ceil(state.plot), LATENCY);
+  const { pixels, width } = scratch;
+  const isSparse = after - first < 600;
+  const size = isSparse ? 3 : 2;
+  const okOpacity = isSparse ? 255 : 110;
 
-/** Draws latencies as a heat map. Unsuccessful operations are on top, so they always show. */
-function drawShades(state, ctx, { from, slice, columns, latency }) {
-  const { model, view, palette } = state, { bins } = model, left = Math.max(0, Math.floor((view.from - from) / slice)), right = Math.min(columns, Math.ceil((view.to - from) / slice));
-  if (right <= left) return;
-  const { canvas, ctx: strip, image, pixels, width } = buffer(state, "shades", right - left, bins), shades = [palette.packed.ok, palette.packed.fail, palette.packed.info];
-  let most = 1;
-  for (let at = left * bins; at < right * bins; at++) if (latency[at] > most) most = latency[at];
-  const scale = 190 / Math.log2(1 + most);
-  for (let rank = 0; rank < 3; rank++) {
-    const colour = shades[rank] & 0xffffff;
-    for (let column = left, at = (rank * columns + left) * bins; column < right; column++) {
-      for (let bin = 0, to = (bins - 1) * width + column - left; bin < bins; bin++, at++, to -= width) if (latency[at]) pixels[to] = colour | ((rank ? 255 : 50 + scale * Math.log2(1 + latency[at])) << 24);
+  // The opacities of points that overlap add up.
+  function addPoint(row, colour, opacity) {
+    const left = Math.round((start[row] - view.from) * scale) - 1;
+    const top = Math.round(LATENCY - 4 - level[row] * (LATENCY - 8)) - 1;
+    if (left < 0 || left + size >= state.plot) return;
+    for (let y = top; y < top + size; y++) {
+      for (let x = left; x < left + size; x++) {
+        const pixel = y * width + x;
+        const alpha = Math.min(255, (pixels[pixel] >>> 24) + opacity);
+        pixels[pixel] = (colour & 0xffffff) | (alpha << 24);
+      }
     }
   }
-  strip.putImageData(image, 0, 0);
-  ctx.imageSmoothingEnabled = false;
-  ctx.drawImage(canvas, 0, 0, right - left, bins, state.x(from + left * slice), state.at.latency + 4, state.x(from + right * slice) - state.x(from + left * slice), LATENCY - 8);
+
+  const failed = [];
+  const indeterminate = [];
+  for (let row = first; row < after; row++) {
+    if (!mask[row] || level[row] < 0) continue;
+    if (status[row] === OK) addPoint(row, palette.packed.ok, okOpacity);
+    else if (status[row] === FAIL) failed.push(row);
+    else if (status[row] === INFO) indeterminate.push(row);
+  }
+  for (const row of failed) addPoint(row, palette.packed.fail, 255);
+  for (const row of indeterminate) addPoint(row, palette.packed.info, 255);
+  scratch.ctx.putImageData(scratch.image, 0, 0);
+  ctx.drawImage(scratch.canvas, state.gutter, state.at.latency);
 }
 
-/** The median and 99th percentile latency of the successful operations in some slices, in microseconds; null if too few. */
-function quantiles({ bins, low, high }, latency, from, to) {
+/** Draws latencies as a heat map, one pixel for each slice and bin. Unsuccessful operations are opaque, and on top. */
+function drawHeatMap(state, ctx, histograms) {
+  const { from, slice, columns, latency } = histograms;
+  const { bins } = state.model;
+  const [left, right] = findVisibleColumns(state.view, histograms);
+  if (right <= left) return;
+  const scratch = takeScratchImage(state, "shades", right - left, bins);
+  const { pixels, width } = scratch;
+  const { ok, fail, info } = state.palette.packed;
+
+  // The opacity of successes grows with the logarithm of their number, up to 240.
+  let highest = 1;
+  for (let cell = left * bins; cell < right * bins; cell++) highest = Math.max(highest, latency[cell]);
+  const scale = 190 / Math.log2(1 + highest);
+
+  for (const [outcome, colour] of [ok, fail, info].entries()) {
+    for (let column = left; column < right; column++) {
+      for (let bin = 0; bin < bins; bin++) {
+        const count = latency[(outcome * columns + column) * bins + bin];
+        if (!count) continue;
+        const alpha = outcome === OK ? 50 + scale * Math.log2(1 + count) : 255;
+        const y = bins - 1 - bin; // long latencies are at the top
+        pixels[y * width + column - left] = (colour & 0xffffff) | (alpha << 24);
+      }
+    }
+  }
+  scratch.ctx.putImageData(scratch.image, 0, 0);
+  ctx.imageSmoothingEnabled = false;
+  const leftX = state.x(from + left * slice);
+  const rightX = state.x(from + right * slice);
+  ctx.drawImage(scratch.canvas, 0, 0, right - left, bins, leftX, state.at.latency + 4, rightX - leftX, LATENCY - 8);
+}
+
+/** The median and the 99th percentile of the successful operations in some slices, in microseconds; null if too few. */
+function findQuantiles({ bins, low, high }, latency, firstColumn, afterColumn) {
   const sums = new Uint32Array(bins);
-  let total = 0;
-  for (let column = from, at = from * bins; column < to; column++) for (let bin = 0; bin < bins; bin++, at++) sums[bin] += latency[at];
-  for (let bin = 0; bin < bins; bin++) total += sums[bin];
+  for (let column = firstColumn; column < afterColumn; column++) {
+    for (let bin = 0; bin < bins; bin++) sums[bin] += latency[column * bins + bin];
+  }
+  const total = sums.reduce((sum, count) => sum + count, 0);
   if (total < 4) return null;
-  let bin = 0, before = 0;
+
+  // Walk up the bins once for both quantiles. `below` counts the operations in the bins before `bin`.
+  let bin = 0;
+  let below = 0;
   return [0.5, 0.99].map((share) => {
-    while (before + sums[bin] < share * total) before += sums[bin++];
-    return 10 ** (low + ((bin + (share * total - before) / sums[bin]) / bins) * (high - low));
+    while (below + sums[bin] < share * total) {
+      below += sums[bin];
+      bin++;
+    }
+    const position = bin + (share * total - below) / sums[bin]; // interpolated within the bin
+    return 10 ** (low + (position / bins) * (high - low));
   });
 }
 
-function drawQuantiles(state, ctx, { from, slice, columns, latency }) {
-  const { model, view, palette, at, gutter } = state, left = Math.max(0, Math.floor((view.from - from) / slice)), right = Math.min(columns, Math.ceil((view.to - from) / slice));
-  const wide = Math.max(1, Math.round((12 / state.plot) * (view.to - view.from) / slice)), lines = [new Path2D(), new Path2D()];
-  let drawn = false;
-  for (let column = left - (left % wide); column < right; column += wide) {
-    const found = quantiles(model, latency, column, Math.min(columns, column + wide)), x = state.x(from + (column + wide / 2) * slice);
-    found?.forEach((took, number) => lines[number][drawn ? "lineTo" : "moveTo"](x, latencyY(state, took)));
-    drawn = Boolean(found);
+/** Draws a line for the median and one for the 99th percentile, and writes their values for the whole window. */
+function drawQuantiles(state, ctx, histograms) {
+  const { from, slice, columns, latency } = histograms;
+  const { model, view, palette, at, gutter } = state;
+  const [left, right] = findVisibleColumns(view, histograms);
+  const columnsPerPoint = Math.max(1, Math.round(((12 / state.plot) * (view.to - view.from)) / slice)); // 12 pixels
+  const median = new Path2D();
+  const tail = new Path2D();
+  let isConnected = false; // a point with too few operations leaves a gap
+  for (let column = left - (left % columnsPerPoint); column < right; column += columnsPerPoint) {
+    const quantiles = findQuantiles(model, latency, column, Math.min(columns, column + columnsPerPoint));
+    if (quantiles) {
+      const x = state.x(from + (column + columnsPerPoint / 2) * slice);
+      const method = isConnected ? "lineTo" : "moveTo";
+      median[method](x, latencyY(state, quantiles[0]));
+      tail[method](x, latencyY(state, quantiles[1]));
+    }
+    isConnected = Boolean(quantiles);
   }
   ctx.strokeStyle = palette.ink;
-  lines.forEach((line, number) => {
-    ctx.globalAlpha = number ? 0.5 : 0.85;
-    ctx.lineWidth = number ? 1 : 1.75;
-    ctx.stroke(line);
-  });
+  ctx.globalAlpha = 0.85;
+  ctx.lineWidth = 1.75;
+  ctx.stroke(median);
+  ctx.globalAlpha = 0.5;
+  ctx.lineWidth = 1;
+  ctx.stroke(tail);
   ctx.globalAlpha = 1;
-  const found = quantiles(model, latency, left, right);
-  if (!found) return;
-  const text = `half within ${durationText(found[0])}, 99 % within ${durationText(found[1])}`;
+
+  const overall = findQuantiles(model, latency, left, right);
+  if (!overall) return;
+  const text = `half within ${durationText(overall[0])}, 99 % within ${durationText(overall[1])}`;
   ctx.fillStyle = palette.surface;
   ctx.globalAlpha = 0.8;
   ctx.fillRect(gutter + 2, at.latency + 1, text.length * 6 + 6, 14);
   ctx.globalAlpha = 1;
-  write(ctx, text, gutter + 5, at.latency + 8, 900, palette.soft);
+  drawText(ctx, text, gutter + 5, at.latency + 8, 900, palette.soft);
+}
+
+/** The bars of the rate chart. Each has its start and end, and `rates`: the operations per second, by outcome. */
+function listRateBars(view, histograms) {
+  const { from, slice, columns, rate } = histograms;
+  const [left, right] = findVisibleColumns(view, histograms);
+  function count(outcome, firstColumn, afterColumn) {
+    let sum = 0;
+    for (let column = firstColumn; column < afterColumn; column++) sum += rate[outcome * columns + column];
+    return sum;
+  }
+  // Join slices until a bar has four operations on average, but keep about twelve bars.
+  const total = count(OK, left, right) + count(FAIL, left, right) + count(INFO, left, right);
+  const enoughColumns = Math.ceil((4 * (right - left)) / Math.max(1, total));
+  const columnsPerBar = clamp(enoughColumns, 1, Math.ceil((right - left) / 12));
+  const perSecond = 1e6 / (slice * columnsPerBar);
+
+  const bars = [];
+  for (let column = left - (left % columnsPerBar); column < right; column += columnsPerBar) {
+    const afterColumn = Math.min(columns, column + columnsPerBar);
+    bars.push({
+      start: from + column * slice,
+      end: from + (column + columnsPerBar) * slice,
+      rates: [OK, FAIL, INFO].map((outcome) => count(outcome, column, afterColumn) * perSecond),
+    });
+  }
+  return bars;
 }
 
 /** Draws completed operations per second as bars, stacked by outcome. */
-function drawRate(state, ctx, { from, slice, columns, rate }) {
-  const { view, palette, at, gutter, plot } = state, left = Math.max(0, Math.floor((view.from - from) / slice)), right = Math.min(columns, Math.ceil((view.to - from) / slice));
-  let total = 0;
-  for (let rank = 0; rank < 3; rank++) for (let column = left; column < right; column++) total += rate[rank * columns + column];
-  const wide = Math.max(1, Math.min(Math.ceil((right - left) / 12), Math.ceil((4 * (right - left)) / Math.max(1, total)))), begin = left - (left % wide), bars = Math.ceil((right - begin) / wide), perSecond = 1e6 / (slice * wide);
-  const counts = [0, 1, 2].map((rank) => Float64Array.from({ length: bars }, (_, bar) => {
-    let sum = 0;
-    for (let column = begin + bar * wide; column < Math.min(columns, begin + (bar + 1) * wide); column++) sum += rate[rank * columns + column];
-    return sum * perSecond;
-  }));
-  const sums = counts[0].map((ok, bar) => ok + counts[1][bar] + counts[2][bar]), tallest = Math.max(0, ...sums), highest = usualHeight(sums), floor = at.rate + RATE - 2, room = RATE - 8;
-  const step = niceStep(highest, room, 16);
+function drawRate(state, ctx, histograms) {
+  const { view, palette, at, gutter, plot } = state;
+  const bars = listRateBars(view, histograms);
+  const totals = bars.map(({ rates }) => rates[OK] + rates[FAIL] + rates[INFO]);
+  const scale = findBarScale(totals);
+  const baseline = at.rate + RATE - 2;
+  const room = RATE - 8;
+
+  const step = niceStep(scale, room, 16);
   ctx.font = SANS;
   ctx.textAlign = "right";
-  for (let mark = 0; mark <= highest; mark += step) {
-    const y = Math.round(floor - (mark / highest) * room);
+  for (let mark = 0; mark <= scale; mark += step) {
+    const y = Math.round(baseline - (mark / scale) * room);
     ctx.fillStyle = palette.line;
     ctx.fillRect(gutter, y, plot, 1);
     ctx.fillStyle = palette.faint;
     if (mark && y < at.rate + RATE - 16) ctx.fillText(countText(mark), gutter - 6, y);
   }
-  clipped(ctx, gutter, at.rate, plot, RATE, () => {
-    for (let bar = 0; bar < bars; bar++) {
-      const x = state.x(from + (begin + bar * wide) * slice), width = Math.max(1, state.x(from + (begin + (bar + 1) * wide) * slice) - x - 0.6);
-      let y = floor;
-      for (let rank = 0; rank < 3; rank++) {
-        if (!counts[rank][bar]) continue;
-        const tall = Math.max(rank ? 2 : 0, (counts[rank][bar] / highest) * room);
-        ctx.fillStyle = palette.outcome[rank];
-        ctx.fillRect(x, y - tall, width, tall);
-        y -= tall;
+
+  withClip(ctx, gutter, at.rate, plot, RATE, () => {
+    for (const { start, end, rates } of bars) {
+      const x = state.x(start);
+      const width = Math.max(1, state.x(end) - x - 0.6);
+      let y = baseline;
+      for (const [outcome, rate] of rates.entries()) {
+        if (!rate) continue;
+        const minimumHeight = outcome === OK ? 0 : 2; // so that a single failure can be seen
+        const height = Math.max(minimumHeight, (rate / scale) * room);
+        ctx.fillStyle = palette.outcome[outcome];
+        ctx.fillRect(x, y - height, width, height);
+        y -= height;
       }
     }
   });
-  if (tallest <= highest * 1.01) return;
-  const x = state.x(from + (begin + sums.indexOf(tallest) * wide) * slice), onLeft = x > gutter + plot / 2; // a clipped bar gets a label
-  ctx.textAlign = onLeft ? "right" : "left";
+
+  // If the tallest bar is clipped, label it on the side that has more room.
+  const tallest = Math.max(0, ...totals);
+  if (tallest <= scale * 1.01) return;
+  const x = state.x(bars[totals.indexOf(tallest)].start);
+  const label = countText(Math.round(tallest));
   ctx.fillStyle = palette.soft;
-  ctx.fillText(`${countText(Math.round(tallest))} ${onLeft ? "↗" : "↖"}`, onLeft ? x - 4 : x + 8, at.rate + 8);
+  if (x > gutter + plot / 2) {
+    ctx.textAlign = "right";
+    ctx.fillText(`${label} ↗`, x - 4, at.rate + 8);
+  } else {
+    ctx.textAlign = "left";
+    ctx.fillText(`${label} ↖`, x + 8, at.rate + 8);
+  }
 }

@@ -1,9 +1,23 @@
-// The index: filters, the table of runs, choosing two of them, and marking findings as known.
+// The index of all runs: its filters, its table, choosing two runs to compare, and marking findings as known.
+//
+// A row of the table has `runs`, each as [name, sign, link]. The sign is "" unless the run failed.
 
-const PAGE_ROWS = 30, ROW_RUNS = 6;
-const { store, token } = byId("data").dataset;
+const PAGE_ROWS = 30;
+const ROW_RUNS = 6;
+const DAY_MS = 86_400_000;
+const FILTERS = ["text", "state", "where", "fault"]; // the fields of `view` that the address keeps
+
+const { store, token } = byId("data").dataset; // only a page from `splitbrain runs serve` has a token
 const { rows, days, words } = JSON.parse(byId("data").textContent);
-const view = { text: "", state: "", where: "", fault: "", shown: PAGE_ROWS, at: -1, chosen: [] };
+const view = {
+  text: "",
+  state: "",
+  where: "",
+  fault: "",
+  shown: PAGE_ROWS, // how many rows the table has at most
+  at: -1, // the row that the keyboard is on
+  chosen: [], // the directories of up to two runs to compare
+};
 
 const FIELDS = {
   fault: (row, word) => row.fault.includes(word),
@@ -12,15 +26,20 @@ const FIELDS = {
   night: (row, word) => row.night.includes(word),
 };
 
-function fits(row, word) {
+/** Whether a row matches one word of the filter, such as "partition" or "is:new". */
+function matchesWord(row, word) {
   const [field, value] = word.split(/:(.*)/);
   if (value !== undefined && FIELDS[field]) return FIELDS[field](row, value);
   return `${row.where} ${row.fault} ${row.text} ${row.state}`.toLowerCase().includes(word);
 }
 
-function selected() {
-  const asked = view.text.toLowerCase().split(/\s+/).filter(Boolean);
-  return rows.filter((row) => (!view.state || row.state === view.state) && (!view.fault || (row.where === view.where && row.fault === view.fault)) && asked.every((word) => fits(row, word)));
+function filterRows() {
+  const wanted = view.text.toLowerCase().split(/\s+/).filter(Boolean);
+  return rows.filter((row) => {
+    if (view.state && row.state !== view.state) return false;
+    if (view.fault && (row.where !== view.where || row.fault !== view.fault)) return false;
+    return wanted.every((word) => matchesWord(row, word));
+  });
 }
 
 function make(tag, properties = {}, ...children) {
@@ -29,61 +48,96 @@ function make(tag, properties = {}, ...children) {
   return element;
 }
 
-function runLink([name, sign, link]) {
-  return link ? make("a", { href: link, className: sign ? "failed" : "" }, sign + name) : make("span", {}, sign + name);
+function makeRunLink([name, sign, link]) {
+  if (!link) return make("span", {}, sign + name);
+  return make("a", { href: link, className: sign ? "failed" : "" }, sign + name);
 }
 
-/** The first runs of a row, and the others folded away. */
-function runLinks(runs) {
-  const links = (some) => some.flatMap((run) => [runLink(run), " "]), rest = runs.slice(ROW_RUNS);
-  return [...links(runs.slice(0, ROW_RUNS)), rest.length ? make("details", {}, make("summary", {}, `${rest.length} more`), ...links(rest)) : ""];
+/** Links to the first runs of a row. The others are folded away. */
+function makeRunLinks(runs) {
+  const makeLinks = (some) => some.flatMap((run) => [makeRunLink(run), " "]);
+  const links = makeLinks(runs.slice(0, ROW_RUNS));
+  const rest = runs.slice(ROW_RUNS);
+  if (rest.length) links.push(make("details", {}, make("summary", {}, `${rest.length} more`), ...makeLinks(rest)));
+  return links;
 }
 
-function chooser(row) {
-  const run = row.runs.find(([, sign, link]) => sign && link) ?? row.runs.find(([, , link]) => link);
-  if (!run || !run[2].endsWith("/report.html")) return "";
-  const path = run[2].replace(/\/report\.html$/, "");
-  const box = make("input", { type: "checkbox", checked: view.chosen.includes(path), ariaLabel: `Choose ${row.where}, ${row.fault}, ${row.night}` });
-  box.addEventListener("change", () => choose(path, box.checked));
-  return box;
+/** A checkbox that chooses the row's first failed run, or else its first run; "" if that has no report. */
+function makeCheckbox(row) {
+  const linked = row.runs.filter(([, , link]) => link);
+  const [, , link] = linked.find(([, sign]) => sign) ?? linked[0] ?? [];
+  if (!link?.endsWith("/report.html")) return "";
+  const path = link.replace(/\/report\.html$/, "");
+  const checkbox = make("input", {
+    type: "checkbox",
+    checked: view.chosen.includes(path),
+    ariaLabel: `Choose ${row.where}, ${row.fault}, ${row.night}`,
+  });
+  checkbox.addEventListener("change", () => choose(path, checkbox.checked));
+  return checkbox;
 }
 
-function tableRow(row, place) {
+function makeTableRow(row, place) {
+  const outage = row.out === null ? "" : `${row.out.toFixed(2)} s`;
   const cells = [
-    make("td", {}, chooser(row)), make("td", {}, make("span", { className: `tag ${row.state}` }, words[row.state])),
-    make("td", {}, row.text), make("td", {}, row.where), make("td", {}, row.fault),
-    make("td", { className: "seeds" }, ...runLinks(row.runs)),
-    make("td", { className: "num" }, row.out === null ? "" : `${row.out.toFixed(2)} s`), make("td", { className: "num" }, days[row.night]),
+    make("td", {}, makeCheckbox(row)),
+    make("td", {}, make("span", { className: `tag ${row.state}` }, words[row.state])),
+    make("td", {}, row.text),
+    make("td", {}, row.where),
+    make("td", {}, row.fault),
+    make("td", { className: "seeds" }, ...makeRunLinks(row.runs)),
+    make("td", { className: "num" }, outage),
+    make("td", { className: "num" }, days[row.night]),
   ];
   return make("tr", { className: place === view.at ? "at" : "" }, ...cells);
 }
 
 function draw() {
-  const found = selected();
-  byId("rows").replaceChildren(...found.slice(0, view.shown).map(tableRow));
-  const runs = found.reduce((sum, row) => sum + row.runs.length, 0);
-  byId("said").textContent = `${runs.toLocaleString("en")} runs in ${found.length.toLocaleString("en")} ${found.length === 1 ? "row" : "rows"}${view.fault ? `: ${view.where}, ${view.fault}` : ""}`;
-  byId("more").hidden = found.length <= view.shown;
-  for (const chip of document.querySelectorAll(".chip")) chip.setAttribute("aria-pressed", chip.dataset.state === view.state);
-  for (const cell of document.querySelectorAll(".cell")) cell.setAttribute("aria-pressed", cell.dataset.fault === view.fault && cell.dataset.where === view.where);
-  const address = new URLSearchParams(["text", "state", "where", "fault"].filter((name) => view[name]).map((name) => [name, view[name]]));
+  const matches = filterRows();
+  byId("rows").replaceChildren(...matches.slice(0, view.shown).map(makeTableRow));
+  byId("more").hidden = matches.length <= view.shown;
+
+  const runCount = matches.reduce((sum, row) => sum + row.runs.length, 0);
+  const noun = matches.length === 1 ? "row" : "rows";
+  let summary = `${runCount.toLocaleString("en")} runs in ${matches.length.toLocaleString("en")} ${noun}`;
+  if (view.fault) summary += `: ${view.where}, ${view.fault}`;
+  byId("said").textContent = summary;
+
+  for (const chip of document.querySelectorAll(".chip")) {
+    chip.setAttribute("aria-pressed", chip.dataset.state === view.state);
+  }
+  for (const cell of document.querySelectorAll(".cell")) {
+    cell.setAttribute("aria-pressed", cell.dataset.fault === view.fault && cell.dataset.where === view.where);
+  }
+  const address = new URLSearchParams();
+  for (const name of FILTERS) {
+    if (view[name]) address.set(name, view[name]);
+  }
   history.replaceState(null, "", `#${address}`);
 }
 
-function change(changes) {
+function changeFilters(changes) {
   Object.assign(view, { shown: PAGE_ROWS, at: -1 }, changes);
   draw();
 }
 
+/** Chooses a run for the comparison, or takes it out. A third run replaces the first. */
 function choose(path, isChosen) {
-  view.chosen = view.chosen.filter((other) => other !== path).concat(isChosen ? [path] : []).slice(-2);
+  const chosen = view.chosen.filter((other) => other !== path);
+  if (isChosen) chosen.push(path);
+  view.chosen = chosen.slice(-2);
+  const hasBoth = view.chosen.length === 2;
   byId("chosen").hidden = !view.chosen.length;
-  byId("chosen").firstElementChild.textContent = view.chosen.length === 2 ? "2 runs chosen" : "1 chosen, choose one more";
-  byId("compare").disabled = view.chosen.length < 2;
+  byId("chosen").firstElementChild.textContent = hasBoth ? "2 runs chosen" : "1 chosen, choose one more";
+  byId("compare").disabled = !hasBoth;
   draw();
 }
 
-const quoted = (text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'"'"'`)}'`);
+/** Quotes a word for a POSIX shell, as Python's shlex.quote does. */
+function quoteForShell(text) {
+  if (/^[\w@%+=:,./-]+$/.test(text)) return text;
+  return "'" + text.replaceAll("'", `'"'"'`) + "'";
+}
 
 function copyCommand(button, command) {
   button.dataset.copy = command;
@@ -91,64 +145,124 @@ function copyCommand(button, command) {
   delete button.dataset.copy;
 }
 
+/** Opens the comparison, the older run first. A page without a server copies the command that makes it. */
 function compareChosen() {
   if (view.chosen.length < 2) return;
-  const [a, b] = [...view.chosen].sort((one, other) => one.split("/").pop().localeCompare(other.split("/").pop()));
-  if (token) location.href = `compare?${new URLSearchParams({ a, b })}`;
-  else copyCommand(byId("compare"), `splitbrain runs compare ${quoted(`${store}/${decodeURIComponent(a)}`)} ${quoted(`${store}/${decodeURIComponent(b)}`)} --html compare.html`);
-}
-
-async function markKnown(id, reason, link) {
-  if (!token) {
-    copyCommand(byId("mark"), `splitbrain runs known ${id} ${quoted(reason)}${link ? ` --link ${quoted(link)}` : ""} --store ${quoted(store)}`);
+  const nameOf = (path) => path.split("/").pop(); // it begins with the run's time
+  const [a, b] = [...view.chosen].sort((one, other) => nameOf(one).localeCompare(nameOf(other)));
+  if (token) {
+    location.href = `compare?${new URLSearchParams({ a, b })}`;
     return;
   }
-  const answer = await fetch("known", { method: "POST", headers: { "content-type": "application/json", "x-token": token }, body: JSON.stringify({ id, reason, link }) });
-  if (answer.ok) location.reload();
-  else byId("stale").replaceChildren(await answer.text()), (byId("stale").hidden = false);
+  const directories = [a, b].map((path) => quoteForShell(`${store}/${decodeURIComponent(path)}`));
+  copyCommand(byId("compare"), `splitbrain runs compare ${directories.join(" ")} --html compare.html`);
 }
 
-function move(step) {
-  view.at = Math.max(0, Math.min(byId("rows").rows.length - 1, view.at + step));
-  [...byId("rows").rows].forEach((row, place) => row.classList.toggle("at", place === view.at));
-  byId("rows").rows[view.at]?.scrollIntoView({ block: "nearest" });
+/** Marks a finding as known. A page without a server copies the command that does it. */
+async function markKnown(id, reason, link) {
+  if (!token) {
+    let command = `splitbrain runs known ${id} ${quoteForShell(reason)}`;
+    if (link) command += ` --link ${quoteForShell(link)}`;
+    copyCommand(byId("mark"), `${command} --store ${quoteForShell(store)}`);
+    return;
+  }
+  const answer = await fetch("known", {
+    method: "POST",
+    headers: { "content-type": "application/json", "x-token": token },
+    body: JSON.stringify({ id, reason, link }),
+  });
+  if (answer.ok) {
+    location.reload();
+  } else {
+    byId("stale").replaceChildren(await answer.text());
+    byId("stale").hidden = false;
+  }
 }
 
-// The page cannot know when it is read: say so if the newest night is not the reader's last.
-function tellAge() {
-  const note = byId("stale"), age = Math.floor((Date.now() - Date.parse(note.dataset.newest)) / 86_400_000);
-  note.hidden = !(age > 1);
-  note.textContent = `The newest night is ${age} days old: ${age === 2 ? "a night is" : `${age - 1} nights are`} missing.`;
+function moveCursor(step) {
+  const tableRows = [...byId("rows").rows];
+  view.at = Math.max(0, Math.min(tableRows.length - 1, view.at + step));
+  tableRows.forEach((row, place) => row.classList.toggle("at", place === view.at));
+  tableRows[view.at]?.scrollIntoView({ block: "nearest" });
+}
+
+/** Warns if nights are missing. This is done here, because the page may be read long after it was written. */
+function warnIfStale() {
+  const note = byId("stale");
+  const ageDays = Math.floor((Date.now() - Date.parse(note.dataset.newest)) / DAY_MS);
+  const missing = ageDays === 2 ? "a night is" : `${ageDays - 1} nights are`;
+  note.hidden = !(ageDays > 1); // also if there is no night, and the age is NaN
+  note.textContent = `The newest night is ${ageDays} days old: ${missing} missing.`;
+}
+
+function wireFilters() {
+  for (const [name, value] of new URLSearchParams(location.hash.slice(1))) {
+    if (FILTERS.includes(name)) view[name] = value;
+  }
+  byId("filter").value = view.text;
+  byId("filter").addEventListener("input", () => changeFilters({ text: byId("filter").value }));
+  for (const chip of document.querySelectorAll(".chip")) {
+    chip.addEventListener("click", () => changeFilters({ state: chip.dataset.state }));
+  }
+  for (const cell of document.querySelectorAll(".cell")) {
+    cell.addEventListener("click", () => {
+      if (cell.getAttribute("aria-pressed") === "true") changeFilters({ where: "", fault: "" });
+      else changeFilters({ where: cell.dataset.where, fault: cell.dataset.fault });
+    });
+  }
+}
+
+function wireButtons() {
+  byId("more").addEventListener("click", () => {
+    view.shown += PAGE_ROWS;
+    draw();
+  });
+  byId("compare").addEventListener("click", compareChosen);
+  byId("clear").addEventListener("click", () => {
+    view.chosen = [];
+    byId("chosen").hidden = true;
+    draw();
+  });
+
+  let findingId = "";
+  for (const button of document.querySelectorAll(".mark")) {
+    button.addEventListener("click", () => {
+      findingId = button.dataset.id;
+      byId("marking").showModal();
+    });
+  }
+  byId("mark").addEventListener("click", (event) => {
+    if (!byId("reason").reportValidity()) return;
+    if (!token) event.preventDefault(); // the dialog stays open, so that the button can say that it copied
+    markKnown(findingId, byId("reason").value, byId("link").value);
+  });
+}
+
+function onKey(event) {
+  if (event.key === "Escape") byId("filter").blur();
+  if (isTyping(event)) return;
+  const row = byId("rows").rows[view.at];
+  if (event.key === "/") {
+    event.preventDefault();
+    byId("filter").focus();
+  } else if (event.key === "j") {
+    moveCursor(1);
+  } else if (event.key === "k") {
+    moveCursor(-1);
+  } else if (event.key === "x") {
+    row?.querySelector("input")?.click();
+  } else if (event.key === "c") {
+    compareChosen();
+  } else if (event.key === "Enter" && event.target === document.body) {
+    const link = row?.querySelector(".failed") ?? row?.querySelector("a");
+    link?.click();
+  }
 }
 
 if (byId("rows")) {
-  tellAge();
-  Object.assign(view, Object.fromEntries([...new URLSearchParams(location.hash.slice(1))].filter(([name]) => ["text", "state", "where", "fault"].includes(name))));
-  byId("filter").value = view.text;
-  byId("filter").addEventListener("input", () => change({ text: byId("filter").value }));
-  byId("more").addEventListener("click", () => { view.shown += PAGE_ROWS; draw(); });
-  byId("compare").addEventListener("click", compareChosen);
-  byId("clear").addEventListener("click", () => { view.chosen = []; byId("chosen").hidden = true; draw(); });
-  for (const chip of document.querySelectorAll(".chip")) chip.addEventListener("click", () => change({ state: chip.dataset.state }));
-  for (const cell of document.querySelectorAll(".cell")) {
-    cell.addEventListener("click", () => change(cell.getAttribute("aria-pressed") === "true" ? { where: "", fault: "" } : { where: cell.dataset.where, fault: cell.dataset.fault }));
-  }
-  let marked = "";
-  for (const button of document.querySelectorAll(".mark")) button.addEventListener("click", () => { marked = button.dataset.id; byId("marking").showModal(); });
-  byId("mark").addEventListener("click", (event) => {
-    if (!byId("reason").reportValidity()) return;
-    if (!token) event.preventDefault(); // stay, so that the button can say that it copied
-    markKnown(marked, byId("reason").value, byId("link").value);
-  });
-  addEventListener("keydown", (event) => {
-    if (event.key === "Escape") byId("filter").blur();
-    if (isTyping(event)) return;
-    const row = byId("rows").rows[view.at];
-    if (event.key === "/") { event.preventDefault(); byId("filter").focus(); }
-    else if (event.key === "j" || event.key === "k") move(event.key === "j" ? 1 : -1);
-    else if (event.key === "x") row?.querySelector("input")?.click();
-    else if (event.key === "c") compareChosen();
-    else if (event.key === "Enter" && event.target === document.body) (row?.querySelector(".failed") ?? row?.querySelector("a"))?.click();
-  });
+  warnIfStale();
+  wireFilters();
+  wireButtons();
+  addEventListener("keydown", onKey);
   draw();
 }

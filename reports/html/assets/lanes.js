@@ -1,104 +1,168 @@
-// Assigns operations to the rows of the timeline, so that none overlaps another.
+// Assigns operations to lanes, the horizontal strips of the timeline, so that none overlaps another.
+//
+// Operations are grouped by process, key or node (state.by). A group gets further lanes when its operations overlap.
+// For fast drawing, each lane is also cut into cells of time. A cell has one bit for each outcome that occurs in it:
+// 1 for ok, 2 for fail and 4 for info.
 
-const OWN_ROW = 40; // up to this many clients get a row each; beyond that, rows are reused
-const CELLS_MAX = 65536, CELLS_MIN = 2048, BYTES_MAX = 8e6; // in each row of the picture, over the whole run
-const WIDE = 4; // pixels from which an operation is a box of its own
+const OWN_LANE_MAX = 40; // up to this many clients get a lane each; beyond that, lanes are reused
+const CELLS_MAX = 65536; // in each lane, over the whole run
+const CELLS_MIN = 2048;
+const BYTES_MAX = 8e6; // for the cells of all lanes
+const WIDE = 4; // the width in pixels from which an operation is drawn as a box
 
 const byNumber = new Intl.Collator("en", { numeric: true });
 
-/** Gives each operation that the filter keeps its row: state.lanes, and state.laneOf by operation. */
+/** Sets state.lanes, and state.laneOf: for each row the number of its lane, or -1 if the filter hides it. */
 function buildLanes(state) {
-  const { model, mask, by } = state, { n, start, end } = model, laneOf = new Int32Array(n).fill(-1), found = [], own = [];
-  const codes = by === "process" ? clientRows(model) : model[by];
-  state.owners = codes === model.process || by !== "process" ? null : codes.owners;
+  const { model, mask } = state;
+  const { n, start, end } = model;
+  const { groups, owners } = groupOperations(model, state.by);
+  state.owners = owners;
+
+  // Rows are in order of start time. Each takes the first lane of its group that is free by then.
+  const laneOf = new Int32Array(n).fill(-1);
+  const lanes = [];
+  const lanesOfGroup = [];
   for (let row = 0; row < n; row++) {
     if (!mask[row]) continue;
-    const known = (own[codes[row]] ??= []), begun = start[row];
-    let lane = known[0];
-    for (let nth = 1; lane && lane.until > begun; nth++) lane = known[nth];
+    const candidates = (lanesOfGroup[groups[row]] ??= []);
+    let lane = candidates[0];
+    for (let nth = 1; lane && lane.until > start[row]; nth++) lane = candidates[nth];
     if (!lane) {
-      lane = { code: codes[row], nth: known.length, number: found.length, until: 0 };
-      known.push(lane);
-      found.push(lane);
+      lane = { group: groups[row], nth: candidates.length, number: lanes.length, until: 0 };
+      candidates.push(lane);
+      lanes.push(lane);
     }
     lane.until = end[row];
     laneOf[row] = lane.number;
   }
-  for (const lane of found) lane.name = lane.nth ? "" : laneName(state, lane);
-  const names = new Map(found.map((lane) => [lane.code, laneName(state, own[lane.code][0])]));
-  const pinned = (lane) => (state.pinned.has(names.get(lane.code)) ? 0 : 1);
-  const order = [...found].sort((a, b) => pinned(a) - pinned(b) || byNumber.compare(names.get(a.code), names.get(b.code)) || a.code - b.code || a.nth - b.nth);
-  const places = new Int32Array(found.length);
-  order.forEach((lane, place) => { places[lane.number] = place; });
-  for (let row = 0; row < n; row++) if (laneOf[row] >= 0) laneOf[row] = places[laneOf[row]];
-  Object.assign(state, { lanes: order, laneOf });
-  let cells = CELLS_MAX;
-  while (cells > CELLS_MIN && order.length * cells > BYTES_MAX) cells /= 2;
-  state.cells = [new Uint8Array(order.length * cells)];
-  spread(state, model.first, model.last, cells, state.cells[0], 0, order.length);
-  for (let level = 0; cells > CELLS_MIN; level++, cells /= 2) { // each level half as fine as the one before
-    const fine = state.cells[level], coarse = new Uint8Array(fine.length / 2);
+
+  nameAndSortLanes(state, lanes);
+  const places = new Int32Array(lanes.length); // by the number that a lane got above
+  lanes.forEach((lane, place) => {
+    places[lane.number] = place;
+  });
+  for (let row = 0; row < n; row++) {
+    if (laneOf[row] >= 0) laneOf[row] = places[laneOf[row]];
+  }
+  state.lanes = lanes;
+  state.laneOf = laneOf;
+  buildCells(state);
+}
+
+/** Labels the first lane of each group. Pinned groups come first, and the others follow by name. */
+function nameAndSortLanes(state, lanes) {
+  const names = new Map(lanes.map((lane) => [lane.group, groupText(state, lane.group)]));
+  for (const lane of lanes) lane.name = lane.nth ? "" : names.get(lane.group);
+  const rank = (lane) => (state.pinned.has(names.get(lane.group)) ? 0 : 1);
+  const compareNames = (a, b) => byNumber.compare(names.get(a.group), names.get(b.group));
+  lanes.sort((a, b) => rank(a) - rank(b) || compareNames(a, b) || a.group - b.group || a.nth - b.nth);
+}
+
+/**
+ * Sets state.cells: the cells of all lanes over the whole run, at several levels, each half as fine as the one before.
+ */
+function buildCells(state) {
+  const { model, lanes } = state;
+  let width = CELLS_MAX;
+  while (width > CELLS_MIN && lanes.length * width > BYTES_MAX) width /= 2;
+  state.cells = [new Uint8Array(lanes.length * width)];
+  markCells(state, model.first, model.last, width, state.cells[0], 0, lanes.length);
+  for (; width > CELLS_MIN; width /= 2) {
+    const fine = state.cells.at(-1);
+    const coarse = new Uint8Array(fine.length / 2);
     for (let cell = 0; cell < coarse.length; cell++) coarse[cell] = fine[2 * cell] | fine[2 * cell + 1];
     state.cells.push(coarse);
   }
 }
 
-function laneName({ model, by, owners }, lane) {
-  if (by !== "process") return nameText(by === "key" ? model.keys : model.names, lane.code) || "none";
-  if (!owners) return clientText(model, lane.code);
-  return clientText(model, owners[lane.code][0]) + (owners[lane.code].length > 1 ? ` +${owners[lane.code].length - 1}` : "");
+/** "k3", "n1", "p7"; or "p7 +2" for a group that two more clients used later. */
+function groupText({ model, by, owners }, group) {
+  if (by === "key") return nameText(model.keys, group) || "none";
+  if (by === "node") return nameText(model.names, group) || "none";
+  if (!owners) return clientText(model, group);
+  const name = clientText(model, owners[group][0]);
+  const others = owners[group].length - 1;
+  return others ? `${name} +${others}` : name;
 }
 
-/** One row for each client. With many clients, a new one reuses the row of one that has ended. */
-function clientRows(model) {
-  const { n, process, start, end, names } = model, from = new Float64Array(names.length).fill(-1), until = new Float64Array(names.length), clients = [];
+/**
+ * Returns `groups`, the group of each row. If there are many clients, a new one joins the group of one that has ended,
+ * and `owners` lists the clients of each group. Otherwise `owners` is null.
+ */
+function groupOperations(model, by) {
+  if (by !== "process") return { groups: model[by], owners: null };
+  const { n, process, start, end, names } = model;
+  const firstStart = new Float64Array(names.length).fill(-1);
+  const lastEnd = new Float64Array(names.length);
+  const clients = [];
   for (let row = 0; row < n; row++) {
     const client = process[row];
-    if (from[client] < 0) { from[client] = start[row]; clients.push(client); }
-    until[client] = end[row];
+    if (firstStart[client] < 0) {
+      firstStart[client] = start[row];
+      clients.push(client);
+    }
+    lastEnd[client] = end[row];
   }
-  if (clients.length <= OWN_ROW) return process;
-  const free = [], owners = [], places = new Int32Array(names.length);
+  if (clients.length <= OWN_LANE_MAX) return { groups: process, owners: null };
+
+  const freeFrom = []; // by group
+  const owners = [];
+  const groupOfClient = new Int32Array(names.length);
   for (const client of clients) {
-    let place = free.findIndex((moment) => moment < from[client]);
-    if (place < 0) place = free.length;
-    free[place] = until[client];
-    (owners[place] ??= []).push(client);
-    places[client] = place;
+    let group = freeFrom.findIndex((moment) => moment < firstStart[client]);
+    if (group < 0) group = freeFrom.length;
+    freeFrom[group] = lastEnd[client];
+    (owners[group] ??= []).push(client);
+    groupOfClient[client] = group;
   }
-  const rows = new Int32Array(n);
-  for (let row = 0; row < n; row++) rows[row] = places[process[row]];
-  return Object.assign(rows, { owners });
+  const groups = new Int32Array(n);
+  for (let row = 0; row < n; row++) groups[row] = groupOfClient[process[row]];
+  return { groups, owners };
 }
 
-/** Marks the cells that operations cover, by outcome (bits 1, 2, 4). Returns the operations wide enough for a box. */
-function spread(state, from, to, width, cells, top, bottom) {
-  const { model, mask, laneOf } = state, { start, end, status } = model, scale = width / (to - from), boxes = [], isPicture = cells !== state.cells[0];
-  const [first, after] = rowsBetween(model, from, to);
-  const add = (row) => {
+/**
+ * Marks the cells that operations cover between two moments. `cells` has `width` cells for each lane from `top` to
+ * before `bottom`. If the cells are the pixels of a frame, wide operations are not marked but returned, to be drawn as
+ * boxes.
+ */
+function markCells(state, from, to, width, cells, top, bottom) {
+  const { model, mask, laneOf } = state;
+  const { start, end, status } = model;
+  const scale = width / (to - from);
+  const isFrame = cells !== state.cells[0];
+  const boxes = [];
+  visitRows(model, from, to, (row) => {
     const lane = laneOf[row] - top;
     if (lane < 0 || lane >= bottom - top || !mask[row]) return;
-    const left = (start[row] - from) * scale, right = (end[row] - from) * scale;
+    const left = (start[row] - from) * scale;
+    const right = (end[row] - from) * scale;
     if (right < 0 || left > width) return;
-    if (isPicture && right - left >= WIDE) { boxes.push(row); return; }
-    const bit = 1 << Math.min(INFO, status[row]), until = Math.min(width - 1, Math.floor(right) + (isPicture && bit > 1 ? 1 : 0));
-    for (let x = Math.max(0, Math.floor(left)); x <= until; x++) cells[lane * width + x] |= bit;
-  };
-  for (const row of model.long) if (row < first) add(row);
-  for (let row = first; row < after; row++) add(row);
+    if (isFrame && right - left >= WIDE) {
+      boxes.push(row);
+      return;
+    }
+    const bit = 1 << Math.min(INFO, status[row]);
+    const extra = isFrame && status[row] !== OK ? 1 : 0; // a second pixel, so that a single failure can be seen
+    const last = Math.min(width - 1, Math.floor(right) + extra);
+    for (let x = Math.max(0, Math.floor(left)); x <= last; x++) cells[lane * width + x] |= bit;
+  });
   return boxes;
 }
 
-/** The row of a lane nearest to a moment within a tolerance, or -1. What did not succeed wins a tie. */
-function nearest({ model, mask, laneOf }, lane, moment, tolerance) {
-  const { start, end, status } = model, [first, after] = rowsBetween(model, moment - tolerance, moment + tolerance);
-  let best = -1, least = tolerance;
-  const look = (row) => {
+/** The row in a lane that is nearest to a moment, within a tolerance; -1 for none. A worse outcome wins a tie. */
+function findNearestRow({ model, mask, laneOf }, lane, moment, tolerance) {
+  const { start, end, status } = model;
+  let best = -1;
+  let bestDistance = tolerance;
+  visitRows(model, moment - tolerance, moment + tolerance, (row) => {
     if (laneOf[row] !== lane || !mask[row]) return;
-    const away = Math.max(0, start[row] - moment, moment - end[row]);
-    if (away < least || (away === least && (best < 0 || status[row] > status[best]))) [best, least] = [row, away];
-  };
-  for (const row of model.long) if (row < first) look(row);
-  for (let row = first; row < after; row++) look(row);
+    const distance = Math.max(0, start[row] - moment, moment - end[row]);
+    const winsTie = distance === bestDistance && (best < 0 || status[row] > status[best]);
+    if (distance < bestDistance || winsTie) {
+      best = row;
+      bestDistance = distance;
+    }
+  });
   return best;
 }

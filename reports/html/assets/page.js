@@ -1,14 +1,22 @@
-// What the page does without a timeline: theme, copy buttons, the story; and then the timeline, if there is one.
+// Starts the page: first the theme, the copy buttons and the story, and then the timeline, if there is one.
 
 const THEMES = ["auto", "light", "dark"];
 let timeline = null;
 
 function recall(name) {
-  try { return localStorage.getItem(`splitbrain-${name}`); } catch { return null; }
+  try {
+    return localStorage.getItem(`splitbrain-${name}`);
+  } catch {
+    return null;
+  }
 }
 
 function remember(name, value) {
-  try { localStorage.setItem(`splitbrain-${name}`, value); } catch { /* without storage, the setting lasts for this page only */ }
+  try {
+    localStorage.setItem(`splitbrain-${name}`, value);
+  } catch {
+    /* without storage, the setting lasts for this page only */
+  }
 }
 
 function setTheme(name) {
@@ -41,41 +49,57 @@ const copyAddress = () => copy(byId("copy-link"), location.href);
 setTheme(THEMES.includes(recall("theme")) ? recall("theme") : "auto");
 byId("theme").addEventListener("click", nextTheme);
 byId("copy-link").addEventListener("click", copyAddress);
-for (const button of document.querySelectorAll("[data-copy]")) button.addEventListener("click", () => copy(button, button.dataset.copy));
-matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => setTheme(document.documentElement.dataset.theme));
+for (const button of document.querySelectorAll("[data-copy]"))
+  button.addEventListener("click", () => copy(button, button.dataset.copy));
+matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () =>
+  setTheme(document.documentElement.dataset.theme),
+);
 
-// Point at a line of the story, and its number lights up in the picture; and the other way round.
+// When the reader points at a step of the story or at its number in the picture, both light up.
 for (const part of document.querySelectorAll(".story [data-n]")) {
   const same = document.querySelectorAll(`.story [data-n="${part.dataset.n}"]`);
-  part.addEventListener("pointerenter", () => same.forEach((one) => one.classList.add("on")));
-  part.addEventListener("pointerleave", () => same.forEach((one) => one.classList.remove("on")));
+  part.addEventListener("pointerenter", () => same.forEach((element) => element.classList.add("on")));
+  part.addEventListener("pointerleave", () => same.forEach((element) => element.classList.remove("on")));
 }
 
-// Paper is white: print with light colours, whatever the screen shows.
-let onScreen = "auto";
+// Print with the light theme, whatever the screen shows.
+let screenTheme = "auto";
 addEventListener("beforeprint", () => {
-  onScreen = document.documentElement.dataset.theme;
+  screenTheme = document.documentElement.dataset.theme;
   setTheme("light");
   if (timeline) paint(timeline);
 });
-addEventListener("afterprint", () => setTheme(onScreen));
+addEventListener("afterprint", () => setTheme(screenTheme));
 
-if (byId("columns")) {
-  load((model) => {
-    timeline = start(model);
-    wirePointer(timeline); // the mouse moves and zooms it from the first picture on
-    requestAnimationFrame(() => { document.documentElement.dataset.first = Math.round(performance.now()); });
-  }).then(() => {
-    timeline.ready = true;
-    byId("messages").hidden = !timeline.model["message.sent"].length;
-    wireControls(timeline);
-    readHash(timeline);
-    timeline.actions.draw();
-    document.documentElement.dataset.ready = Math.round(performance.now());
-    setTimeout(() => { countWhole(timeline); timeline.actions.draw(); }, 300);
-  }).catch((error) => {
-    byId("unable").textContent = `The timeline cannot be drawn here: ${error.message}. It needs a browser from 2023 or later. The rest of the page is complete.`;
-    byId("unable").hidden = false;
-    byId("no-script").hidden = true;
+function showFirstPicture(model) {
+  timeline = startTimeline(model);
+  wirePointer(timeline); // the mouse moves and zooms it from the first picture on
+  requestAnimationFrame(() => {
+    document.documentElement.dataset.first = Math.round(performance.now()); // the benchmark reads this
   });
 }
+
+/** Enables everything else, once all columns are unpacked. */
+function finishTimeline() {
+  timeline.ready = true;
+  byId("messages").hidden = !timeline.model["message.sent"].length;
+  wireControls(timeline);
+  readHash(timeline);
+  timeline.actions.draw();
+  document.documentElement.dataset.ready = Math.round(performance.now()); // tests wait for this
+  // Finer histograms take a while for a long history, so they come last.
+  setTimeout(() => {
+    updateWholeHistograms(timeline);
+    timeline.actions.draw();
+  }, 300);
+}
+
+function showFailure(error) {
+  byId("unable").textContent =
+    `The timeline cannot be drawn here: ${error.message}. It needs a browser from 2023 or later.` +
+    " The rest of the page is complete.";
+  byId("unable").hidden = false;
+  byId("no-script").hidden = true;
+}
+
+if (byId("columns")) loadModel(showFirstPicture).then(finishTimeline).catch(showFailure);

@@ -1,15 +1,35 @@
 // The state of the timeline, and the actions that change it. Drawing is left to the next frame.
 
-const SMALLEST = 10;
+const WINDOW_MIN = 10; // in microseconds
+const PANELS_DELAY_MS = 120; // the table, the logs and the address are updated once the view has rested for this long
 
-function start(model) {
+/** Creates the state and shows the timeline. layOut and buildLanes add further fields to the state. */
+function startTimeline(model) {
   const state = {
-    model, by: "process", pinned: new Set(), hidden: new Set(), outcomes: [true, true, true], order: true, scroll: 0, filter: "", buffers: {},
-    view: { from: model.first, to: model.last, selected: -1 }, mask: new Uint8Array(model.n).fill(1), whole: model.whole, palette: readPalette(), ctx: byId("canvas").getContext("2d", { alpha: false }), // opaque, so that the browser need not blend it with what is behind
+    model,
+    view: { from: model.first, to: model.last, selected: -1 }, // the window, and the selected row
+    by: "process", // what the lanes are grouped by
+    pinned: new Set(), // the names of the lanes that stay at the top
+    hidden: new Set(), // the faults that are switched off
+    outcomes: [true, true, true], // whether ok, fail and info are shown
+    order: true, // whether the order of the selected operation is drawn
+    filter: "", // not empty if any operation is hidden
+    mask: new Uint8Array(model.n).fill(1), // by row: 1 if it is shown
+    whole: model.whole, // the histograms of the shown operations, over the whole run
+    scroll: 0,
+    buffers: {},
+    palette: readPalette(),
+    // The canvas is opaque, so that the browser need not blend it with what is behind it.
+    ctx: byId("canvas").getContext("2d", { alpha: false }),
   };
-  state.x = (moment) => state.gutter + ((moment - state.view.from) / (state.view.to - state.view.from)) * state.plot;
-  state.moment = (x) => state.view.from + ((x - state.gutter) / state.plot) * (state.view.to - state.view.from);
-  state.actions = makeActions(state);
+  const { view } = state;
+  state.x = (moment) => state.gutter + ((moment - view.from) / (view.to - view.from)) * state.plot;
+  state.moment = (x) => view.from + ((x - state.gutter) / state.plot) * (view.to - view.from);
+  state.actions = {};
+  addViewActions(state, state.actions);
+  addSelectionActions(state, state.actions);
+  addFaultActions(state, state.actions);
+  addFilterActions(state, state.actions);
   byId("no-script").hidden = true;
   byId("viewer").hidden = false;
   state.actions.applyFilter();
@@ -17,224 +37,355 @@ function start(model) {
   return state;
 }
 
-function makeActions(state) {
-  const { model, view } = state, actions = {};
-  let due = 0, later = 0;
+/** The start of the selected operation, or else the middle of the window. */
+function findFocus({ model, view }) {
+  return view.selected < 0 ? (view.from + view.to) / 2 : model.start[view.selected];
+}
+
+/** The actions that draw, and that move the window. */
+function addViewActions(state, actions) {
+  const { model, view } = state;
+  let frameRequest = 0;
+  let panelsTimer = 0;
+
+  function drawFrame() {
+    frameRequest = 0;
+    paint(state);
+    document.documentElement.dataset.drawn = `${view.from} ${view.to}`; // tests wait for this
+  }
+
+  function updatePanels() {
+    if (!state.ready) return;
+    showTable(state, actions);
+    showLogs(state, actions);
+    writeHash(state);
+  }
+
   actions.draw = () => {
-    due ||= requestAnimationFrame(() => { due = 0; paint(state); document.documentElement.dataset.drawn = `${view.from} ${view.to}`; });
-    clearTimeout(later);
-    later = setTimeout(() => { if (state.ready) { showTable(state, actions); showLogs(state, actions); writeHash(state); } }, 120);
+    frameRequest ||= requestAnimationFrame(drawFrame);
+    clearTimeout(panelsTimer);
+    panelsTimer = setTimeout(updatePanels, PANELS_DELAY_MS);
   };
-  actions.layout = () => { layOut(state); actions.draw(); };
+
+  actions.layout = () => {
+    layOut(state);
+    actions.draw();
+  };
+
+  /** Moves the window to this interval, but keeps it within the run. */
   actions.show = (from, to) => {
-    const whole = model.last - model.first, span = Math.min(whole, Math.max(SMALLEST, to - from)), middle = (from + to) / 2;
+    const span = Math.min(model.last - model.first, Math.max(WINDOW_MIN, to - from));
+    const middle = (from + to) / 2;
     view.from = Math.min(model.last - span, Math.max(model.first, middle - span / 2));
     view.to = view.from + span;
     actions.draw();
   };
-  actions.zoom = (factor, at = (view.from + view.to) / 2) => actions.show(at - (at - view.from) * factor, at + (view.to - at) * factor);
-  actions.pan = (share) => actions.show(view.from + share * (view.to - view.from), view.to + share * (view.to - view.from));
-  actions.all = () => actions.show(model.first, model.last);
-  actions.select = (row, bring = true) => {
-    view.selected = row;
-    if (row >= 0 && !state.mask[row]) actions.filter("");
-    if (row >= 0 && bring) reveal(state, row);
-    showDetails(state, actions);
-    actions.draw();
+
+  /** Multiplies the length of the window. The moment `anchor` stays where it is. */
+  actions.zoom = (factor, anchor = (view.from + view.to) / 2) => {
+    actions.show(anchor - (anchor - view.from) * factor, anchor + (view.to - anchor) * factor);
   };
+
+  actions.pan = (share) => {
+    const shift = share * (view.to - view.from);
+    actions.show(view.from + shift, view.to + shift);
+  };
+
+  actions.all = () => actions.show(model.first, model.last);
+
+  /** Zooms to these rows, and scrolls to the last one. Of an unanswered operation, only the start counts. */
   actions.fit = (rows = [view.selected]) => {
     if (!rows.length || rows[0] < 0) return;
-    const from = Math.min(...rows.map((row) => model.start[row])), to = Math.max(...rows.map((row) => (model.took[row] < 0 ? model.start[row] : model.end[row])));
-    const margin = Math.max(SMALLEST * 4, (to - from) * 0.35);
+    const from = Math.min(...rows.map((row) => model.start[row]));
+    const to = Math.max(...rows.map((row) => (model.took[row] < 0 ? model.start[row] : model.end[row])));
+    const margin = Math.max(WINDOW_MIN * 4, (to - from) * 0.35);
     actions.show(from - margin, to + margin);
-    scrollTo(state, state.laneOf[rows[rows.length - 1]]);
+    scrollToLane(state, state.laneOf[rows.at(-1)]);
   };
-  actions.anomaly = (by = 1, finding = 0) => {
-    const known = model.anomalies.filter((one) => one.rows.length);
-    if (!known.length) return;
-    const anomaly = known.find((one) => one.finding === finding) ?? known[(known.indexOf(state.anomaly) + by + known.length + (by < 0 && !state.anomaly ? 1 : 0)) % known.length];
-    state.anomaly = anomaly;
-    actions.select(anomaly.row, false);
-    actions.fit([...anomaly.rows, anomaly.row]);
-    if (byId("example")) byId("example").textContent = `example ${anomaly.number} of ${model.anomalies.length}`;
-  };
-  /** The next operation in the same row of the picture. */
-  actions.step = (by) => actions.next(by, (row) => state.laneOf[row] === state.laneOf[view.selected]);
-  actions.next = (by, wanted) => {
-    for (let row = (view.selected < 0 && by < 0 ? model.n : view.selected) + by; row >= 0 && row < model.n; row += by) if (state.mask[row] && wanted(row)) return actions.select(row);
-    return undefined;
-  };
-  actions.lane = (by) => {
-    const middle = view.selected < 0 ? (view.from + view.to) / 2 : model.start[view.selected];
-    for (let lane = view.selected < 0 ? (by > 0 ? 0 : state.lanes.length - 1) : state.laneOf[view.selected] + by; lane >= 0 && lane < state.lanes.length; lane += by) {
-      const row = nearest(state, lane, middle, view.to - view.from);
-      if (row >= 0) return actions.select(row);
-    }
-    return undefined;
-  };
-  actions.fault = (by, number = ((state.fault ?? (by > 0 ? -1 : 0)) + by + model.faults.length) % model.faults.length) => {
-    const fault = model.faults[number];
-    if (!fault) return;
-    state.fault = number;
-    state.toEvents = true;
-    const margin = Math.max(1000, ((fault.stop ?? model.last) - fault.start) * 0.15);
-    actions.show(fault.start - margin, (fault.stop ?? model.last) + margin);
-  };
-  actions.hide = (fault, hidden) => {
-    state.hidden[hidden ? "add" : "delete"](fault);
-    const box = document.querySelector(`[data-shown="${model.faults.indexOf(fault)}"]`);
-    if (box) box.checked = !hidden;
-    actions.draw();
-  };
-  /** One step along the order that is shown; at its ends, into the one before or after it. */
-  actions.along = (by) => {
-    const order = orderWith(state, view.selected), at = order ? order.at + by : 0, place = orderPlace(model, view.selected), objects = model["order.object"];
-    if (!order) return;
-    if (order.steps[at]) actions.select((state.shownOrder = { ...order, at, row: order.steps[at].row }).row);
-    else if (place >= 0 && objects[place + by] === objects[place]) actions.select(rowWith(model, model["order.index"][place + by]));
-  };
-  /** Show the messages; where the window has too many, around the selected operation or its middle. */
+
+  /** Switches the messages on or off. If the window has too many to draw, or none, it moves to some. */
   actions.toggleMessages = () => {
     const sent = model["message.sent"];
     if (!sent.length) return;
     state.messages = !state.messages;
     byId("messages").setAttribute("aria-pressed", String(state.messages));
     actions.layout();
-    if (!state.messages || messagesInView(state).length) return;
-    const moment = view.selected < 0 ? (view.from + view.to) / 2 : model.start[view.selected], near = Math.min(sent.length - 1, firstAtLeast(sent.length, (number) => sent[number] >= moment));
-    actions.show(sent[Math.max(0, near - MESSAGES / 4)], sent[Math.min(sent.length - 1, near + MESSAGES / 4)]);
+    if (!state.messages || listArrows(state).length) return;
+    const focus = findFocus(state);
+    const last = sent.length - 1;
+    const nearest = Math.min(
+      last,
+      firstAtLeast(sent.length, (number) => sent[number] >= focus),
+    );
+    const around = Math.floor(MESSAGES_MAX / 4);
+    actions.show(sent[Math.max(0, nearest - around)], sent[Math.min(last, nearest + around)]);
   };
-  actions.filter = (text) => { byId("filter").value = text; state.outcomes.fill(true); actions.applyFilter(); };
-  actions.applyFilter = () => applyFilter(state, actions);
-  const toggled = (text, rows) => { actions.filter(tokens(byId("filter").value)[0] === text ? "" : text); if (rows) actions.fit(rows); scrollTo(state, state.laneOf[view.selected]); showDetails(state, actions); };
-  actions.onlyKey = () => { if (view.selected >= 0) toggled(token("k", model.keys.at(model.key[view.selected]))); };
-  actions.onlyAnomaly = () => {
-    const anomaly = model.anomalyOf.get(view.selected) ?? state.anomaly ?? model.anomalies[0];
-    if (anomaly) toggled(`anomaly:${anomaly.number}`, anomaly.rows);
-  };
-  /** Show every operation: in the time of these rows, or in the whole run. */
-  actions.widen = (rows) => { toggled("", rows); if (!rows) actions.all(); };
-  /** Put an operation back that the filter leaves out, or take it out again. */
-  actions.restore = (row) => {
-    const text = byId("filter").value, index = String(model.index[row]), indices = new Set(restored(text));
-    if (!indices.delete(index)) indices.add(index);
-    actions.filter([...tokens(text).filter((word) => !word.startsWith(WITH)), ...(indices.size ? [WITH + [...indices].join("|")] : [])].join(" "));
-    showDetails(state, actions);
-  };
+
+  /** Pins the lane of the selected operation to the top, or releases it. */
   actions.pin = () => {
     const lane = state.lanes[state.laneOf[view.selected]];
     if (!lane?.name) return;
-    if (!state.pinned.delete(lane.name)) state.pinned.add(lane.name);
+    if (state.pinned.has(lane.name)) state.pinned.delete(lane.name);
+    else state.pinned.add(lane.name);
     buildLanes(state);
     actions.layout();
   };
-  return actions;
+}
+
+/** The actions that select an operation. `direction` is 1 for the next one, and -1 for the previous one. */
+function addSelectionActions(state, actions) {
+  const { model, view } = state;
+
+  /** Selects a row, or nothing with -1. A filter that hides the row is cleared. */
+  actions.select = (row, bringsIntoView = true) => {
+    view.selected = row;
+    if (row >= 0 && !state.mask[row]) actions.filter("");
+    if (row >= 0 && bringsIntoView) reveal(state, row);
+    showDetails(state, actions);
+    actions.draw();
+  };
+
+  /** Shows the first anomaly of a finding, or else the next anomaly. After the last one comes the first. */
+  actions.anomaly = (direction = 1, finding = 0) => {
+    const anomalies = model.anomalies.filter((anomaly) => anomaly.rows.length);
+    if (!anomalies.length) return;
+    let current = anomalies.indexOf(state.anomaly);
+    if (!state.anomaly && direction < 0) current = 0;
+    const next = anomalies[(current + direction + anomalies.length) % anomalies.length];
+    const anomaly = anomalies.find((candidate) => candidate.finding === finding) ?? next;
+    state.anomaly = anomaly;
+    actions.select(anomaly.row, false);
+    actions.fit([...anomaly.rows, anomaly.row]);
+    if (byId("example")) byId("example").textContent = `example ${anomaly.number} of ${model.anomalies.length}`;
+  };
+
+  /** Selects the next shown row for which `isWanted` holds. */
+  actions.next = (direction, isWanted) => {
+    const current = view.selected < 0 && direction < 0 ? model.n : view.selected;
+    for (let row = current + direction; row >= 0 && row < model.n; row += direction) {
+      if (state.mask[row] && isWanted(row)) {
+        actions.select(row);
+        return;
+      }
+    }
+  };
+
+  /** Selects the next operation in the same lane. */
+  actions.step = (direction) => actions.next(direction, (row) => state.laneOf[row] === state.laneOf[view.selected]);
+
+  /** Selects the nearest operation in the next lane that has one in reach. */
+  actions.lane = (direction) => {
+    const focus = findFocus(state);
+    let lane = direction > 0 ? 0 : state.lanes.length - 1;
+    if (view.selected >= 0) lane = state.laneOf[view.selected] + direction;
+    for (; lane >= 0 && lane < state.lanes.length; lane += direction) {
+      const row = findNearestRow(state, lane, focus, view.to - view.from);
+      if (row >= 0) {
+        actions.select(row);
+        return;
+      }
+    }
+  };
+
+  /** Selects the next step of the order that is shown. At its ends, continues in the object's own order. */
+  actions.along = (direction) => {
+    const order = findOrder(state, view.selected);
+    if (!order) return;
+    const at = order.at + direction;
+    const step = order.steps[at];
+    if (step) {
+      state.shownOrder = { ...order, at, row: step.row }; // stay in this order, even if the step is in a longer one
+      actions.select(step.row);
+      return;
+    }
+    const place = findPlace(model, view.selected);
+    const objects = model["order.object"];
+    if (place >= 0 && objects[place + direction] === objects[place]) {
+      actions.select(findRow(model, model["order.index"][place + direction]));
+    }
+  };
+}
+
+function addFaultActions(state, actions) {
+  const { model } = state;
+
+  /** Zooms to a fault, given by its position in model.faults. */
+  actions.showFault = (number) => {
+    const fault = model.faults[number];
+    if (!fault) return;
+    state.fault = number;
+    state.scrollsToFault = true;
+    const stop = fault.stop ?? model.last;
+    const margin = Math.max(1000, (stop - fault.start) * 0.15);
+    actions.show(fault.start - margin, stop + margin);
+  };
+
+  actions.nextFault = (direction) => {
+    const current = state.fault ?? (direction > 0 ? -1 : 0);
+    actions.showFault((current + direction + model.faults.length) % model.faults.length);
+  };
+
+  actions.hideFault = (fault, isHidden) => {
+    if (isHidden) state.hidden.add(fault);
+    else state.hidden.delete(fault);
+    const checkbox = document.querySelector(`[data-shown="${model.faults.indexOf(fault)}"]`);
+    if (checkbox) checkbox.checked = !isHidden;
+    actions.draw();
+  };
+}
+
+function addFilterActions(state, actions) {
+  const { model, view } = state;
+
+  actions.applyFilter = () => applyFilter(state, actions);
+
+  /** Replaces the filter, and shows all outcomes again. */
+  actions.filter = (text) => {
+    byId("filter").value = text;
+    state.outcomes.fill(true);
+    actions.applyFilter();
+  };
+
+  /** Sets the filter to one word, or clears it if it begins with that word already. Then zooms to `rows`, if any. */
+  function toggleFilter(word, rows) {
+    const isSet = splitFilter(byId("filter").value)[0] === word;
+    actions.filter(isSet ? "" : word);
+    if (rows) actions.fit(rows);
+    scrollToLane(state, state.laneOf[view.selected]);
+    showDetails(state, actions);
+  }
+
+  actions.onlyKey = () => {
+    if (view.selected >= 0) toggleFilter(formatToken("k", model.keys.at(model.key[view.selected])));
+  };
+
+  actions.onlyAnomaly = () => {
+    const anomaly = model.anomalyOf.get(view.selected) ?? state.anomaly ?? model.anomalies[0];
+    if (anomaly) toggleFilter(`anomaly:${anomaly.number}`, anomaly.rows);
+  };
+
+  /** Shows every operation: in the time of these rows, or in the whole run. */
+  actions.widen = (rows) => {
+    toggleFilter("", rows);
+    if (!rows) actions.all();
+  };
+
+  /** Shows an operation that the filter hides, or hides it again. */
+  actions.restore = (row) => {
+    const text = byId("filter").value;
+    const index = String(model.index[row]);
+    const indices = new Set(listRestoredIndices(text));
+    if (indices.has(index)) indices.delete(index);
+    else indices.add(index);
+    const words = splitFilter(text).filter((word) => !word.startsWith(WITH));
+    if (indices.size) words.push(WITH + [...indices].join("|"));
+    actions.filter(words.join(" "));
+    showDetails(state, actions);
+  };
 }
 
 /** Scrolls an operation into view, and zooms in if it is too small to see. */
 function reveal(state, row) {
-  const { model, view, plot, actions } = state, took = Math.max(0, model.took[row]), span = view.to - view.from;
-  const inside = model.start[row] >= view.from && model.start[row] + took <= view.to, middle = model.start[row] + took / 2;
-  if (!inside || took * plot < span * 2) {
-    const wanted = Math.min(span, Math.max(took * 60, SMALLEST * 100));
-    actions.show(middle - wanted / 2, middle + wanted / 2);
+  const { model, view, plot, actions } = state;
+  const took = Math.max(0, model.took[row]);
+  const span = view.to - view.from;
+  const isInside = model.start[row] >= view.from && model.start[row] + took <= view.to;
+  const isTiny = took * plot < span * 2; // narrower than two pixels
+  if (!isInside || isTiny) {
+    const middle = model.start[row] + took / 2;
+    const newSpan = Math.min(span, Math.max(took * 60, WINDOW_MIN * 100));
+    actions.show(middle - newSpan / 2, middle + newSpan / 2);
   }
-  scrollTo(state, state.laneOf[row]);
+  scrollToLane(state, state.laneOf[row]);
 }
 
-function scrollTo(state, lane) {
+/** Scrolls a lane to the middle, unless it is in view. */
+function scrollToLane(state, lane) {
   const top = lane * state.laneHeight;
-  if (lane >= 0 && (top < state.scroll || top > state.scroll + state.lanesTall - state.laneHeight)) byId("scroller").scrollTop = Math.max(0, top - state.lanesTall / 2);
+  const isOutOfView = top < state.scroll || top > state.scroll + state.lanesTall - state.laneHeight;
+  if (lane >= 0 && isOutOfView) byId("scroller").scrollTop = Math.max(0, top - state.lanesTall / 2);
 }
 
+/** Applies the text of the filter box and the switches of the legend. After a mistake, the last good result stays. */
 function applyFilter(state, actions) {
-  const { model, mask } = state, box = byId("filter"), text = box.value.trim();
-  document.documentElement.dataset.filter = text; // seen and dealt with
+  const { model, mask } = state;
+  const box = byId("filter");
+  const text = box.value.trim();
+  document.documentElement.dataset.filter = text; // tests wait for this
   let test;
   try {
     test = compileFilter(model, text);
     byId("filter-hint").textContent = "";
     box.removeAttribute("aria-invalid");
   } catch (error) {
-    byId("filter-hint").textContent = error.message; // and the last good result stays
+    byId("filter-hint").textContent = error.message;
     box.setAttribute("aria-invalid", "true");
     return;
   }
-  const counts = [0, 0, 0];
-  let kept = 0;
+
+  const counts = [0, 0, 0]; // the matches by outcome, whether that outcome is switched on or not
+  let shown = 0;
   for (let row = 0; row < model.n; row++) {
-    const rank = Math.min(INFO, model.status[row]), matches = text === "" || test(row);
-    if (matches) counts[rank]++;
-    kept += mask[row] = matches && state.outcomes[rank] ? 1 : 0;
+    const outcome = Math.min(INFO, model.status[row]);
+    const matches = text === "" || test(row);
+    if (matches) counts[outcome]++;
+    mask[row] = matches && state.outcomes[outcome] ? 1 : 0;
+    shown += mask[row];
   }
-  state.filter = kept === model.n ? "" : text || "outcomes";
-  countWhole(state);
+  const showsAll = shown === model.n;
+  state.filter = showsAll ? "" : text || "outcomes";
   state.filterText = text;
+  updateWholeHistograms(state);
   showLegend(state, counts);
-  byId("shown").textContent = `${kept === model.n ? `all ${countText(model.total)}` : `${countText(kept)} of ${countText(model.n)}`} operations${model.kept ? `. ${model.kept}` : ""}`;
+
+  const share = showsAll ? `all ${countText(model.total)}` : `${countText(shown)} of ${countText(model.n)}`;
+  const samplingNote = model.kept ? `. ${model.kept}` : "";
+  byId("shown").textContent = `${share} operations${samplingNote}`;
   buildLanes(state);
   actions.layout();
 }
 
-/** Precomputes histograms of the whole run, fine enough that any window too small for them holds few operations. */
-function countWhole(state) {
-  const { model, mask } = state, slices = 2 ** Math.ceil(Math.log2(Math.max(model.slices, model.n / 64)));
-  const isGiven = !state.filter && (model.n < model.total || slices === model.slices || !state.ready); // the first picture can do with less
-  state.whole = isGiven ? model.whole : counted(model, mask, model.first, (model.last - model.first) / slices, slices);
+/** Sets the histograms of the whole run. They are so fine that any window too small for them holds few operations. */
+function updateWholeHistograms(state) {
+  const { model, mask } = state;
+  const slices = 2 ** Math.ceil(Math.log2(Math.max(model.slices, model.n / 64)));
+  // Those that came with the page must do if it has only a sample of the operations, and they do for the first picture.
+  const isSample = model.n < model.total;
+  if (!state.filter && (isSample || slices === model.slices || !state.ready)) state.whole = model.whole;
+  else state.whole = buildHistograms(model, mask, model.first, (model.last - model.first) / slices, slices);
 }
 
-/** Builds the legend, which also switches outcomes and faults on and off. */
+/** Builds the legend, which also switches outcomes and faults on and off. `counts` has the matches by outcome. */
 function showLegend(state, counts) {
-  const { model, actions } = state, has = (name, value) => model.nodes.some((node) => (node[name] ?? []).some(value));
-  const toggle = (name, text, pressed, action) => el("button", { type: "button", "aria-pressed": String(pressed), onclick: action }, el("i", { class: `swatch-${name}` }), text);
-  const plain = (name, text) => el("span", {}, el("i", { class: `swatch-${name}` }), text);
-  byId("legend").replaceChildren(
-    ...counts.map((count, rank) => toggle(SHORT[rank], `${countText(count)} ${OUTCOMES[rank]}`, state.outcomes[rank], () => { state.outcomes[rank] = !state.outcomes[rank]; actions.applyFilter(); })),
-    ...(model.anomalies.length ? [plain("bad", "gives an anomaly away")] : []),
-    ...[...new Set(model.faults.map((fault) => fault.kind))].map((kind) => {
-      const alike = model.faults.filter((fault) => fault.kind === kind), shown = alike.some((fault) => !state.hidden.has(fault));
-      return toggle("fault", kind, shown, () => { for (const fault of alike) actions.hide(fault, shown); showLegend(state, counts); });
-    }),
-    ...(has("roles", ({ state: role }) => role === "leader") ? [plain("leader", "leader, with its generation")] : []),
-    ...(has("roles", ({ state: role }) => role === "replaced") ? [plain("replaced", "acts as leader, but was replaced")] : []),
-    ...(has("troubles", ({ condition }) => condition === "cut off") ? [plain("cut", "cut off from the others")] : []),
-  );
-}
-
-// ── the address ────────────────────────────────────────────────────────────────────────────────────────────────────
-
-/** #op=31807&z=41.2-41.6&q=k:17&lane=key; whatever else the hash is, it is a section. */
-function readHash(state) {
-  const { model, actions } = state, hash = location.hash.slice(1);
-  if (hash && !hash.includes("=")) return;
-  const given = new URLSearchParams(hash.replaceAll("+", "%2B")), unit = model.timed ? 1e6 : 1;
-  const lane = ["process", "key", "node"].includes(given.get("lane")) ? given.get("lane") : "process";
-  if (lane !== state.by || (given.get("q") ?? "") !== byId("filter").value) {
-    state.by = byId("lane").value = lane;
-    actions.filter(given.get("q") ?? "");
+  const { model, actions } = state;
+  const entries = [];
+  const makeSwatch = (name) => el("i", { class: `swatch-${name}` });
+  function addLabel(swatch, text) {
+    entries.push(el("span", {}, makeSwatch(swatch), text));
   }
-  const row = given.has("op") ? rowWith(model, Number(given.get("op"))) : -1, [from, to] = (given.get("z") ?? "").split("-").map((part) => Number(part) * unit);
-  const anomaly = model.anomalies.find((one) => one.row === row) ?? model.anomalyOf.get(row);
-  state.order = given.get("lin") !== "0";
-  if (row !== state.view.selected) actions.select(row, false);
-  if (to > from) actions.show(from, to);
-  else if (anomaly) actions.fit([...anomaly.rows, row]);
-  else if (row >= 0) reveal(state, row);
-  else actions.all();
-  if (given.has("msg") !== Boolean(state.messages)) actions.toggleMessages();
-  if (row >= 0 || to > from) byId("timeline").scrollIntoView({ behavior: "instant" });
-}
+  function addSwitch(swatch, text, isOn, onclick) {
+    entries.push(el("button", { type: "button", "aria-pressed": String(isOn), onclick }, makeSwatch(swatch), text));
+  }
 
-/** Writes the view to the URL. A new selection adds an entry to the browser's history; panning and zooming don't. */
-function writeHash(state) {
-  const { model, view } = state, parts = new URLSearchParams(), unit = model.timed ? 1e6 : 1;
-  if (view.selected >= 0) parts.set("op", model.index[view.selected]);
-  if (view.to - view.from < model.last - model.first) parts.set("z", `${+(view.from / unit).toFixed(6)}-${+(view.to / unit).toFixed(6)}`);
-  if (state.filterText) parts.set("q", state.filterText);
-  if (state.by !== "process") parts.set("lane", state.by);
-  if (!state.order) parts.set("lin", "0");
-  if (state.messages) parts.set("msg", "1");
-  const text = parts.toString().replaceAll("+", "%20"), before = new URLSearchParams(location.hash.slice(1)).get("op") ?? "";
-  if (`#${text}` === location.hash || (!text && !location.hash.includes("="))) return;
-  try { history[(parts.get("op") ?? "") === before ? "replaceState" : "pushState"](null, "", text ? `#${text}` : location.pathname); } catch { /* a sandboxed frame may forbid it; links then stay as they are */ }
+  for (const [outcome, count] of counts.entries()) {
+    addSwitch(SHORT[outcome], `${countText(count)} ${OUTCOMES[outcome]}`, state.outcomes[outcome], () => {
+      state.outcomes[outcome] = !state.outcomes[outcome];
+      actions.applyFilter();
+    });
+  }
+  if (model.anomalies.length) addLabel("bad", "gives an anomaly away");
+  for (const kind of listFaultKinds(model)) {
+    const faults = model.faults.filter((fault) => fault.kind === kind);
+    const isShown = faults.some((fault) => !state.hidden.has(fault));
+    addSwitch("fault", kind, isShown, () => {
+      for (const fault of faults) actions.hideFault(fault, isShown);
+      showLegend(state, counts);
+    });
+  }
+  const roles = model.nodes.flatMap((node) => node.roles ?? []);
+  const troubles = model.nodes.flatMap((node) => node.troubles ?? []);
+  if (roles.some((role) => role.state === "leader")) addLabel("leader", "leader, with its generation");
+  if (roles.some((role) => role.state === "replaced")) addLabel("replaced", "acts as leader, but was replaced");
+  if (troubles.some((trouble) => trouble.condition === "cut off")) addLabel("cut", "cut off from the others");
+  byId("legend").replaceChildren(...entries);
 }

@@ -30,7 +30,7 @@ def test_the_picture_is_what_the_command_prints(
 
 
 def test_every_filter_is_explained() -> None:
-    tokens = re.search(r"const TOKENS = \[(.*?)\];", (ASSETS / "filter.js").read_text(encoding="utf-8"))
+    tokens = re.search(r"const TOKENS = \[(.*?)\];", (ASSETS / "filter.js").read_text(encoding="utf-8"), re.DOTALL)
     assert tokens
     names = re.findall(r'"(\w+)"', tokens[1])
     assert len(names) == 14
@@ -42,9 +42,7 @@ def test_every_filter_is_explained() -> None:
 
 def test_every_key_is_explained() -> None:
     """The page's own help is made from the list of actions."""
-    actions = (
-        (ASSETS / "controls.js").read_text(encoding="utf-8").partition("function listActions")[2].partition("}\n")[0]
-    )
-    keys = set(re.findall(r'\["([^"]+)", "[^"]+", (?:\(|\w)', actions))
+    controls = (ASSETS / "controls.js").read_text(encoding="utf-8")
+    keys = set(re.findall(r'\{ key: "([^"]+)", text:', controls))
     assert {"w", "n", "N", "0", "?", "/", "m", "]"} <= keys
     assert {key for key in keys if f"`{key}`" not in REFERENCE and not key.isupper()} == set()

@@ -21,6 +21,7 @@ from splitbrain.harness.history.verdict import EXIT_CODES
 from splitbrain.harness.runs import keep
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.html.page import SCRIPTS
+from splitbrain.reports.html.shell import bundle_scripts
 from splitbrain.reports.story import StorySources, build_story
 from tests.support import ROOT
 from tests.support.made_runs import (
@@ -102,7 +103,8 @@ def test_no_element_carries_script_or_style_of_its_own(page: str) -> None:
 
 
 def test_code_and_style_are_small() -> None:
-    assert sum(path.stat().st_size for path in FILES) <= CODE_BYTES_MAX
+    style = (ASSETS / "page.css").read_bytes()
+    assert len(style) + len(bundle_scripts(*SCRIPTS).encode()) <= CODE_BYTES_MAX
 
 
 EVIL = "</script><script>alert(1)</script><!-- <style> ]]> \u2028 {{ 7*7 }}"

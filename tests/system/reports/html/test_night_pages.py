@@ -43,8 +43,12 @@ def test_links_lead_from_the_index_to_the_logs_and_messages_of_what_is_new(watch
     page.wait_for_selector("html[data-ready]", state="attached")
     opened.until("document.getElementById('log-lines').textContent.includes('leader of generation')")
     before = opened.colours()
+    page.keyboard.press("0")
+    run_start, run_stop = opened.window()
     page.keyboard.press("g")
     assert page.get_attribute("#messages", "aria-pressed") == "true" and opened.colours() != before
+    start, stop = opened.window()
+    assert 0 < stop - start < run_stop - run_start, "the whole run has too many messages, so the window moves to some"
 
 
 @pytest.mark.parametrize("name", ["index.html", "nights/latest.html", "compare.html", "latest/report.html"])
