@@ -234,8 +234,9 @@ def describe_faults() -> Blocks:
     """Every kind of fault, under the fault interface that injects it."""
     yield "# Faults"
     yield (
-        "These are the names that `--nemesis` takes. `splitbrain doctor ENVIRONMENT` says which of them work on your"
-        " machine. [How faults work](../explanation/faults.md) explains how each is injected, and what proves it."
+        "These are the names that `--nemesis` takes for partitions, crashes, clock skew, broken disks and other faults."
+        " `splitbrain doctor ENVIRONMENT` says which of them work on your machine."
+        " [How faults work](../explanation/faults.md) explains how each is injected, and what proves it."
     )
     # A fault appears under the first heading that fits. Faults of disks also need "processes", so disks come before.
     headings = {
