@@ -29,7 +29,7 @@ from tests.support.counting_process import NODES, Launched
 async def main():
     async with LocalEnvironment().cluster(Launched(), NODES, {}, sys.argv[1]) as cluster:
         keepers = [keeper.pid for node in cluster.by_name.values() for keeper in node.keepers.values()]
-        print(*keepers, *(pid for keeper in keepers for pid in server.descendants(keeper)), flush=True)
+        print(*keepers, *(pid for keeper in keepers for pid in server.find_descendants(keeper)), flush=True)
         await asyncio.sleep(60)
 asyncio.run(main())
 """

@@ -41,7 +41,7 @@ async def main():
     environment.needs = frozenset({"disks", "crash-points"})
     async with environment.cluster(Launched(), ["n1"], {}, sys.argv[1]) as cluster:
         tracer = cluster.by_name["n1"].keepers["server"].pid
-        print(tracer, *server.descendants(tracer), flush=True)
+        print(tracer, *server.find_descendants(tracer), flush=True)
         await asyncio.sleep(60)
 asyncio.run(main())
 """
