@@ -1,4 +1,4 @@
-"""Calls of functions that may block: a product's methods and its clients may be plain functions or coroutines."""
+"""Calls a function without blocking the event loop. A product's methods may be plain functions or coroutines."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from typing import Any
 
 
 async def call(function: Callable[..., Any], *arguments: Any, threads: Executor | None = None, **named: Any) -> Any:
-    """Await a coroutine function; run a plain function on a thread.
+    """Await a coroutine function, or run a plain function on a thread.
 
     Args:
-        function: What to call with the arguments that follow.
-        threads: Where plain functions run; None means the event loop's own threads.
+        threads: Where plain functions run; None for the event loop's default executor.
     """
     if iscoroutinefunction(function):
         return await function(*arguments, **named)
-    return await asyncio.get_running_loop().run_in_executor(threads, partial(function, *arguments, **named))
+    bound = partial(function, *arguments, **named)
+    return await asyncio.get_running_loop().run_in_executor(threads, bound)

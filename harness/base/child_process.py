@@ -5,8 +5,8 @@
     ...
     child.kill()
 
-It is not forked, since a fork of a process with threads can deadlock. It is not started by `multiprocessing` either,
-which allows no children to Dask's processes, since they are daemons.
+The child is not forked, because a fork of a process with threads can deadlock. It is not started by `multiprocessing`
+either, which forbids children of daemon processes, such as Dask's workers.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from splitbrain.harness.base.workers import end_with
 end_with(int(parent))
 resolve_name(entry)(Connection(int(descriptor)), argument)
 """
+"""What the child executes. Its last arguments are the parent's `sys.path`."""
 
 
 class ChildProcess:
@@ -36,8 +37,8 @@ class ChildProcess:
 
     Args:
         entry: The function that it runs, as "module:name". It gets its end of the connection, and `argument`.
-        log: Takes its standard output and standard error; None shares ours.
-        environment: Its variables; None for ours.
+        log: Receives its standard output and standard error; None shares ours.
+        environment: Its environment variables; None inherits ours.
     """
 
     def __init__(
@@ -66,7 +67,7 @@ class ChildProcess:
                 raise
 
     def is_alive(self) -> bool:
-        """Whether an idle child is still there. It sends nothing, so only the end of its connection can be read."""
+        """Whether an idle child still runs. It sends nothing, so a readable connection means that it has closed."""
         return not self.connection.poll()
 
     def kill(self) -> None:

@@ -10,17 +10,17 @@ if TYPE_CHECKING:
 
 
 def monotonic_ns() -> int:
-    """Nanoseconds on a clock that never jumps; only differences mean anything."""
+    """Return nanoseconds on a clock that never jumps. Only differences are meaningful."""
     return time.monotonic_ns()
 
 
 def wall_ns() -> int:
-    """Nanoseconds since 1970. The wall clock may jump, so never use it to order events."""
+    """Return nanoseconds since 1970. The wall clock may jump, so never use it to order events."""
     return time.time_ns()
 
 
 def utc_now() -> datetime.datetime:
-    """The wall clock in UTC, for run names and for display."""
+    """Return the wall clock in UTC, for run names and for display."""
     import datetime  # imported late: it slows the start of every command, and few need it
 
     return datetime.datetime.now(datetime.UTC)
@@ -32,5 +32,5 @@ def sleep_s(seconds: float) -> None:
 
 
 def processor_ns() -> int:
-    """Processor time of this process in nanoseconds, which does not depend on the load of the machine."""
+    """Return the processor time of this process in nanoseconds. It does not depend on the load of the machine."""
     return time.process_time_ns()

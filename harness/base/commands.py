@@ -36,20 +36,17 @@ def run(
     """Run a command to completion, without checking its exit status.
 
     Args:
-        arguments: The program and its arguments.
-        stdin: Its standard input.
-        timeout_s: How long it may take.
         environment: Its environment variables; None inherits those of this process.
         folder: Its working directory; None inherits that of this process.
 
     Raises:
-        InfrastructureError: there is no such program, or it did not end in time.
+        InfrastructureError: There is no such program, or it did not end in time.
     """
     program = find_program(arguments[0])
     if program is None:
         raise InfrastructureError(f"the program {arguments[0]} is not on this machine; install it.")
     try:
-        return subprocess.run(  # noqa: S603 - a list, of our own making
+        return subprocess.run(  # noqa: S603 - a list of arguments, not shell text
             [program, *arguments[1:]],
             input=stdin,
             capture_output=True,
@@ -72,20 +69,20 @@ def check(
     environment: Mapping[str, str] | None = None,
     folder: Path | None = None,
 ) -> str:
-    """Run a command that must succeed, and return its output.
-
-    Args:
-        arguments, stdin, timeout_s, environment, folder: As for `run`.
+    """Run a command that must succeed, and return its output. The arguments are those of `run`.
 
     Raises:
         InfrastructureError: As for `run`, or the exit status is not 0. The message quotes the end of the output.
     """
-    done = run(arguments, stdin=stdin, timeout_s=timeout_s, environment=environment, folder=folder)
-    if done.returncode != 0:
-        output = " ".join((done.stderr or done.stdout).decode(errors="replace").split())[-OUTPUT_MAX:]
-        reason = f": {output}" if output else ""
-        raise InfrastructureError(f"`{' '.join(arguments)}` gave exit status {done.returncode}{reason}.")
-    return done.stdout.decode(errors="replace")
+    result = run(arguments, stdin=stdin, timeout_s=timeout_s, environment=environment, folder=folder)
+    if result.returncode == 0:
+        return result.stdout.decode(errors="replace")
+    message = f"`{' '.join(arguments)}` gave exit status {result.returncode}"
+    output = (result.stderr or result.stdout).decode(errors="replace")
+    output_in_one_line = " ".join(output.split())
+    if output_in_one_line:
+        message += f": {output_in_one_line[-OUTPUT_MAX:]}"
+    raise InfrastructureError(f"{message}.")
 
 
 def start_watchdog(script: str, *arguments: str) -> subprocess.Popen[bytes]:

@@ -7,7 +7,7 @@
         ...
 
 The limit belongs to the current thread or task, so it need not be passed down. Nothing is interrupted: code between two
-checkpoints, such as an import, always finishes. Code that has none runs in a process that can be killed; see
+checkpoints, such as an import, always finishes. Code without checkpoints runs in a process that can be killed; see
 `checkers.separate_process`.
 
 Source: the cancel scopes and checkpoints of Trio.
@@ -38,13 +38,16 @@ class TimeIsUp(BaseException):
 
 @contextmanager
 def deadline_after(seconds: float | None) -> Iterator[None]:
-    """Make the checkpoints in the block raise `TimeIsUp` after so many seconds. An earlier deadline around it stays.
+    """Make the checkpoints in the block raise `TimeIsUp` after `seconds`; None adds no limit.
 
-    Args:
-        seconds: None adds no limit.
+    If an enclosing block has an earlier deadline, that one stays.
     """
-    deadlines = [_deadline_ns.get(), None if seconds is None else now_ns() + seconds * 1e9]
-    token = _deadline_ns.set(min((each for each in deadlines if each is not None), default=None))
+    deadline_ns = _deadline_ns.get()
+    if seconds is not None:
+        new_deadline_ns = now_ns() + seconds * 1e9
+        if deadline_ns is None or new_deadline_ns < deadline_ns:
+            deadline_ns = new_deadline_ns
+    token = _deadline_ns.set(deadline_ns)
     try:
         yield
     finally:
@@ -53,9 +56,11 @@ def deadline_after(seconds: float | None) -> Iterator[None]:
 
 @contextmanager
 def overtime() -> Iterator[None]:
-    """Give the block at least OVERTIME_S, even after the deadline: to write down a proof that is already found."""
+    """Give the block at least OVERTIME_S, even after the deadline, so that it can write down a proof it has found."""
     deadline_ns = _deadline_ns.get()
-    token = _deadline_ns.set(None if deadline_ns is None else max(deadline_ns, now_ns() + OVERTIME_S * 1e9))
+    if deadline_ns is not None:
+        deadline_ns = max(deadline_ns, now_ns() + OVERTIME_S * 1e9)
+    token = _deadline_ns.set(deadline_ns)
     try:
         yield
     finally:

@@ -65,7 +65,7 @@ class RemoteError(InfrastructureError):
     """A command on a node failed or timed out.
 
     Attributes:
-        node, command: Where what was run.
+        node, command: Where it ran, and what was run.
         status: The exit status; None after a timeout.
         output: The last lines of standard output and standard error.
     """
@@ -76,9 +76,12 @@ class RemoteError(InfrastructureError):
         self.status = status
         self.output = output
         outcome = "no answer before the deadline" if status is None else f"exit status {status}"
-        tail = output.strip().splitlines()[-3:]
-        shown = " ".join(command.split())
-        super().__init__(f"{node}: `{shown}` gave {outcome}" + (": " + " / ".join(tail) if tail else ""))
+        command_in_one_line = " ".join(command.split())
+        message = f"{node}: `{command_in_one_line}` gave {outcome}"
+        last_lines = output.strip().splitlines()[-3:]
+        if last_lines:
+            message += ": " + " / ".join(last_lines)
+        super().__init__(message)
 
 
 class StoreError(SplitbrainError):
@@ -90,29 +93,39 @@ class HelpShown(SystemExit):
 
 
 def nearest(name: str, known: Iterable[str]) -> str:
-    """' Did you mean X?' for a typo in a name, or a list of the known names."""
+    """Return advice to append to an error about an unknown name: the closest known name, or else all of them.
+
+    >>> nearest("kil", ["kill", "pause"]), nearest("melt", ["kill", "pause"])
+    (" Did you mean 'kill'?", ' Known: kill, pause.')
+    """
     names = sorted(known)
     meant = find_meant(name, names)
-    return f" Did you mean {meant!r}?" if meant else f" Known: {', '.join(names) or 'none'}."
+    if meant:
+        return f" Did you mean {meant!r}?"
+    return f" Known: {', '.join(names) or 'none'}."
 
 
 def find_meant(name: str, known: Iterable[str]) -> str | None:
-    """The known name that `name` abbreviates or misspells; None if none is close.
+    """Return the known name that `name` abbreviates or misspells; None if none is close.
 
     >>> find_meant("--time", ["--twice", "--time-limit"]), find_meant("my_store", ["postgres"])
     ('--time-limit', None)
     """
-    typed = name.lstrip("-").lower()  # the dashes would make all options look alike
-    by_word = {each.lstrip("-").lower(): each for each in known}
-    longer = [word for word in by_word if word.startswith(typed)]
-    if longer and len(typed) >= 3:
-        return by_word[min(longer, key=len)]
-    close = difflib.get_close_matches(typed, by_word, n=1, cutoff=0.6)
-    return by_word[close[0]] if close else None
+
+    def normalize(text: str) -> str:
+        return text.lstrip("-").lower()  # the dashes would make all options look alike
+
+    typed = normalize(name)
+    originals = {normalize(known_name): known_name for known_name in known}
+    completions = [word for word in originals if word.startswith(typed)]
+    if completions and len(typed) >= 3:  # anything shorter is a prefix by chance
+        return originals[min(completions, key=len)]
+    similar = difflib.get_close_matches(typed, originals, n=1, cutoff=0.6)
+    return originals[similar[0]] if similar else None
 
 
 def how_to_install(extra: str) -> str:
-    """How to add an extra of this package, as the end of a sentence.
+    """Say how to install an extra of this package, as the end of a sentence.
 
     The command names this interpreter, because Debian refuses a bare `pip install`. It installs from the clone, because
     the name `splitbrain` is not ours on PyPI.

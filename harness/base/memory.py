@@ -26,8 +26,9 @@ def gc_paused() -> Iterator[None]:
         yield
     finally:
         if was_on:
+            new_objects, _, _ = gc.get_count()
             # If other code has frozen objects, `unfreeze` would release those too.
-            if gc.get_count()[0] > _MANY_OBJECTS and gc.get_freeze_count() <= _FROZEN_BY_PYTHON_MAX:
+            if new_objects > _MANY_OBJECTS and gc.get_freeze_count() <= _FROZEN_BY_PYTHON_MAX:
                 # This moves them to the oldest generation at once. On the usual way there, each is scanned three times.
                 gc.freeze()
                 gc.unfreeze()

@@ -1,7 +1,7 @@
-"""Standard output and standard error, as every command uses them.
+"""Makes standard output and standard error safe to print anything to.
 
 Histories, file names, plug-ins and remote machines decide part of what is printed, and a terminal obeys the escape
-sequences in it. So nothing is printed past an `Output`: it escapes all control and invisible characters.
+sequences in it. So all text goes through an `Output`, which escapes control and invisible characters.
 
     with guarded():
         print("\\x1b[2J")        # prints \\u001b[2J
@@ -25,14 +25,13 @@ from typing import Any, Final, TextIO, cast
 
 from splitbrain.harness.base.errors import StoreError
 
-ACTING: Final = re.compile(
+UNSAFE_CHARACTERS: Final = re.compile(
     "[\x00-\x1f\x7f-\x9f\xad\u061c\u180e\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb\ufffe\uffff\ud800-\udfff"
     "\U000e0000-\U000e007f]"
 )
 """Characters to escape: controls, direction marks, invisible characters, lone surrogates and tags."""
 
-LAST_STANDARD: Final = 2
-"""The number of standard error, the last of the three standard streams."""
+STDERR_DESCRIPTOR: Final = 2
 
 
 def one_line(text: str) -> str:
@@ -41,12 +40,12 @@ def one_line(text: str) -> str:
     >>> one_line("a\\x1b[31m")
     'a\\\\u001b[31m'
     """
-    return ACTING.sub(_escape_as_json, text)
+    return UNSAFE_CHARACTERS.sub(_escape_as_json, text)
 
 
 def lines(text: str) -> str:
-    """As `one_line`, but line breaks and tabs stay."""
-    return ACTING.sub(lambda match: match[0] if match[0] in "\n\t" else _escape_as_json(match), text)
+    """Like `one_line`, but keep line breaks and tabs."""
+    return UNSAFE_CHARACTERS.sub(_escape_unless_layout, text)
 
 
 def encodable(text: str) -> str:
@@ -58,44 +57,54 @@ def encodable(text: str) -> str:
     return text.encode(errors="backslashreplace").decode()
 
 
+def _escape_unless_layout(match: re.Match[str]) -> str:
+    character = match.group()
+    if character in "\n\t":
+        return character
+    return _escape_as_json(match)
+
+
 def _escape_as_json(match: re.Match[str]) -> str:
     number = ord(match.group())
     if number < 0x10000:
         return f"\\u{number:04x}"
     # JSON writes a code point above U+FFFF as a UTF-16 surrogate pair.
-    return f"\\u{0xD800 + (number - 0x10000 >> 10):04x}\\u{0xDC00 + (number - 0x10000 & 0x3FF):04x}"
+    offset = number - 0x10000
+    high = 0xD800 + (offset >> 10)
+    low = 0xDC00 + (offset & 0x3FF)
+    return f"\\u{high:04x}\\u{low:04x}"
 
 
 class Output:
     """A text stream that escapes control characters. Everything but writing is delegated to the wrapped stream.
 
     Args:
-        neutral: Whether the text is escaped already, and may contain the escape sequences of our own styles.
+        is_escaped: Whether the text is escaped already, and may contain the escape sequences of our own styles.
         vital: Whether a failed write, on a full disk for example, is an error.
     """
 
-    def __init__(self, stream: TextIO, *, neutral: bool = False, vital: bool = False) -> None:
+    def __init__(self, stream: TextIO, *, is_escaped: bool = False, vital: bool = False) -> None:
         self._stream = stream
-        self._neutral = neutral
+        self._is_escaped = is_escaped
         self._vital = vital
 
     @property
     def styled(self) -> TextIO:
         """The same stream, for text that is escaped already."""
-        return cast("TextIO", Output(self._stream, neutral=True, vital=self._vital))
+        return cast("TextIO", Output(self._stream, is_escaped=True, vital=self._vital))
 
     def write(self, text: str) -> int:
         """Write the text, escaping characters that the stream's encoding lacks.
 
         Raises:
-            StoreError: it cannot be written, and is vital.
+            StoreError: The stream is vital, and cannot be written.
         """
-        shown = text if self._neutral else lines(text)
+        escaped = text if self._is_escaped else lines(text)
         with self._discard_after_error():
             try:
-                self._stream.write(shown)
+                self._stream.write(escaped)
             except UnicodeEncodeError as error:
-                self._stream.write(shown.encode(error.encoding, "backslashreplace").decode(error.encoding))
+                self._stream.write(escaped.encode(error.encoding, "backslashreplace").decode(error.encoding))
         return len(text)
 
     def writelines(self, texts: Iterable[str]) -> None:
@@ -116,9 +125,9 @@ class Output:
             with contextlib.suppress(OSError, ValueError):
                 if error.errno == errno.EIO:  # from a terminal that was closed, or from a broken disk
                     is_reader_gone = stat.S_ISCHR(os.fstat(self._stream.fileno()).st_mode)
-                nowhere = os.open(os.devnull, os.O_WRONLY)
-                os.dup2(nowhere, self._stream.fileno())
-                os.close(nowhere)
+                null_device = os.open(os.devnull, os.O_WRONLY)
+                os.dup2(null_device, self._stream.fileno())
+                os.close(null_device)
             if self._vital and not is_reader_gone:
                 raise StoreError(f"Standard output cannot be written: {error.strerror}.") from error
 
@@ -131,27 +140,35 @@ def reopen() -> None:
 
     Call it before opening any file. Otherwise that file gets the free descriptor, and child processes print into it.
     """
-    while (number := os.open(os.devnull, os.O_RDWR)) <= LAST_STANDARD:
-        os.set_inheritable(number, True)
-    os.close(number)
-    for number, name in enumerate(("stdin", "stdout", "stderr")):
+    # `open` returns the lowest free descriptor. So keep opening until that is no standard stream.
+    descriptor = os.open(os.devnull, os.O_RDWR)
+    while descriptor <= STDERR_DESCRIPTOR:
+        os.set_inheritable(descriptor, True)
+        descriptor = os.open(os.devnull, os.O_RDWR)
+    os.close(descriptor)
+
+    for descriptor, name in enumerate(("stdin", "stdout", "stderr")):
         if getattr(sys, name) is None:
-            setattr(sys, name, os.fdopen(number, "w" if number else "r", encoding="utf-8", closefd=False))
+            mode = "r" if name == "stdin" else "w"
+            setattr(sys, name, os.fdopen(descriptor, mode, encoding="utf-8", closefd=False))
 
 
 def guard(*names: str) -> None:
     """Wrap the named streams (default: stdout and stderr) in an `Output`. A closed stream discards its text."""
     for name in names or ("stdout", "stderr"):
         stream = getattr(sys, name)
-        if not isinstance(stream, Output):
-            file = stream or os.fdopen(os.open(os.devnull, os.O_WRONLY), "w", encoding="utf-8")
-            setattr(sys, name, Output(file, vital=name == "stdout"))
+        if isinstance(stream, Output):
+            continue
+        if stream is None:
+            stream = os.fdopen(os.open(os.devnull, os.O_WRONLY), "w", encoding="utf-8")
+        setattr(sys, name, Output(stream, vital=name == "stdout"))
 
 
 @contextlib.contextmanager
 def guarded() -> Iterator[None]:
     """Apply `guard` for the duration of the block."""
-    before = sys.stdout, sys.stderr
+    stdout = sys.stdout
+    stderr = sys.stderr
     guard()
     try:
         yield
@@ -160,16 +177,12 @@ def guarded() -> Iterator[None]:
             sys.stderr.flush()
             sys.stdout.flush()
         finally:
-            sys.stdout, sys.stderr = before
+            sys.stdout = stdout
+            sys.stderr = stderr
 
 
 class MarkdownTable:
-    """A Markdown table on standard output that grows row by row.
-
-    Args:
-        columns: Their names.
-        quiet: Whether to print nothing.
-    """
+    """A Markdown table on standard output that grows row by row. If it is `quiet`, it prints nothing."""
 
     def __init__(self, columns: Iterable[str], *, quiet: bool = False) -> None:
         self._quiet = quiet
@@ -181,5 +194,6 @@ class MarkdownTable:
     def add(self, *cells: object) -> None:
         """Print a row."""
         if not self._quiet:
-            sys.stdout.write(f"| {' | '.join(map(str, cells))} |\n")
+            row = " | ".join(str(cell) for cell in cells)
+            sys.stdout.write(f"| {row} |\n")
             sys.stdout.flush()

@@ -6,7 +6,7 @@ a run is under way, `hide` removes the passwords of its plan from any text.
     with hiding(find_passwords(command)):
         hide("login with hunter2 failed")       # "login with *** failed"
 
-The password that we make up for a cluster (`make_password`) has a shape of its own, by which `hide` always finds it.
+The password that we generate for a cluster (`make_password`) has a fixed format, by which `hide` always finds it.
 """
 
 from __future__ import annotations
@@ -25,14 +25,15 @@ NAME: Final = re.compile(
     re.IGNORECASE,
 )
 """How the name of an option or a variable ends if it holds a password. etcd's --initial-cluster-token is a name."""
+# A value in a shell command. The last group that matches is the password.
 _VALUE: Final = (
-    r"""(?:'(?P<single>(?:'\\''|[^'\n])+)'"""
-    r"""|"(?P<double>(?:\\.|[^"\\\n])+)\""""
-    r"""|\\"(?P<nested>[^"\n]+)\\\""""  # inside sh -c "…"
-    r"""|(?P<bare>(?:\\[^\n"]|[^\s'"&;|\\])+))"""
+    r"""(?:'(?P<single>(?:'\\''|[^'\n])+)'"""  # 'X'
+    r"""|"(?P<double>(?:\\.|[^"\\\n])+)\""""  # "X"
+    r"""|\\"(?P<nested>[^"\n]+)\\\""""  # \"X\", inside sh -c "…"
+    r"""|(?P<bare>(?:\\[^\n"]|[^\s'"&;|\\])+))"""  # X
 )
-_GAP: Final = r"(?:[ \t]|\\\n)+"
-_NO_SWITCH: Final = r"(?![\w-]*-no-|--(?:ask|enable|disable|skip|use)-)"
+_GAP: Final = r"(?:[ \t]|\\\n)+"  # between two words, also across a continued line
+_NO_SWITCH: Final = r"(?![\w-]*-no-|--(?:ask|enable|disable|skip|use)-)"  # --no-password and the like take no value
 _MORE_HOSTS: Final = r"(?:\d+|\$?\{\w+\}|\$\w+),[^\s:/@,]+:[\d{$]"  # a port, then another host:port
 _PLACES: Final = (
     rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?P<bare>[^\s/'"]+)@""",  # db://app:X@host, but no list of hosts
@@ -41,24 +42,24 @@ _PLACES: Final = (
     r"""https?://(?P<bare>[^\s:/@'",]+)@""",  # https://X@host
     r"""(?<![\w:/])\w+:(?P<bare>[^\s'"]+)@(?:tcp|unix)\(""",  # app:X@tcp(host), as Go writes it
     rf"(?i:{NAME.pattern}|\bpass)=" + _VALUE,  # PGPASSWORD=X, --password=X, ?password=X
-    rf"(?i:password) += +{_VALUE}",
+    rf"(?i:password) += +{_VALUE}",  # password = X
     rf"""(?i:{NAME.pattern})\\?["']\s*:\s*(?=\\?["'])""" + _VALUE,  # {"password": "X"}
     rf"""["'][\w-]*?(?i:{NAME.pattern}): *(?P<bare>[^\s'"\\]+)""",  # -H 'X-Api-Key: X'
     rf"(?<![\w-])(?=-){_NO_SWITCH}[\w.-]*?(?i:{NAME.pattern}){_GAP}(?!-)" + _VALUE,  # --password X
     # -u app:X, but neither uid:gid nor a URL
     r"""(?<![\w-])(?:-u|--user)[ =]['"]?(?![\w.-]+:\d{1,5}(?!\S))[\w.@-]+:(?!//)(?P<bare>[^\s'";|&]+)""",
     r"\b(?:mysql|mariadb)[\w-]*(?: [^\n;|&]*?)? -p(?!ort\b)" + _VALUE,  # mysql -pX
-    r"\b(?:redis|valkey)-cli(?: [^\n;|&]*?)? -a +" + _VALUE,
-    r"\b(?:mongosh|mongo|cqlsh|sshpass)(?: [^\n;|&]*?)? -p +" + _VALUE,
-    r"""(?i:authorization: *(?:bearer|basic)) +(?P<bare>[^\s'"\\]+)""",
+    r"\b(?:redis|valkey)-cli(?: [^\n;|&]*?)? -a +" + _VALUE,  # redis-cli -a X
+    r"\b(?:mongosh|mongo|cqlsh|sshpass)(?: [^\n;|&]*?)? -p +" + _VALUE,  # mongosh -p X
+    r"""(?i:authorization: *(?:bearer|basic)) +(?P<bare>[^\s'"\\]+)""",  # Authorization: Bearer X
 )
-"""Patterns as text: most commands never need them, and compiling them takes 10 ms."""
+"""Where a password X can stand. The patterns stay text: most commands never need them, and compiling takes 10 ms."""
 _NO_PASSWORD: Final = re.compile(
     r"\$\w+|\$[{(].*|`.*|\{\w+\}"
     r"|true|false|yes|no|on|off|none|trust|simple|strict|weak|required|optional|enabled|disabled",
     re.IGNORECASE,
 )
-"""A variable, a command, one of our placeholders, a switch, or a mode."""
+"""Values that are no password: a variable, a command substitution, one of our placeholders, a switch, or a mode."""
 _FILE_STARTS: Final = ("./", "../")
 _LOWER_CASE_VARIABLE: Final = re.compile(r"\$[a-z]\w*")
 """In single quotes this is a password. '$NAME' is taken for a variable, which an outer shell may fill in."""
@@ -74,7 +75,7 @@ _hidden: list[str] = []
 
 
 def make_password() -> str:
-    """A password of 104 random bits. Its 30 letters and digits need no quoting, and fit Galera's limit."""
+    """Generate a password of 104 random bits. Its 30 letters and digits need no quoting, and fit Galera's limit."""
     return OUR_PREFIX + secrets.token_hex(13)
 
 
@@ -85,57 +86,79 @@ def is_distinctive(password: str) -> bool:
     [True, False, False, False]
     """
     has_letter = re.search(r"[A-Za-z]", password) is not None
-    return len(password) > SHORTEST and has_letter and re.fullmatch(r"[a-z_-]+", password) is None
+    is_plain_word = re.fullmatch(r"[a-z_-]+", password) is not None
+    return len(password) > SHORTEST and has_letter and not is_plain_word
 
 
 def _find_spans(text: str) -> list[tuple[int, int]]:
-    """Where the passwords are in a text without choices, from left to right and without overlaps."""
+    """Return (start, end) of each password in a text without choices, from left to right and without overlaps."""
     spans = []
     for place in _PLACES:
         for match in re.finditer(place, text):
-            group = match.lastgroup or 0
-            name = text[match.start() : match.start(group)]
-            if match[group].startswith(_FILE_STARTS) and "password" not in name.lower():
-                continue
-            is_literal = group == "single" and _LOWER_CASE_VARIABLE.fullmatch(match[group])
-            if is_literal or not _NO_PASSWORD.fullmatch(match[group]):
-                spans.append(match.span(group))
-    joined: list[tuple[int, int]] = []
+            if _is_password(match):
+                spans.append(match.span(match.lastgroup or 0))
+    return _merge_spans(spans)
+
+
+def _is_password(match: re.Match[str]) -> bool:
+    """Whether the value in one of `_PLACES` is a password itself, and not a file, a variable or a switch."""
+    group = match.lastgroup or 0
+    value = match[group]
+    name = match.string[match.start() : match.start(group)]
+    if value.startswith(_FILE_STARTS) and "password" not in name.lower():
+        return False
+    if group == "single" and _LOWER_CASE_VARIABLE.fullmatch(value):
+        return True
+    return _NO_PASSWORD.fullmatch(value) is None
+
+
+def _merge_spans(spans: list[tuple[int, int]]) -> list[tuple[int, int]]:
+    """Sort spans, and merge those that overlap or touch."""
+    merged: list[tuple[int, int]] = []
     for start, end in sorted(spans):
-        if joined and start <= joined[-1][1]:
-            joined[-1] = (joined[-1][0], max(end, joined[-1][1]))
-        else:
-            joined.append((start, end))
-    return joined
+        if merged:
+            previous_start, previous_end = merged[-1]
+            if start <= previous_end:
+                merged[-1] = (previous_start, max(end, previous_end))
+                continue
+        merged.append((start, end))
+    return merged
 
 
-def _list_readings(text: str) -> Iterator[tuple[str, list[int]]]:
-    """The text with the first value of each `{choose:…}`, then with the second, and so on.
+def _expand_choices(text: str) -> Iterator[tuple[str, list[int]]]:
+    """Yield the text with the first value of each `{choose:…}`, then with the second, and so on.
 
-    With each reading comes the position in `text` of each of its characters.
+    With each expansion comes the position in `text` of each of its characters.
+
+    >>> list(_expand_choices("a{choose:b,c}"))
+    [('ab', [0, 9]), ('ac', [0, 11])]
     """
-    choices = []
+    choices = []  # each choice, with the positions in `text` of each of its values
     for choice in _CHOICE.finditer(text):
         offset = choice.start(1)
-        values = [range(offset + value.start(1), offset + value.end(1)) for value in _CHOICE_VALUE.finditer(choice[1])]
+        values = []
+        for value in _CHOICE_VALUE.finditer(choice[1]):
+            values.append(range(offset + value.start(1), offset + value.end(1)))
         choices.append((choice, values))
-    for turn in range(max((len(values) for _, values in choices), default=1)):
+
+    expansion_count = max((len(values) for _, values in choices), default=1)
+    for number in range(expansion_count):
         positions: list[int] = []
-        done = 0
+        copied_until = 0
         for choice, values in choices:
-            positions += range(done, choice.start())
-            positions += values[turn % len(values)]
-            done = choice.end()
-        positions += range(done, len(text))
+            positions += range(copied_until, choice.start())
+            positions += values[number % len(values)]
+            copied_until = choice.end()
+        positions += range(copied_until, len(text))
         yield "".join(text[position] for position in positions), positions
 
 
 def find_passwords(text: str) -> list[str]:
-    """The passwords in a command or a URL, with any of its choices. A variable such as $DB_PASSWORD is none."""
-    found = []
-    for reading, _ in _list_readings(text):
-        found += [reading[start:end] for start, end in _find_spans(reading)]
-    return list(dict.fromkeys(found))
+    """Return the passwords in a command or a URL, for all its choices. A variable such as $DB_PASSWORD is not one."""
+    passwords = []
+    for expansion, _ in _expand_choices(text):
+        passwords += [expansion[start:end] for start, end in _find_spans(expansion)]
+    return list(dict.fromkeys(passwords))
 
 
 def mask(text: str) -> str:
@@ -146,18 +169,21 @@ def mask(text: str) -> str:
     >>> mask("client --password {choose:one,two->two}")
     'client --password {choose:***,***->***}'
     """
-    secret: set[int] = set()
-    for reading, positions in _list_readings(text):
-        for start, end in _find_spans(reading):
-            secret.update(positions[start:end])
-            if is_distinctive(reading[start:end]):
-                for match in re.finditer(re.escape(reading[start:end]), reading):
-                    secret.update(positions[match.start() : match.end()])
+    secret_positions: set[int] = set()
+    for expansion, positions in _expand_choices(text):
+        for start, end in _find_spans(expansion):
+            secret_positions.update(positions[start:end])
+            password = expansion[start:end]
+            if is_distinctive(password):
+                for match in re.finditer(re.escape(password), expansion):
+                    secret_positions.update(positions[match.start() : match.end()])
+
+    # Each run of secret characters becomes one mask.
     pieces = []
     for position, character in enumerate(text):
-        if position not in secret:
+        if position not in secret_positions:
             pieces.append(character)
-        elif position - 1 not in secret:
+        elif position - 1 not in secret_positions:
             pieces.append(MASK)
     return "".join(pieces)
 

@@ -1,4 +1,4 @@
-"""Finding plug-ins by name: systems, workloads, faults, checkers, models, reports and environments are entry points.
+"""Finds plug-ins by name. Systems, workloads, faults, checkers, models, reports and environments are entry points.
 
 A plug-in is one file and one line in its package's metadata:
 
@@ -25,60 +25,55 @@ DRIVERS: Final = frozenset({"confluent_kafka", "kazoo", "nats", "pymongo", "pymy
 
 
 def names(group: str) -> list[str]:
-    """All names in a group, sorted."""
-    return sorted(_entries(group))
+    """Return all names in a group, sorted."""
+    return sorted(_read_entry_points(group))
 
 
 def load(group: str, name: str) -> Any:
     """Import and return the plug-in of that name. A system may also be a Python file: see `system_files`.
 
     Raises:
-        PlanError: it is not registered (with the nearest name), its module cannot be imported, or a product does not
-            have the version that follows its name.
+        PlanError: It is not registered, its module cannot be imported, or a product does not have the version that
+            follows its name, as in "etcd@3.5".
     """
     if group == "systems" and system_files.is_file(name):
         return system_files.load(name)
     if group == "systems" and "@" in name:
         system, _, version = name.partition("@")
-        return _select_version(load(group, system), version)
-    entries = _entries(group)
+        return load(group, system).at(version)
+
+    entries = _read_entry_points(group)
+    noun = group.removesuffix("s")
     if name not in entries:
-        raise PlanError(f"There is no {_singular(group)} {name!r}.{nearest(name, entries)}")
+        raise PlanError(f"There is no {noun} {name!r}.{nearest(name, entries)}")
+    entry = entries[name]
     try:
-        return entries[name].load()
+        return entry.load()
     except Exception as error:  # a plug-in runs code of its own when it is imported
-        module = (error.name or "").partition(".")[0] if isinstance(error, ModuleNotFoundError) else ""
-        if module in DRIVERS:
-            raise MissingDriverError(
-                f"The {_singular(group)} {name!r} needs the driver {module}: {how_to_install('products')}."
-            ) from error
-        where = f"The {_singular(group)} {name!r} ({entries[name].value})"
-        raise PlanError(f"{where} cannot be loaded: {type(error).__name__}: {error}.") from error
+        if isinstance(error, ModuleNotFoundError) and error.name:
+            package = error.name.partition(".")[0]
+            if package in DRIVERS:
+                advice = how_to_install("products")
+                raise MissingDriverError(f"The {noun} {name!r} needs the driver {package}: {advice}.") from error
+        reason = f"{type(error).__name__}: {error}"
+        raise PlanError(f"The {noun} {name!r} ({entry.value}) cannot be loaded: {reason}.") from error
 
 
 def summary(plugin: object) -> str:
-    """A plug-in in one sentence: its `summary`, else the first paragraph of its docstring; "" where it has neither."""
+    """Return a plug-in's `summary`, else the first paragraph of its docstring, on one line; "" if it has neither."""
     text = getattr(plugin, "summary", "")
     if not isinstance(text, str) or not text:  # the class of a checker has a method of that name
-        text = (inspect.getdoc(plugin) or "").partition("\n\n")[0]
-        kind = plugin if isinstance(plugin, type) else type(plugin)
-        if is_dataclass(kind) and text.startswith(f"{kind.__name__}("):  # a generated docstring
+        docstring = inspect.getdoc(plugin) or ""
+        text, _, _ = docstring.partition("\n\n")
+        plugin_class = plugin if isinstance(plugin, type) else type(plugin)
+        if is_dataclass(plugin_class) and text.startswith(f"{plugin_class.__name__}("):  # a generated docstring
             return ""
     return " ".join(text.split())
 
 
-def _select_version(plugin: Any, version: str) -> Any:
-    """Return the product in the version that follows its name, as in "etcd@3.5"."""
-    return plugin.at(version)
-
-
 @cache  # reading the metadata of everything installed takes milliseconds, and a run asks several times
-def _entries(group: str) -> dict[str, EntryPoint]:
+def _read_entry_points(group: str) -> dict[str, EntryPoint]:
     from importlib.metadata import entry_points
 
     assert group in GROUPS, group
     return {entry.name: entry for entry in entry_points(group=f"splitbrain.{group}")}
-
-
-def _singular(group: str) -> str:
-    return group.removesuffix("s")

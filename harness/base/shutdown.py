@@ -24,38 +24,42 @@ from typing import Any, Final
 from splitbrain.harness.base import clock
 
 ENDS_S: Final = 9.0
-REPEATED_S: Final = 0.001
+"""The time from the signal to the exit."""
+REPEAT_DELAY_S: Final = 0.001
 exit_code = 130
 """The exit code of an interrupted process. It becomes 1 once a violation is known."""
 _ends_ns: int | None = None
 
 
 def left_s() -> float:
-    """Seconds until the watchdog exits this process; infinite until a signal starts the countdown."""
-    return math.inf if _ends_ns is None else max(0.0, (_ends_ns - clock.monotonic_ns()) / 1e9)
+    """Return the seconds until the watchdog exits this process; infinite until a signal starts the countdown."""
+    if _ends_ns is None:
+        return math.inf
+    return max(0.0, (_ends_ns - clock.monotonic_ns()) / 1e9)
 
 
-def insist(handler: Callable[[int, FrameType | None], object]) -> None:
-    """Repeat, through SIGALRM, a KeyboardInterrupt that Python dropped because it hit a finalizer.
+def repeat_lost_interrupts(handler: Callable[[int, FrameType | None], object]) -> None:
+    """Python drops a KeyboardInterrupt that hits a finalizer. Raise such an interrupt again, through SIGALRM.
 
-    Call it once, on the main thread of a process that we own. The signal `handler` raises the interrupt.
+    Call this once, on the main thread of a process that we own. `handler` is a signal handler that raises the interrupt.
     """
     previous_hook = sys.unraisablehook
 
     def repeat(dropped: Any) -> None:
         if issubclass(dropped.exc_type, KeyboardInterrupt):
-            signal.setitimer(signal.ITIMER_REAL, REPEATED_S)  # here it would only be dropped again
+            signal.setitimer(signal.ITIMER_REAL, REPEAT_DELAY_S)  # raised here, it would only be dropped again
         else:
             previous_hook(dropped)
 
     def on_alarm(number: int, frame: FrameType | None) -> None:
+        # Look for `repeat` on the stack.
         caller = frame
         while caller is not None and caller.f_code is not repeat.__code__:
             caller = caller.f_back
         if caller is None:
             handler(number, frame)
         else:  # on a busy machine, the timer can expire before `repeat` has returned
-            signal.setitimer(signal.ITIMER_REAL, REPEATED_S)
+            signal.setitimer(signal.ITIMER_REAL, REPEAT_DELAY_S)
 
     signal.signal(signal.SIGALRM, on_alarm)
     sys.unraisablehook = repeat
@@ -63,19 +67,19 @@ def insist(handler: Callable[[int, FrameType | None], object]) -> None:
 
 def watch() -> None:
     """Start the watchdog thread. Call it once, on the main thread of a process that we own."""
-    insist(signal.default_int_handler)
-    reading, writing = os.pipe()
-    os.set_blocking(writing, False)
-    signal.set_wakeup_fd(writing, warn_on_full_buffer=False)
+    repeat_lost_interrupts(signal.default_int_handler)
+    read_end, write_end = os.pipe()
+    os.set_blocking(write_end, False)
+    signal.set_wakeup_fd(write_end, warn_on_full_buffer=False)
     os.register_at_fork(after_in_child=lambda: signal.set_wakeup_fd(-1))  # ignore signals to children
-    threading.Thread(target=_wait, args=(reading,), name="ending", daemon=True).start()
+    threading.Thread(target=_exit_after_signal, args=(read_end,), name="ending", daemon=True).start()
 
 
-def _wait(signals: int) -> None:
+def _exit_after_signal(signal_pipe: int) -> None:
     global _ends_ns
     interrupts = 0
     while interrupts < 2:
-        numbers = os.read(signals, 64)
+        numbers = os.read(signal_pipe, 64)  # one byte for each signal
         interrupts += numbers.count(signal.SIGINT)
         if signal.SIGTERM in numbers or signal.SIGHUP in numbers:
             break
@@ -95,19 +99,20 @@ def sigterm_as_ctrl_c() -> Iterator[None]:
 
     def interrupt(number: int, frame: FrameType | None) -> None:
         handler = signal.getsignal(signal.SIGINT)
-        # A shell lets its background jobs ignore Ctrl-C. They must not ignore SIGTERM.
-        (handler if callable(handler) else signal.default_int_handler)(number, frame)
+        if not callable(handler):  # a shell lets its background jobs ignore Ctrl-C, but they must not ignore SIGTERM
+            handler = signal.default_int_handler
+        handler(number, frame)
 
     def hang_up(_number: int, _frame: FrameType | None) -> None:
         # Both the shell and the kernel send one, and the second must not interrupt the teardown.
         signal.signal(signal.SIGHUP, lambda _number, _frame: None)
         signal.raise_signal(signal.SIGTERM)
 
-    before = {signal.SIGTERM: signal.signal(signal.SIGTERM, interrupt)}
-    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as it is under nohup
-        before[signal.SIGHUP] = signal.signal(signal.SIGHUP, hang_up)
+    previous_handlers = {signal.SIGTERM: signal.signal(signal.SIGTERM, interrupt)}
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # nohup ignores it
+        previous_handlers[signal.SIGHUP] = signal.signal(signal.SIGHUP, hang_up)
     try:
         yield
     finally:
-        for number, handler in before.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler)

@@ -33,8 +33,8 @@ MISTAKES: Final = (NameError, AttributeError, TypeError, ImportError, SystemExit
 """Errors that no fault of a cluster explains."""
 
 _loaded: dict[str, Any] = {}
-_asked_for: set[str] = set()
-"""The files that were allowed in this very process, and have not loaded yet."""
+_newly_allowed: set[str] = set()
+"""The files that this process has allowed, and that have not loaded yet."""
 
 
 def is_file(system: str) -> bool:
@@ -43,7 +43,7 @@ def is_file(system: str) -> bool:
 
 
 def short_name(system: str) -> str:
-    """A plan's `system` as it appears in titles and in the names of folders.
+    """Return a plan's `system` as it appears in titles and in the names of folders.
 
     >>> short_name("/project/my_store.py"), short_name("etcd@3.5")
     ('my_store', 'etcd@3.5')
@@ -58,7 +58,7 @@ def allow(file: Path) -> str:
         raise PlanError(f"The name of a system's file cannot have a line break: {path!r}.")
     if path not in _allowed_for_process():
         os.environ[VARIABLE] = "\n".join([*_allowed_for_process(), path])
-    _asked_for.add(path)
+    _newly_allowed.add(path)
     return path
 
 
@@ -67,18 +67,18 @@ def _remember(path: str) -> None:
     if path not in _allowed_for_user():
         with contextlib.suppress(OSError):  # the run works without the list; later commands say what to do
             _list_path().parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with _list_path().open("ab") as listed:
-                listed.write(os.fsencode(path) + b"\n")
+            with _list_path().open("ab") as list_file:
+                list_file.write(os.fsencode(path) + b"\n")
 
 
 def _absolute_name(file: Path) -> str:
-    """Follow links, unless that would lose the suffix by which `is_file` knows a file."""
+    """Make a path absolute. Follow links, unless the target lacks the suffix by which `is_file` recognizes it."""
     target = Path(os.path.realpath(file))  # `resolve` raises for a loop of links
     return str(target if target.suffix == ".py" else file.absolute())
 
 
 def _find_refusal(system: str) -> str:
-    """Why a plan's `system` must not be loaded; "" if it may be."""
+    """Say why a plan's `system` must not be loaded; "" if it may be."""
     if not is_file(system) or system in _allowed_for_process() or system in _allowed_for_user():
         return ""
     return (
@@ -95,32 +95,36 @@ def load(system: str) -> Any:
     """
     if not Path(system).is_absolute():
         system = _absolute_name(Path(system))
-    if reason := _find_refusal(system):
-        raise PlanError(reason)
+    refusal = _find_refusal(system)
+    if refusal:
+        raise PlanError(refusal)
     if system not in _loaded:
-        file = Path(system)
-        try:
-            if not stat.S_ISREG(file.stat().st_mode):  # reading a pipe would block
-                raise PlanError(f"{file}: the system's file cannot be read: it is no regular file.")
-            source = file.read_bytes()
-        except OSError as error:
-            raise PlanError(f"{file}: the system's file cannot be read: {error.strerror}.") from error
-        try:
-            with contextlib.redirect_stdout(sys.stderr):  # standard output is for results
-                module = _execute(file, source)
-                _loaded[system] = _find_system(file, module)
-        except (PlanError, KeyboardInterrupt):
-            raise
-        except BaseException as error:
-            raise PlanError(_describe_error(file, error)) from error
-    if system in _asked_for:
-        _asked_for.remove(system)
+        _loaded[system] = _load_file(Path(system))
+    if system in _newly_allowed:
+        _newly_allowed.remove(system)
         _remember(system)
     return _loaded[system]
 
 
+def _load_file(file: Path) -> Any:
+    try:
+        if not stat.S_ISREG(file.stat().st_mode):  # reading a pipe would block
+            raise PlanError(f"{file}: the system's file cannot be read: it is no regular file.")
+        source = file.read_bytes()
+    except OSError as error:
+        raise PlanError(f"{file}: the system's file cannot be read: {error.strerror}.") from error
+    try:
+        with contextlib.redirect_stdout(sys.stderr):  # standard output is for results
+            module = _execute(file, source)
+            return _find_system(file, module)
+    except (PlanError, KeyboardInterrupt):
+        raise
+    except BaseException as error:
+        raise PlanError(_describe_error(file, error)) from error
+
+
 def warn_unless_loaded(system: str) -> None:
-    """Tell a user who looks at a stored run that it is read without the file of its system, and why."""
+    """If the system of a stored run is a file that cannot be loaded, tell the user what is left out, and why."""
     try:
         if is_file(system):
             load(system)
@@ -129,17 +133,19 @@ def warn_unless_loaded(system: str) -> None:
 
 
 def describe_failure(error: BaseException) -> str:
-    """A sentence with the line if a loaded file raised the error or called what did; "" otherwise."""
-    names = {frame.f_code.co_filename for frame, _line in traceback.walk_tb(error.__traceback__)}
+    """If a loaded system file is in the error's traceback, describe the error with its line; else return ""."""
+    files = {frame.f_code.co_filename for frame, _line in traceback.walk_tb(error.__traceback__)}
     for system in _loaded:
-        if system in names:
+        if system in files:
             return _describe_error(Path(system), error)
     return ""
 
 
 def report_mistake(error: BaseException) -> None:
     """Log an error that the run survives, if it looks like a mistake in a loaded file and not like a fault."""
-    sentence = describe_failure(error) if isinstance(error, MISTAKES) else ""
+    if not isinstance(error, MISTAKES):
+        return
+    sentence = describe_failure(error)
     if sentence:
         import logging
 
@@ -166,7 +172,7 @@ class _SiblingFinder:
 
 
 def _find_importer() -> str:
-    """The top-level name of the module whose import is being served."""
+    """Return the top-level name of the module whose `import` statement is being executed."""
     for frame, _line in traceback.walk_stack(inspect.currentframe()):
         module = str(frame.f_globals.get("__name__"))
         package = module.partition(".")[0]
@@ -177,7 +183,8 @@ def _find_importer() -> str:
 
 def _execute(file: Path, source: bytes) -> ModuleType:
     """Run the file in a package of its own, so that both `import client` and `from . import client` work."""
-    package = ModuleType(f"system_file_{hashlib.sha256(os.fsencode(file)).hexdigest()[:12]}")
+    path_hash = hashlib.sha256(os.fsencode(file)).hexdigest()[:12]
+    package = ModuleType(f"system_file_{path_hash}")
     package.__path__ = [str(file.parent)]
     module = ModuleType(f"{package.__name__}.{file.stem}")
     module.__file__ = str(file)
@@ -191,18 +198,10 @@ def _execute(file: Path, source: bytes) -> ModuleType:
 
 
 def _find_system(file: Path, module: ModuleType) -> Any:
-    """The module's `SYSTEM`, or else the only class of a system that it defines."""
+    """Return the module's `SYSTEM`, or else an instance of the only system class that it defines."""
     system = getattr(module, "SYSTEM", None)
     if system is None:
-        defined = [value for value in vars(module).values() if isinstance(value, type)]
-        classes = [kind for kind in defined if kind.__module__ == module.__name__ and _is_system(kind)]
-        if not classes:
-            raise PlanError(f"{file} defines no system. `splitbrain init NAME` writes a file that does.")
-        if len(classes) > 1:
-            names = ", ".join(kind.__name__ for kind in classes)
-            choice = f"SYSTEM = {classes[-1].__name__}()"
-            raise PlanError(f"{file} defines several systems ({names}). Choose one with a line such as `{choice}`.")
-        system = classes[0]
+        system = _find_only_system_class(file, module)
     if not _is_system(system):
         raise PlanError(f"{file}: SYSTEM must be an instance of a subclass of System, not {type(system).__name__}.")
     if isinstance(system, type):
@@ -212,13 +211,27 @@ def _find_system(file: Path, module: ModuleType) -> Any:
     return system
 
 
+def _find_only_system_class(file: Path, module: ModuleType) -> type:
+    classes = []
+    for value in vars(module).values():
+        if isinstance(value, type) and value.__module__ == module.__name__ and _is_system(value):
+            classes.append(value)
+    if not classes:
+        raise PlanError(f"{file} defines no system. `splitbrain init NAME` writes a file that does.")
+    if len(classes) > 1:
+        names = ", ".join(system_class.__name__ for system_class in classes)
+        example = f"SYSTEM = {classes[-1].__name__}()"
+        raise PlanError(f"{file} defines several systems ({names}). Choose one with a line such as `{example}`.")
+    return classes[0]
+
+
 def _is_system(value: object) -> bool:
-    """This module lies below the class `System`, so it goes by what every system has."""
+    """`harness/base` may not import the class `System`, so this tests for attributes that every system has."""
     return hasattr(value, "operations") and hasattr(value, "wait_ready")
 
 
 def _describe_error(file: Path, error: BaseException) -> str:
-    """Name the last line of the user's own code: of the file, or of a module in its folder."""
+    """Describe an error with the last line of the user's own code: in the file, or in a module in its folder."""
     place = str(file)
     for frame, line in traceback.walk_tb(error.__traceback__):
         if Path(frame.f_code.co_filename).parent == file.parent:
@@ -246,7 +259,7 @@ def _list_path() -> Path:
 
 
 def find_state_folder() -> Path:
-    """The user's $XDG_STATE_HOME. Never a relative path: the current folder may be someone else's.
+    """Return the user's $XDG_STATE_HOME. It is never a relative path, as the current folder may be someone else's.
 
     Raises:
         FileNotFoundError: The user has no home folder.

@@ -22,5 +22,7 @@ def name_some(names: Sequence[str], most: int) -> str:
     >>> name_some(["a", "b", "c", "d"], most=2)
     'a; b; and 2 more'
     """
-    more = f"; and {len(names) - most} more" if len(names) > most else ""
-    return "; ".join(names[:most]) + more
+    text = "; ".join(names[:most])
+    if len(names) > most:
+        text += f"; and {len(names) - most} more"
+    return text

@@ -49,12 +49,13 @@ def workers(count: int) -> Iterator[ProcessPoolExecutor]:
 
     Submit tasks from the thread that entered the block, because a worker dies with the thread that started it.
     """
-    others = set(active_children())
-    with _InterruptiblePool(count, mp_context=get_context("spawn"), initializer=begin, initargs=(os.getpid(),)) as pool:
+    earlier_children = set(active_children())
+    context = get_context("spawn")
+    with _InterruptiblePool(count, mp_context=context, initializer=_initialize, initargs=(os.getpid(),)) as pool:
         try:
             yield pool
         except BaseException:
-            for process in set(active_children()) - others:
+            for process in set(active_children()) - earlier_children:
                 process.terminate()
             raise
         finally:
@@ -63,7 +64,8 @@ def workers(count: int) -> Iterator[ProcessPoolExecutor]:
 
 # ── in a worker ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
-_is_working = _is_ended = False
+_is_working = False
+_is_ended = False
 
 
 def _run_task(task: Callable[..., T], *args: Any, **settings: Any) -> T:
@@ -74,7 +76,7 @@ def _run_task(task: Callable[..., T], *args: Any, **settings: Any) -> T:
     _is_working = True
     try:
         return task(*args, **settings)
-    except KeyboardInterrupt:  # a run has handlers of its own
+    except KeyboardInterrupt:  # a run has its own signal handlers, so `_handle_signal` may not have seen this
         _is_ended = True
         raise
     finally:
@@ -84,17 +86,18 @@ def _run_task(task: Callable[..., T], *args: Any, **settings: Any) -> T:
 def _handle_signal(number: int, _frame: object) -> None:
     """Interrupt the task, but not its cleanup. An idle worker waits for the pool to shut it down."""
     global _is_ended
-    interrupt = _is_working and (number == signal.SIGALRM or not _is_ended)
+    is_first_signal = not _is_ended
+    is_repetition = number == signal.SIGALRM  # of an interrupt that was lost; see `shutdown.repeat_lost_interrupts`
     _is_ended = True
-    if interrupt:
+    if _is_working and (is_first_signal or is_repetition):
         raise KeyboardInterrupt
 
 
-def begin(parent: int) -> None:
+def _initialize(parent: int) -> None:
     """Initialize a worker process: tie it to its parent, escape its output, and handle signals."""
     end_with(parent)
     output.guard()
-    shutdown.insist(_handle_signal)
+    shutdown.repeat_lost_interrupts(_handle_signal)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, _handle_signal)
 

@@ -12,50 +12,56 @@ from pathlib import Path
 
 
 @contextmanager
-def logged_to(file: Path, tell: Callable[[str], None] | None = None) -> Iterator[None]:
+def logged_to(file: Path, show_warning: Callable[[str], None] | None = None) -> Iterator[None]:
     """Write log records, warnings and uncaught exceptions of threads to a file for the duration of the block.
 
     Args:
         file: The log file. The first record creates it.
-        tell: Called with the first warning of each kind, and at the end with the number of further ones.
+        show_warning: Called with the first warning of each kind, and at the end with the number of further ones.
     """
-    handler = logging.FileHandler(file, encoding="utf-8", delay=True)
-    handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+    file_handler = logging.FileHandler(file, encoding="utf-8", delay=True)
+    file_handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+    first_warnings = _FirstWarnings(show_warning or (lambda _text: None))
     logger = logging.getLogger()
-    before = threading.excepthook
-    warnings = _Warnings(tell)
-    logger.addHandler(handler)
-    if tell is not None:
-        logger.addHandler(warnings)
+    previous_hook = threading.excepthook
+
+    logger.addHandler(file_handler)
+    if show_warning is not None:
+        logger.addHandler(first_warnings)
     logging.captureWarnings(True)
-    threading.excepthook = _log_exception
+    threading.excepthook = _log_thread_exception
     try:
         yield
     finally:
-        threading.excepthook = before
+        threading.excepthook = previous_hook
         logging.captureWarnings(False)
-        logger.removeHandler(handler)
-        logger.removeHandler(warnings)
-        handler.close()
-        if tell is not None and (more := warnings.counts.total() - len(warnings.counts)):
-            tell(f"{more:,} more warnings like these in {file.name}")
+        logger.removeHandler(file_handler)
+        logger.removeHandler(first_warnings)
+        file_handler.close()
+        repeats = first_warnings.counts.total() - len(first_warnings.counts)
+        if repeats:
+            first_warnings.show(f"{repeats:,} more warnings like these in {file.name}")
 
 
-class _Warnings(logging.Handler):
-    """Forwards only the first warning for each logger and message template."""
+class _FirstWarnings(logging.Handler):
+    """Shows only the first warning for each logger and message template, and counts the others."""
 
-    def __init__(self, tell: Callable[[str], None] | None) -> None:
+    def __init__(self, show: Callable[[str], None]) -> None:
         super().__init__(logging.WARNING)
-        self.tell, self.counts = tell, Counter[tuple[str, str]]()
+        self.show = show
+        self.counts = Counter[tuple[str, str]]()
 
     def emit(self, record: logging.LogRecord) -> None:
-        kind = record.name, record.getMessage() if record.msg == "%s" else str(record.msg)
+        template = str(record.msg)
+        if record.msg == "%s":  # such a template would make all messages of the logger look alike
+            template = record.getMessage()
+        kind = (record.name, template)
         self.counts[kind] += 1
-        if self.tell is not None and self.counts[kind] == 1:
-            self.tell(f"{record.name}: {record.getMessage().partition(chr(10))[0]}")
+        if self.counts[kind] == 1:
+            first_line, _, _ = record.getMessage().partition("\n")
+            self.show(f"{record.name}: {first_line}")
 
 
-def _log_exception(failure: threading.ExceptHookArgs) -> None:
-    """A thread of a client library died."""
+def _log_thread_exception(failure: threading.ExceptHookArgs) -> None:
     lines = traceback.format_exception(failure.exc_type, failure.exc_value, failure.exc_traceback)
     logging.getLogger("threads").error("%s", "".join(lines).rstrip())

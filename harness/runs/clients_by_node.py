@@ -1,4 +1,4 @@
-"""Lets the final reads reach every node with a client that only knows the node that it was opened for."""
+"""Lets the final reads reach every node, even if the system's client can only talk to the node that it was opened at."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from splitbrain.harness.interfaces.protocols import Client
 class ClientsByNode:
     """Implements `Client` with one client for each node that an operation names.
 
-    They all stay open until the process ends, since closing a client may release its locks.
+    All clients stay open until the process ends, since closing one may release its locks.
     """
 
     def __init__(self, open_client: Callable[[str], Client], home: str) -> None:

@@ -1,7 +1,7 @@
-"""Chooses the faults of a plan that says nothing about them: one good round of the episodes that hunts use.
+"""Chooses the faults of a plan that says nothing about them: a selection of the episodes that hunts use.
 
-It cuts the leader off, kills and pauses it, sets clocks where the environment can, and cuts the power where that is
-possible and the system is meant to survive it. A system that keeps no data loses only one node at a time.
+A default run cuts the leader off, kills it and pauses it. It sets clocks where the environment can, and cuts the power
+if that is possible and the system is meant to survive it. A system that keeps no data loses only one node at a time.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 NEEDED: Final = ("partition", "kill")
 """A default run that cannot inject these would test little. It is refused, with advice."""
 KINDS: Final = (*NEEDED, "pause", "clock", "power")
-LOSE_MEMORY: Final = ("kill", "power")
+KINDS_THAT_LOSE_MEMORY: Final = ("kill", "power")
 FIRST_EPISODES: Final = (
     "cut-leader",
     "kill-leader",
@@ -38,7 +38,7 @@ FIRST_EPISODES: Final = (
     "lost-replies",
     "cut-successors",
 )
-"""The episodes that come first, because a run has time for about a dozen. Each is made for another kind of mistake."""
+"""The episodes that come first, because a run has time for about a dozen. Each provokes a different mistake."""
 
 
 def names_faults(fields: Collection[str]) -> bool:
@@ -55,7 +55,7 @@ def drop_unasked_kills(test: Test, kinds: Collection[str], fields: Collection[st
     is_asked = any(name in fields for name in ("nemesis", "target", "faults", "episodes"))
     if not is_own_server or is_asked or may_kill_all(test):
         return tuple(kinds)
-    return tuple(kind for kind in kinds if kind not in LOSE_MEMORY)
+    return tuple(kind for kind in kinds if kind not in KINDS_THAT_LOSE_MEMORY)
 
 
 def with_default_faults(test: Test) -> Plan:
@@ -65,18 +65,30 @@ def with_default_faults(test: Test) -> Plan:
     kinds = [kind for kind in KINDS if kind in available]
     if plan.nodes == 1 or not set(NEEDED).issubset(kinds):
         return plan
-    if "power" in kinds and find_promised(test, ["power"]) != find_promised(test, []):
-        kinds.remove("power")
-    keeps_data = may_kill_all(test)
-    possible = [name for name in list_feasible(kinds, nodes=plan.nodes, keeps_data=keeps_data) if name in EPISODES]
-    opening = FIRST_EPISODES if keeps_data else ("cut-then-kill", *FIRST_EPISODES)
-    names = tuple(name for name in dict.fromkeys((*opening, *possible)) if name in possible)
-    used = {kind for name in names for kind in EPISODES[name].kinds}
-    return replace(plan, episodes=names, nemesis=tuple(kind for kind in kinds if kind in used), combine=True)
+    if "power" in kinds:
+        gives_up_promises = find_promised(test, ["power"]) != find_promised(test, [])
+        if gives_up_promises:
+            kinds.remove("power")
+
+    episodes = _choose_episodes(kinds, nodes=plan.nodes, keeps_data=may_kill_all(test))
+    used_kinds = {kind for name in episodes for kind in EPISODES[name].kinds}
+    nemesis = tuple(kind for kind in kinds if kind in used_kinds)
+    return replace(plan, episodes=episodes, nemesis=nemesis, combine=True)
+
+
+def _choose_episodes(kinds: Collection[str], *, nodes: int, keeps_data: bool) -> tuple[str, ...]:
+    """Return all episodes of the table that the system should survive, the most useful ones first."""
+    feasible = [name for name in list_feasible(kinds, nodes=nodes, keeps_data=keeps_data) if name in EPISODES]
+    preferred = list(FIRST_EPISODES)
+    if not keeps_data:
+        preferred.insert(0, "cut-then-kill")  # the only kill that such a system must survive
+    first = [name for name in preferred if name in feasible]
+    others = [name for name in feasible if name not in preferred]
+    return (*first, *others)
 
 
 def without_clock_faults(plan: Plan) -> Plan | None:
-    """Return the plan without clock faults and their episodes; None if no other fault would remain."""
+    """Return the plan without clock faults and their episodes; None if it lists its faults, or none would remain."""
     kinds = tuple(kind for kind in plan.nemesis if "clocks" not in find_fault(kind).needs)
     episodes = tuple(name for name in plan.episodes if find_episode(name).kinds.issubset(kinds))
     if not kinds or plan.faults is not None or (plan.episodes and not episodes):

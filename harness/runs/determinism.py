@@ -16,21 +16,27 @@ from splitbrain.harness.runs.judge import Failure, with_failure
 
 
 def run_again(first: FinishedRun) -> FinishedRun:
-    """Repeat a run that recorded everything. Return the first run; if the two differ, as a failed one."""
+    """Repeat a run that recorded everything. Return the first run, marked as failed if the second one differs."""
     if first.recording is None or first.result.outcome in FAILED:
         return first
     with scratch_folder() as folder:
         second = execute(first.test, folder, record="everything")
-    if second.recording is None:
-        difference = f"The second one failed: {second.result.reason}"
-    elif (event := compare(first.recording, second.recording)) is not None:
-        difference = str(event)
-    elif first.digest != second.digest or first.history_digest != second.history_digest:
-        difference = "The events are equal, but not their content."
-    else:
-        difference = ""
+    difference = _describe_difference(first, second)
     first.run.log("run-twice", equal=not difference)
     if not difference:
         return first
     failure = Failure("harness", f"Two runs of the same plan differ. {difference}")
     return replace(first, result=with_failure(first.result, failure))
+
+
+def _describe_difference(first: FinishedRun, second: FinishedRun) -> str:
+    """Say where two runs first differ; "" if they are identical."""
+    assert first.recording is not None
+    if second.recording is None:
+        return f"The second one failed: {second.result.reason}"
+    first_difference = compare(first.recording, second.recording)
+    if first_difference is not None:
+        return str(first_difference)
+    if first.digest != second.digest or first.history_digest != second.history_digest:
+        return "The events are equal, but not their content."
+    return ""

@@ -1,4 +1,4 @@
-"""Applies what a run folder of Jepsen or Maelstrom says, and words it for the reports."""
+"""Applies the settings in a run folder of Jepsen or Maelstrom to its history, and compares its verdict with ours."""
 
 from __future__ import annotations
 
@@ -15,14 +15,15 @@ from splitbrain.harness.history.foreign.jepsen_folder import LOG, RESULTS, Folde
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.runs.suites import TRANSACTIONS
 
-_AGREEING = {"valid": "valid", "invalid": "violation"}
+_OUR_OUTCOMES = {"valid": "valid", "invalid": "violation"}
+"""Our word for each verdict of a folder."""
 
 
 def apply_folder(history: History, folder: Folder, path: Path) -> list[History]:
     """Put what the folder says into the header. Returns one history for each isolation level that must be judged.
 
     Raises:
-        UsageError: We know none of the levels. A stronger one could blame a correct system.
+        UsageError: We know none of the folder's levels. Judging by a stronger one could blame a correct system.
     """
     header = history.header
     if folder.verdict:  # the run was not cut off, so its last reads are its final ones
@@ -36,21 +37,27 @@ def apply_folder(history: History, folder: Folder, path: Path) -> list[History]:
         raise UsageError(
             f"{path / LOG} asks for {', '.join(folder.levels)}, which splitbrain cannot check: give --level."
         )
-    return [dataclasses.replace(history, header=msgspec.structs.replace(header, level=level)) for level in levels]
+    histories = []
+    for level in levels:
+        header_with_level = msgspec.structs.replace(header, level=level)
+        histories.append(dataclasses.replace(history, header=header_with_level))
+    return histories
 
 
 def with_notes(result: Result, histories: Sequence[History], folder: Folder) -> Result:
-    """Add the folder's own verdict, and where the isolation levels of the judged `histories` come from."""
+    """Add notes about the folder's own verdict, and about where the isolation levels of `histories` come from."""
     notes = []
     if folder.verdict:
         notes.append(_describe_verdict(result, folder))
-    history = histories[0]
-    level = " and ".join(str(each.header.level) for each in histories)
-    if history.header.model in TRANSACTIONS and folder.levels:
-        asked = f"{LOG} asks for {', '.join(folder.levels)}"
-        notes.append(f"{asked}, so that was judged." if (level,) == folder.levels else f"{asked}; {level} was judged.")
-    elif history.header.model in TRANSACTIONS and not level:
-        notes.append(f"No {LOG} names an isolation level, so the strongest was judged. --level chooses another.")
+    if histories[0].header.model in TRANSACTIONS:
+        judged_levels = " and ".join(str(history.header.level) for history in histories)
+        request = f"{LOG} asks for {', '.join(folder.levels)}"
+        if folder.levels == (judged_levels,):
+            notes.append(f"{request}, so that was judged.")
+        elif folder.levels:
+            notes.append(f"{request}; {judged_levels} was judged.")
+        elif not judged_levels:
+            notes.append(f"No {LOG} names an isolation level, so the strongest was judged. --level chooses another.")
     return msgspec.structs.replace(result, notes=(*notes, *result.notes))
 
 
@@ -58,6 +65,6 @@ def _describe_verdict(result: Result, folder: Folder) -> str:
     sentence = f"{RESULTS} says {folder.verdict}"
     if folder.failed_parts:
         sentence += f" (in {one_line(', '.join(folder.failed_parts))})"
-    if _AGREEING.get(folder.verdict) == result.outcome:
+    if _OUR_OUTCOMES.get(folder.verdict) == result.outcome:
         return f"{sentence}, which agrees."
     return f"{sentence}; our verdict is {result.outcome}."

@@ -1,7 +1,8 @@
-"""Keeps a register of another tool from being blamed, without a word, for not starting empty.
+"""Reconsiders a violation in another tool's registers, which may not have started empty.
 
-Jepsen's histories do not record the initial value, and many tests start at 0. If the run folder supports the value that
-the history suggests, the history is judged with it. Otherwise the violation stands, and says what it rests on.
+Jepsen's histories do not record the initial value, and many tests start at 0. The first reads suggest a value. If the
+run folder confirms it, the history is judged with that value. Otherwise the violation stands, and its reason says which
+assumption it rests on.
 """
 
 from __future__ import annotations
@@ -29,24 +30,29 @@ def reconsider(history: History, violation: Result, path: Path, judge: Callable[
     """Judge a history of registers again, if they seem not to have started empty.
 
     Args:
-        history: Its header has no initial value.
+        history: A history whose header has no initial value.
         violation: Its result.
-        path: The file or the run folder.
-        judge: Judges a history with the same options.
+        path: The history file or the run folder.
+        judge: Judges a history with the same options as before.
     """
     value = find_initial_value(history.events)
     if value is None:
         return history, violation
     folder_path = find_run_folder(path)
     folder = Folder() if folder_path is None else read_folder(folder_path)
-    if folder.initial is None:
+    if folder.initial is None:  # the folder says that they start empty
         return history, violation
+
     header = msgspec.structs.replace(history.header, initial=value)
-    other, result = judge(dataclasses.replace(history, header=header))
-    if source := _find_support(folder, value):
-        note = f"Registers were taken to start at {quote_value(value)}, as the first reads and {source} suggest."
-        return other, msgspec.structs.replace(result, notes=(*result.notes, f"{note} --initial chooses another value."))
-    if result.outcome == "violation":
+    new_history, new_result = judge(dataclasses.replace(history, header=header))
+    source = _find_confirming_file(folder, value)
+    if source:
+        note = (
+            f"Registers were taken to start at {quote_value(value)}, as the first reads and {source} suggest."
+            " --initial chooses another value."
+        )
+        return new_history, msgspec.structs.replace(new_result, notes=(*new_result.notes, note))
+    if new_result.outcome == "violation":  # the initial value makes no difference
         return history, violation
     reason = (
         f"This is a violation only if registers start empty, which the history does not say. None is found if they"
@@ -55,10 +61,12 @@ def reconsider(history: History, violation: Result, path: Path, judge: Callable[
     return history, msgspec.structs.replace(violation, reason=reason)
 
 
-def _find_support(folder: Folder, value: Any) -> str:
-    """Name the file which supports that registers start at this value; "" if none does."""
+def _find_confirming_file(folder: Folder, value: Any) -> str:
+    """Return the name of the file which confirms that registers start at this value; "" if none does."""
     if folder.initial is not msgspec.UNSET:
         return LOG if folder.initial == value else ""
     # Had Knossos begun with an empty register, it would have failed at the first read, and printed that register.
-    has_accepted = folder.verdict == "valid" or folder.shows_registers
-    return RESULTS if has_accepted and value == 0 else ""
+    accepted_first_read = folder.verdict == "valid" or folder.shows_registers
+    if accepted_first_read and value == 0:
+        return RESULTS
+    return ""

@@ -18,15 +18,18 @@ FILES_MAX: Final = 100
 PIECE_BYTES: Final = 2 << 20
 """How much of a file one command sends. In Base64, that must stay below the 4 MiB of output that SSH keeps."""
 SEND_PIECE: Final = 'dd if="$1" bs="$2" skip="$3" count=1 2>/dev/null | base64'
+"""A shell script. Its arguments are the file, the size of a piece, and the piece's index."""
 
 
 async def copy_folders(nodes: Sequence[Node], folders: Sequence[str], target: Path) -> None:
-    """Copy `folders`, which are relative to the data of the `nodes`, to `target/<node>/`. One may be absent.
+    """Copy `folders`, which are relative to each node's data folder, to `target/<node>/`. Absent ones are skipped.
 
     Raises:
-        InfrastructureError: A node could not be read. The files of the others are there.
+        InfrastructureError: A node could not be read. The files of the other nodes have been copied.
     """
-    copies = [_copy_folder(node, folder, target / node.name) for node in nodes for folder in folders]
+    copies = []
+    for node in nodes:
+        copies += [_copy_folder(node, folder, target / node.name) for folder in folders]
     for result in await asyncio.gather(*copies, return_exceptions=True):
         if isinstance(result, BaseException):
             raise result
@@ -37,7 +40,7 @@ async def _copy_folder(node: Node, folder: str, target: Path) -> None:
     try:
         await _run_script(node, 'test -d "$1"', source)
     except RemoteError as error:
-        if error.status == 1:
+        if error.status == 1:  # there is no such folder
             return
         raise
     listing = await node.run("find", source, "-type", "f", "-size", f"-{SIZE_MAX}")
@@ -52,20 +55,21 @@ async def _copy_folder(node: Node, folder: str, target: Path) -> None:
 
 
 async def _read_file(node: Node, path: str) -> bytes:
-    """The bytes that a file has now. Raises InfrastructureError rather than return only a part."""
+    """Return the bytes that a file has now. Raises InfrastructureError rather than return only a part."""
     content = b""
     try:
         size = int(await _run_script(node, 'wc -c <"$1"', path))
         for piece in range(math.ceil(size / PIECE_BYTES)):
             encoded = await _run_script(node, SEND_PIECE, path, str(PIECE_BYTES), str(piece))
             content += base64.b64decode(encoded)
-            if len(content) < min(size, (piece + 1) * PIECE_BYTES):
+            expected_size = min(size, (piece + 1) * PIECE_BYTES)
+            if len(content) < expected_size:
                 raise InfrastructureError(f"{node.name} sent only {len(content):,} of the {size:,} bytes of {path}.")
     except ValueError as error:
         raise InfrastructureError(f"{node.name} did not send the size of {path}, and the file in Base64.") from error
-    return content[:size]
+    return content[:size]  # the file may have grown meanwhile
 
 
 async def _run_script(node: Node, script: str, *arguments: str) -> str:
-    """An image without a shell gets BusyBox's, which has these commands built in."""
+    """Run a shell script on a node. An image without a shell gets BusyBox, which has the commands that we use."""
     return await node.run("sh", "-c", script, "keep", *arguments)

@@ -1,9 +1,16 @@
-"""Limits the processor time of a simulated run. A buggy store may exchange messages forever.
+"""Limits the processor time of a simulated run, because a buggy store may exchange messages forever.
+
+The limit is a multiple of the run's estimated cost, which grows with the plan's virtual time, nodes and operations.
+
+>>> short = Plan(nodes=3, time_limit_s=1, quiet_s=0)
+>>> round(estimate_cost_s(short), 3), round(choose_limit_s(short), 2)
+(0.128, 5.12)
 
 When the time is over, a signal stops the event loop, which ends the run between two callbacks. Code that never returns
 to the loop cannot be ended safely, so after a grace period the whole process exits. In a campaign, that is a worker.
 
-Limits: only the main thread of a process can handle signals.
+Limits: only the main thread of a process can handle signals. The same run is aborted at different points on different
+machines.
 """
 
 from __future__ import annotations
@@ -23,18 +30,45 @@ from types import FrameType
 from typing import Final
 
 from splitbrain.harness.base import clock, output
+from splitbrain.harness.plan import Plan
 
+SAFETY_FACTOR: Final = 4.0
+"""A run may take this many times as long as expected."""
+SHORTEST_LIMIT_S: Final = 0.25
+DEFAULT_SLOWNESS: Final = 10.0
+"""The slowness of a machine far slower than any that was measured."""
 GRACE_S: Final = 10.0
 """Processor seconds that one callback gets after the limit. A slow import or a garbage collection must fit in."""
-REPEAT_S: Final = 0.1
-STUCK_CODE: Final = 255
+SIGNAL_INTERVAL_S: Final = 0.1
+STUCK_EXIT_CODE: Final = 255
 error_output = 2
-"""The file descriptor that says why the process exits. Pytest captures the usual one, so its plug-in sets another."""
+"""The file descriptor to which a stuck process explains its exit. Pytest captures stderr, so our plug-in changes it."""
+
+
+def estimate_cost_s(plan: Plan) -> float:
+    """Estimate the processor seconds of a run. The estimate depends only on the plan, not on the machine."""
+    if plan.operations is None:
+        operations = plan.rate * plan.time_limit_s
+    else:
+        operations = len(plan.operations)
+    virtual_s = plan.time_limit_s + plan.quiet_s
+    # A fixed cost, a cost per operation, and a cost per node and virtual second.
+    return 0.012 + 0.0004 * operations + 0.012 * plan.nodes * virtual_s
+
+
+def choose_limit_s(plan: Plan, slowness: float = DEFAULT_SLOWNESS) -> float:
+    """Return the processor seconds after which a run is aborted.
+
+    Args:
+        slowness: The processor time of a run on this machine, as a multiple of `estimate_cost_s`. A caller that has
+            measured it gets a tighter limit.
+    """
+    return max(SHORTEST_LIMIT_S, SAFETY_FACTOR * slowness * estimate_cost_s(plan))
 
 
 @dataclass
 class ProcessorLimit:
-    """Says whether the time is over."""
+    """Tells the caller of `limit_processor_time` whether the limit was reached."""
 
     is_over: bool = False
 
@@ -58,7 +92,7 @@ def limit_processor_time(seconds: float | None) -> Iterator[ProcessorLimit]:
     # A run that is stopped doesn't restore its signal handlers, and they would keep all of it alive.
     handlers = {number: signal.getsignal(number) for number in (signal.SIGPROF, signal.SIGINT, signal.SIGTERM)}
     signal.signal(signal.SIGPROF, stop_loop)
-    signal.setitimer(signal.ITIMER_PROF, seconds, REPEAT_S)
+    signal.setitimer(signal.ITIMER_PROF, seconds, SIGNAL_INTERVAL_S)
     try:
         yield limit
     finally:
@@ -68,10 +102,10 @@ def limit_processor_time(seconds: float | None) -> Iterator[ProcessorLimit]:
 
 
 def _exit_stuck(frame: FrameType | None) -> None:
-    place = "".join(traceback.format_stack(frame, limit=5))
-    message = f"splitbrain: A simulated run is stuck in code that never awaits, so this process ends:\n{place}"
+    stack = "".join(traceback.format_stack(frame, limit=5))
+    message = f"splitbrain: A simulated run is stuck in code that never awaits, so this process ends:\n{stack}"
     os.write(error_output, output.lines(message).encode() + b"\n")
-    os._exit(STUCK_CODE)
+    os._exit(STUCK_EXIT_CODE)
 
 
 @contextmanager

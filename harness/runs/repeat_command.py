@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def repeat_command_of(test: Test) -> str:
-    """The command that runs a test again, which may have played a scenario."""
+    """Return the command that runs a test again, which may have played a scenario."""
     plan = test.plan
     if test.scenario is None:
         return repeat_command(plan)
@@ -29,7 +29,7 @@ def repeat_command_of(test: Test) -> str:
 
 
 def repeat_command(plan: Plan) -> str:
-    """The command that runs a plan again. It names only what differs from the defaults.
+    """Return the command that runs a plan again. It names only what differs from the defaults.
 
     A plan with listed faults or operations doesn't fit on a command line, so it is run from its file.
     """
@@ -37,53 +37,78 @@ def repeat_command(plan: Plan) -> str:
         return "splitbrain run plan.json"
     plan = plan.masked()
     defaults = _find_defaults(plan)
-    is_built_in = plan.system == Plan().system
-    words = ["splitbrain", "run"] if is_built_in else ["splitbrain", "run", plan.system]
+    words = ["splitbrain", "run"]
+    if not _is_practice_store(plan):
+        words.append(plan.system)
     words += ["--on", plan.on, "--seed", str(plan.seed)]
+
     for name, flag in FLAGS.items():
+        if not _must_name_field(plan, defaults, name):
+            continue
         value = getattr(plan, name)
-        # Other systems and machines have another default for the number of nodes, so it is always named there.
-        always_named = name == "nodes" and (environment_traits(plan.on).is_remote or not is_built_in)
-        if name == "workload" and (plan.level or plan.promises):  # these choose another default
-            always_named = True
-        if name == "nemesis" and "{data}" not in str(plan.options.get("server", "{data}")):
-            always_named = True  # such a server is killed only on request
-        if plan.episodes and name in FAULT_FIELDS:
-            continue  # naming one would replace the default episodes
-        if name not in ("system", "on", "seed") and (always_named or value != getattr(defaults, name)):
-            words += [flag] if value is True else [flag, format_value(value)]
+        words.append(flag)
+        if value is not True:  # a switch takes no value
+            words.append(format_value(value))
     for name, (flag, _) in THRESHOLDS.items():
-        if (bound := getattr(plan.thresholds, name)) is not None:
+        bound = getattr(plan.thresholds, name)
+        if bound is not None:
             words += [flag, format_value(bound)]
     for name, default in defaults.options.items():
-        if (value := plan.options.get(name, default)) != default:
+        value = plan.options.get(name, default)
+        if value != default:
             words += [arguments.flag(name), format_value(value)]
     return shlex.join(words)
 
 
-def _find_defaults(plan: Plan) -> Plan:
-    """The default plan of this plan's system, with the default of each option that this plan can have.
+def _is_practice_store(plan: Plan) -> bool:
+    return plan.system == Plan().system
 
-    A run may come from a machine with other plug-ins. Then the usual defaults must do, without options.
+
+def _must_name_field(plan: Plan, defaults: Plan, name: str) -> bool:
+    """Whether the command needs the flag of this field of the plan."""
+    if name in ("system", "on", "seed"):
+        return False  # the command begins with these
+    if plan.episodes and name in FAULT_FIELDS:
+        return False  # naming one would replace the default episodes
+
+    # In these cases, the field's default may differ from the one in `defaults`.
+    if name == "nodes" and (environment_traits(plan.on).is_remote or not _is_practice_store(plan)):
+        return True
+    if name == "workload" and (plan.level or plan.promises):
+        return True
+    if name == "nemesis" and "server" in plan.options and "{data}" not in str(plan.options["server"]):
+        return True  # a server that keeps no data is killed only on request
+
+    return bool(getattr(plan, name) != getattr(defaults, name))
+
+
+def _find_defaults(plan: Plan) -> Plan:
+    """Return the default plan of this plan's system, with the default of each option that this plan can have.
+
+    A run may come from a machine with other plug-ins. Then this returns the general defaults, without options.
     """
     from splitbrain.harness.runs.resolve import fill_in_options, select
 
     # Only a plan with a client program has the option `client`.
     options = {"client": ""} if "client" in plan.options else {}
     try:
-        of_system = select({"system": plan.system}).plan
+        system_defaults = select({"system": plan.system}).plan
         selection = select({"system": plan.system, "workload": plan.workload, "on": plan.on, "options": options})
     except PlanError:
         return Plan()
-    return msgspec.structs.replace(of_system, options=fill_in_options(selection))
+    return msgspec.structs.replace(system_defaults, options=fill_in_options(selection))
 
 
 def format_value(value: Any) -> str:
-    """A value as it is typed."""
+    """Format a value as it is typed on the command line."""
     if isinstance(value, tuple):
         return ",".join(value) or "none"
     if isinstance(value, dict):
         return ",".join(f"{name}={format_value(setting)}" for name, setting in value.items())
     if isinstance(value, bool):
         return str(value).lower()
-    return f"{value:g}" if isinstance(value, float) and value == float(f"{value:g}") else str(value)
+    if isinstance(value, float):
+        short = f"{value:g}"
+        if float(short) == value:  # the short form loses no digits
+            return short
+    return str(value)

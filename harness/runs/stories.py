@@ -1,4 +1,8 @@
-"""Reads a run directory, and tells what happened in it: as a story, a page or a listing."""
+"""Builds the story, the page or the listing of a run.
+
+Reports know nothing of systems and plug-ins. This module looks up what they need, such as a system's log patterns and
+promises, and passes it to them.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ if TYPE_CHECKING:
 
 
 def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
-    """The story of a stored run, and its HTML page."""
+    """Return the story of a stored run, and its HTML page."""
     from splitbrain.harness.runs.pages import render_run_page
     from splitbrain.reports.story import build_story
 
@@ -31,14 +35,14 @@ def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
 
 
 def story_of(run: Run, result: Result) -> Story:
-    """What happened in a stored run, by its history, its logs and the promises of its system."""
+    """Build the story of a stored run from its history, its logs and the promises of its system."""
     from splitbrain.reports.story import build_story
 
     return build_story(result, load_stored(run, result).sources)
 
 
 def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
-    """List all that happened in a small run, and then `anomaly`. The run's directory must still exist."""
+    """List everything that happened in a small run, and then `anomaly`. The run's directory must still exist."""
     from splitbrain.reports.story.listing import list_run
 
     stored = load_stored(finished.run, finished.result, finished.test.system)
@@ -51,9 +55,11 @@ def load_stored(run: Run, result: Result, system: System | None = None) -> RunCo
     from splitbrain.harness.runs.resolve import find_system
     from splitbrain.reports.story.stored import read_run_contents
 
+    # The result holds the plan as a plain dict.
     name = str(result.plan.get("system", ""))
     system = system or find_system(name)
-    options = own_options(result.plan.get("options", {}), system.name or name.partition("@")[0])
+    name_without_version = system.name or name.partition("@")[0]
+    options = own_options(result.plan.get("options", {}), name_without_version)
     plan = Plan(workload=str(result.plan.get("workload", "")), promises=tuple(result.plan.get("promises", ())))
     promises = promises_of(plan, system)
     summaries = summarize_own_faults({fault.kind for fault in result.faults})
@@ -61,11 +67,10 @@ def load_stored(run: Run, result: Result, system: System | None = None) -> RunCo
 
 
 def story_within(limit_s: float | None, result: Result, history: History | None) -> Story:
-    """The story of a history that has no run directory; without an example if the time is too short.
+    """Build the story of a history that has no run directory. If time runs out, the story has no example.
 
     Args:
         limit_s: The time for finding an example; None for no limit.
-        result: The verdicts of all checkers.
         history: None if it was streamed or cannot be read.
     """
     from splitbrain.reports.story import StorySources, build_story
@@ -78,5 +83,5 @@ def story_within(limit_s: float | None, result: Result, history: History | None)
 
 
 def story_without_history(result: Result) -> Story:
-    """The story that the verdicts alone tell. It has no example."""
+    """Build a story from the verdicts alone. It has no example."""
     return story_within(None, result, None)

@@ -1,7 +1,7 @@
-"""Looks for bugs that stale reads hide.
+"""Judges a history again without its reads, to find bugs that stale reads hide.
 
 A checker reports the first anomaly of each key. With follower reads, that is nearly always a stale read, which is
-allowed. So the history is judged again without its reads. What remains cannot be blamed on them.
+allowed. An anomaly that remains when the reads are removed cannot be blamed on them.
 """
 
 from __future__ import annotations
@@ -33,48 +33,50 @@ KIND: Final = AnomalyKind(
 def judge_updates(
     history: History, checkers: Sequence[Checker], budget: Budget, *, compares_by_reading: bool
 ) -> Verdict | None:
-    """The violation that the checkers of linearizability or transactions find without reads; None if there is none.
+    """Return the violation of linearizability or isolation that remains without reads; None if there is none.
 
-    If the system `compares_by_reading`, a compare-and-set that found another value is a read too.
+    If the system `compares_by_reading`, a compare-and-set that found another value counts as a read too.
     """
-    fitting = [checker for checker in checkers if checker.info.judged in (("linearizability",), ("transactions",))]
-    if not fitting:
+    suitable = [checker for checker in checkers if checker.info.judged in (("linearizability",), ("transactions",))]
+    if not suitable:
         return None
-    events = []
-    for op in history.events:
-        if _is_read(op):
-            events.append(_without_answer(op))
-        elif compares_by_reading and op.f == "cas" and op.error == "mismatch":
-            events.append(msgspec.structs.replace(_without_answer(op), value=op.value[:2], version=None))
-        else:
-            events.append(op)
-    updates = replace(history, events=events)
-    for checker in fitting:
+    updates = _remove_reads(history, compares_by_reading=compares_by_reading)
+    for checker in suitable:
         verdict = run_checker(updates, checker, budget)
         if verdict.answer != "invalid":
             continue
-        problem, missing = recheck(updates, verdict, checker, budget.limit_s(RECHECK_ENDS))
+        problem, not_rechecked = recheck(updates, verdict, checker, budget.limit_s(RECHECK_ENDS))
         if not problem:
-            return _rename(msgspec.structs.replace(verdict, not_rechecked=missing))
+            return _label_as_updates(msgspec.structs.replace(verdict, not_rechecked=not_rechecked))
     return None
 
 
-def _is_read(op: Op) -> bool:
-    """Whether this is the successful completion of an operation that changes nothing."""
-    return op.process != NEMESIS and op.type == "ok" and is_read_only(op)
+def _remove_reads(history: History, *, compares_by_reading: bool) -> History:
+    """Turn each successful read into a failed one, which says nothing. So all events keep their indexes."""
+    events = []
+    for op in history.events:
+        if op.process != NEMESIS and op.type == "ok" and is_read_only(op):
+            op = _without_answer(op)
+        elif compares_by_reading and op.f == "cas" and op.error == "mismatch":
+            # Keep the expected and the new value, and drop what the operation has found.
+            op = msgspec.structs.replace(_without_answer(op), value=op.value[:2], version=None)
+        events.append(op)
+    return replace(history, events=events)
 
 
 def _without_answer(op: Op) -> Op:
-    """A read that has failed says nothing, and all other events keep their indices."""
     return msgspec.structs.replace(op, type="fail", error="left out")
 
 
-def _rename(verdict: Verdict) -> Verdict:
-    """Give the anomalies names that tell them from those of reads."""
+def _label_as_updates(verdict: Verdict) -> Verdict:
+    """Rename the verdict and its anomalies, so that reports can tell them from those of reads."""
     anomalies = []
     for anomaly in verdict.anomalies:
-        is_clear = anomaly.name in NEED_A_LOSS or anomaly.name in CORRUPT
-        anomalies.append(anomaly if is_clear else msgspec.structs.replace(anomaly, name=CONFLICTING_UPDATES))
+        # These names already say that no stale read explains the anomaly.
+        keeps_name = anomaly.name in NEED_A_LOSS or anomaly.name in CORRUPT
+        if not keeps_name:
+            anomaly = msgspec.structs.replace(anomaly, name=CONFLICTING_UPDATES)
+        anomalies.append(anomaly)
     return msgspec.structs.replace(
         verdict,
         checker="updates",

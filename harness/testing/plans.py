@@ -44,13 +44,14 @@ def run_plan(
     require_available(test)
     if store is None:
         return execute_in_scratch(test)
-    finished = execute(test, begin_run(test, store), record="messages", processor_limit_s=cost.limit_s(test.plan))
+    folder = begin_run(test, store)
+    finished = execute(test, folder, record="messages", processor_limit_s=cost.limit_s(test.plan))
     keep(finished, store)
     return finished
 
 
 def allow_if_file(system: str, folder: Path = Path()) -> str:
-    """Return the plan's `system` for one that the user's code names. A file is trusted like that code.
+    """If a system is a Python file, allow it and return its absolute path. The user's code names it, so it is trusted.
 
     Args:
         system: A registered name, or the path of a Python file.

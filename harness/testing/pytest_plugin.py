@@ -1,4 +1,4 @@
-"""The pytest plugin: a test under `@simulate` is one test for each seed; a failing one is shrunk in its report.
+"""The pytest plug-in: runs a test under `@simulate` once for each seed, and shrinks the run if the test fails.
 
     pytest --splitbrain-seeds 200
 
@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 SEEDS_DEFAULT: Final = 20
 SHRINK_BUDGET_S: Final = 30.0
 RUNNING_MODULES: Final = ("splitbrain.harness.testing.", "splitbrain.harness.runs.execute")
+"""A test module that imports something from these modules makes runs."""
 OUTCOME: Final = "splitbrain_outcome"
 """The attribute of a test's report that has the outcome of its run. Pytest-xdist passes it on."""
 TERMINAL: Final = pytest.StashKey[int]()
@@ -58,7 +59,7 @@ class UntestedTests:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
-        """Say why."""
+        """Name the tests that fail the session."""
         for test, all_skipped in self._all_skipped.items():
             if all_skipped:
                 terminalreporter.line(f"FAILED {test} - every seed was untested; -rs shows why.", red=True)
@@ -67,12 +68,13 @@ class UntestedTests:
 def pytest_configure(config: pytest.Config) -> None:
     """Watch for tests that prove nothing, and copy standard error now, while it is not captured."""
     config.pluginmanager.register(UntestedTests())
-    config.stash[TERMINAL] = descriptor = os.dup(2)
+    descriptor = os.dup(2)
+    config.stash[TERMINAL] = descriptor
     config.add_cleanup(lambda: os.close(descriptor))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the options."""
+    """Add the `--splitbrain-…` options to pytest's command line."""
     group = parser.getgroup("splitbrain", "simulated runs over many seeds")
     group.addoption("--splitbrain-seeds", type=_parse_count, default=None, metavar="N", help="seeds per simulated test")
     group.addoption("--splitbrain-seed", type=int, default=None, metavar="SEED", help="run only this seed")
@@ -86,7 +88,7 @@ def _parse_count(text: str) -> int:
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    """One test for each seed."""
+    """Turn a test under `@simulate` into one test for each seed."""
     simulation: SimulateArguments | None = getattr(metafunc.function, MARK, None)
     if simulation is None:
         return
@@ -107,15 +109,16 @@ def _choose_seeds(config: pytest.Config, simulation: SimulateArguments) -> list[
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Restart pytest with a fixed hash seed if any test simulates. Otherwise a failure might not be repeatable."""
     config = session.config
-    if (
-        set_order.VARIABLE in os.environ  # the user has chosen a hash seed
-        or config.option.collectonly
-        or not any(_simulates(module) for module in {item.getparent(pytest.Module) for item in session.items})
-        or not _is_main_program(config)
-    ):
+    if set_order.VARIABLE in os.environ:  # the user has chosen a hash seed
+        return
+    if config.option.collectonly or not _is_main_program(config):
+        return
+    modules = {item.getparent(pytest.Module) for item in session.items}
+    if not any(_simulates(module) for module in modules if module is not None):
         return
     config.get_terminal_writer().line(f"\nStarting again with {set_order.VARIABLE}=0: equal seeds give equal runs.")
-    if (capture := config.pluginmanager.getplugin("capturemanager")) is not None:
+    capture = config.pluginmanager.getplugin("capturemanager")
+    if capture is not None:
         capture.suspend_global_capture(in_=True)
     set_order.fix()
 
@@ -126,17 +129,20 @@ def pytest_xdist_setupnodes() -> None:
     os.environ.setdefault(set_order.VARIABLE, "0")
 
 
-def _simulates(module: pytest.Module | None) -> bool:
+def _simulates(module: pytest.Module) -> bool:
     """Whether a test module imports a function that makes runs."""
-    used = vars(module.obj).values() if module is not None else ()
-    return any(str(getattr(thing, "__module__", "")).startswith(RUNNING_MODULES) for thing in used)
+    for value in vars(module.obj).values():
+        origin = str(getattr(value, "__module__", ""))
+        if origin.startswith(RUNNING_MODULES):
+            return True
+    return False
 
 
 def _is_main_program(config: pytest.Config) -> bool:
     """Whether pytest was started from the command line rather than called by another program."""
     program = Path(sys.argv[0])
-    typed = program.name in ("pytest", "py.test") or program.parts[-2:] == ("pytest", "__main__.py")
-    return typed and list(config.invocation_params.args) == sys.argv[1:]
+    is_pytest = program.name in ("pytest", "py.test") or program.parts[-2:] == ("pytest", "__main__.py")
+    return is_pytest and list(config.invocation_params.args) == sys.argv[1:]
 
 
 @pytest.fixture
@@ -159,7 +165,7 @@ def judged(request: pytest.FixtureRequest) -> FinishedRun:
             return run_plan(fields, system=simulation.system, workload=simulation.workload, store=store)
     except SplitbrainError as error:
         message = output.lines(str(error))
-    pytest.fail(message, pytrace=False)
+    pytest.fail(message, pytrace=False)  # outside `except`, so that pytest does not print the original error too
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -174,8 +180,9 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
         message = str(error)
     else:
         return
-    # Among many seeds, some draw faults that test nothing. The system is not to blame, unless it served nobody.
-    has_other_seeds = len(_choose_seeds(pyfuncitem.config, getattr(pyfuncitem.function, MARK))) > 1
+    # Among many seeds, some draw faults that test nothing. The system is not to blame, unless no operation succeeded.
+    seeds = _choose_seeds(pyfuncitem.config, getattr(pyfuncitem.function, MARK))
+    has_other_seeds = len(seeds) > 1
     if finished.result.outcome == "untested" and finished.result.counts.ok and has_other_seeds:
         pytest.skip(message)
     pytest.fail(message, pytrace=False)
@@ -185,39 +192,47 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Any:
     """Add a section to the report of a test under `@simulate` that failed."""
     outcome = yield
-    failed = call.when == "call" and call.excinfo is not None and not call.excinfo.errisinstance(pytest.skip.Exception)
     finished = _find_run(item)
-    if finished is not None and call.when == "call":
-        setattr(outcome.get_result(), OUTCOME, finished.result.outcome)
-    if finished is None or not failed:
+    if finished is None or call.when != "call":
+        return
+    report = outcome.get_result()
+    setattr(report, OUTCOME, finished.result.outcome)
+    if call.excinfo is None or call.excinfo.errisinstance(pytest.skip.Exception):
         return
 
-    lines = [f"replay   {_replay_command(item)} --splitbrain-seed {finished.plan.seed}"]
+    lines = [f"replay   {_format_replay_command(item)} --splitbrain-seed {finished.plan.seed}"]
     if not finished.test.environment.is_simulated:
         lines.append(f"run      {finished.run.path}")
     elif finished.anomalies() and finished.exact is not None and not item.config.getoption("--splitbrain-no-shrink"):
         lines += _shrink(finished)
-    outcome.get_result().sections.append(("splitbrain", output.lines("\n".join(lines))))
+    report.sections.append(("splitbrain", output.lines("\n".join(lines))))
 
 
 def _find_run(item: pytest.Item) -> FinishedRun | None:
-    """The run of a test under `@simulate`; None for any other test."""
-    if not hasattr(getattr(item, "function", None), MARK):
+    """Return the run of a test under `@simulate`; None for any other test."""
+    function = getattr(item, "function", None)
+    if not hasattr(function, MARK):
         return None
-    finished: FinishedRun | None = (getattr(item, "funcargs", None) or {}).get("judged")
+    fixtures = getattr(item, "funcargs", None) or {}
+    finished: FinishedRun | None = fixtures.get("judged")
     return finished
 
 
-def _replay_command(item: pytest.Item) -> str:
-    """The command that runs the test again from where pytest was started."""
+def _format_replay_command(item: pytest.Item) -> str:
+    """Return the command that runs the test again, from the folder where pytest was started."""
     file = os.path.relpath(item.path, item.config.invocation_params.dir)
-    test = shlex.quote(f"{file}::{item.nodeid.partition('::')[2].partition('[')[0]}")
-    order = os.environ.get(set_order.VARIABLE, "0")
-    return f"pytest {test}" if order in ("0", "random") else f"{set_order.VARIABLE}={order} pytest {test}"
+    # A node id looks like "tests/test_store.py::test_name[seed-3]".
+    _, _, name_with_seed = item.nodeid.partition("::")
+    name, _, _ = name_with_seed.partition("[")
+    command = shlex.join(["pytest", f"{file}::{name}"])
+    hash_seed = os.environ.get(set_order.VARIABLE, "0")
+    if hash_seed in ("0", "random"):
+        return command
+    return f"{set_order.VARIABLE}={hash_seed} {command}"
 
 
 def _shrink(finished: FinishedRun) -> list[str]:
-    """The listing of the smallest run that still fails, as lines of a report."""
+    """Shrink a failing run. Returns the lines for the report, with a listing of the smallest run that still fails."""
     from splitbrain.harness.runs.execute import execute, scratch_folder
     from splitbrain.harness.runs.processor_limit import discard_quietly
     from splitbrain.harness.runs.stories import list_finished
@@ -232,6 +247,8 @@ def _shrink(finished: FinishedRun) -> list[str]:
         if anomaly is None:
             return ["not shrunk: the run does not fail in the same way again. Does the system read the real clock?"]
         listing = list_finished(small, anomaly)
-    sizes = [f"{size.operations} operations, {size.faults} faults" for size in (shrunk.before, shrunk.after)]
-    remark = "" if shrunk.is_minimal else " (the budget ended before the search did)"
-    return [f"shrunk   {sizes[0]} → {sizes[1]}{remark}", "", listing]
+    before, after = (f"{size.operations} operations, {size.faults} faults" for size in (shrunk.before, shrunk.after))
+    summary = f"shrunk   {before} → {after}"
+    if not shrunk.is_minimal:
+        summary += " (the budget ended before the search did)"
+    return [summary, "", listing]

@@ -1,4 +1,4 @@
-"""`@simulate`: a test that is run over many seeds; see `harness.testing.pytest_plugin`."""
+"""The decorator `@simulate`, which runs a test over many seeds. `pytest_plugin.py` does the work."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 MARK = "splitbrain_simulation"
+"""The attribute of a test function that holds its `SimulateArguments`."""
 
 
 @dataclass(frozen=True)
