@@ -26,7 +26,7 @@ DRIVERS: Final = frozenset({"confluent_kafka", "kazoo", "nats", "pymongo", "pymy
 
 def names(group: str) -> list[str]:
     """Return all names in a group, sorted."""
-    return sorted(_read_entry_points(group))
+    return sorted(_entries(group))
 
 
 def load(group: str, name: str) -> Any:
@@ -42,7 +42,7 @@ def load(group: str, name: str) -> Any:
         system, _, version = name.partition("@")
         return load(group, system).at(version)
 
-    entries = _read_entry_points(group)
+    entries = _entries(group)
     noun = group.removesuffix("s")
     if name not in entries:
         raise PlanError(f"There is no {noun} {name!r}.{nearest(name, entries)}")
@@ -72,7 +72,7 @@ def summary(plugin: object) -> str:
 
 
 @cache  # reading the metadata of everything installed takes milliseconds, and a run asks several times
-def _read_entry_points(group: str) -> dict[str, EntryPoint]:
+def _entries(group: str) -> dict[str, EntryPoint]:
     from importlib.metadata import entry_points
 
     assert group in GROUPS, group

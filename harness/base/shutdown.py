@@ -41,7 +41,7 @@ def left_s() -> float:
 def repeat_lost_interrupts(handler: Callable[[int, FrameType | None], object]) -> None:
     """Python drops a KeyboardInterrupt that hits a finalizer. Raise such an interrupt again, through SIGALRM.
 
-    Call this once, on the main thread of a process that we own. `handler` is a signal handler that raises the interrupt.
+    Call this once, on the main thread of a process that we own. The signal `handler` raises the interrupt.
     """
     previous_hook = sys.unraisablehook
 

@@ -20,12 +20,12 @@ from splitbrain.harness.base.errors import StoreError, UsageError
 from splitbrain.harness.history.verdict import Outcome
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.cost import limit_s
 from splitbrain.harness.runs.execute import Detail, execute, judge_remains
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.keep import keep
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.pages import current_versions
+from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.repeat_command import repeat_command_of
 from splitbrain.harness.runs.resolve import Test, find_system, resolve
 
@@ -183,7 +183,7 @@ class Workbench:
 
 def _search_limit_s(plan: Plan) -> float:
     """At least STUCK_S, so that the supervisor is the one who ends code that never awaits, and says so."""
-    return max(limit_s(plan), STUCK_S)
+    return max(choose_limit_s(plan), STUCK_S)
 
 
 @cache

@@ -18,8 +18,8 @@ from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, Workbench
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.runs.controller import DEADLINES_S
-from splitbrain.harness.runs.cost import cost_s
 from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.processor_limit import estimate_cost_s
 from splitbrain.harness.runs.quiet_period import SILENCE_S
 from splitbrain.harness.runs.resolve import enter_namespace
 
@@ -48,7 +48,7 @@ def hard_limit(case: Case[Any], phase: str) -> HardLimit:
     elif phase == "report":
         seconds = SLOW_PHASE_S
     elif case.is_simulated:
-        return HardLimit(phase, STUCK_S + cost_s(plan))
+        return HardLimit(phase, STUCK_S + estimate_cost_s(plan))
     elif phase == "main":
         seconds = 2 * plan.time_limit_s + plan.op_timeout_s + SLOW_PHASE_S / 2
     elif phase == "quiet":

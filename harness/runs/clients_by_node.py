@@ -1,4 +1,4 @@
-"""Lets the final reads reach every node, even if the system's client can only talk to the node that it was opened at."""
+"""Lets the final reads reach every node, even if a client can only talk to the node that it was opened at."""
 
 from __future__ import annotations
 

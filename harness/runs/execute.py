@@ -32,13 +32,12 @@ from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
-from splitbrain.harness.runs import cost
 from splitbrain.harness.runs.client_logs import logged_to
 from splitbrain.harness.runs.controller import Controller, UnreachableClockError
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.judge import Failure, read_and_judge, result_of_failure
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.processor_limit import discard_quietly, limit_processor_time
+from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly, limit_processor_time
 from splitbrain.harness.runs.promises import judges_sessions
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.scenario.language import FILE, ScenarioError
@@ -127,9 +126,9 @@ def execute(
 
 
 def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record: Detail = "nothing") -> FinishedRun:
-    """Like `execute`, for a run that leaves no files. A simulated run gets the usual limit of `cost.py`."""
+    """Like `execute`, for a run that leaves no files. A simulated run gets the usual processor limit."""
     with scratch_folder(in_memory=test.environment.is_simulated) as folder:
-        return execute(test, folder, observers, record=record, processor_limit_s=cost.limit_s(test.plan))
+        return execute(test, folder, observers, record=record, processor_limit_s=choose_limit_s(test.plan))
 
 
 def judge_remains(test: Test, run: Run, reason: str, observers: Sequence[Observer] = ()) -> FinishedRun:

@@ -22,9 +22,9 @@ from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.moments import format_memory
-from splitbrain.harness.runs.cost import limit_s
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
 from splitbrain.reports.story.kinds import find_kind
@@ -66,7 +66,7 @@ class CandidateRunner:
 
     Args:
         test: The run that is shrunk. Workers look up its system and workload by name.
-        slowness: Processor seconds of a run on this machine, in multiples of `cost_s`. A candidate that takes far
+        slowness: Processor seconds of a run here, in multiples of `estimate_cost_s`. A candidate that takes far
             longer is ended.
         width: How many plans to run at the same time. With 1, they run in this process.
     """
@@ -131,7 +131,7 @@ def _run_candidate(
     except PlanError:  # an edit went too far, and `splitbrain run` would refuse its plan
         return None, 0
     with scratch_folder() as folder:
-        finished = execute(test, folder, processor_limit_s=limit_s(plan, slowness))
+        finished = execute(test, folder, processor_limit_s=choose_limit_s(plan, slowness))
     anomaly = find_wanted(finished, wanted)
     failure = None
     if anomaly is not None and finished.exact is not None and finished.history is not None:

@@ -17,7 +17,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.cost import cost_s
+from splitbrain.harness.runs.processor_limit import estimate_cost_s
 from splitbrain.harness.shrink import draws
 from splitbrain.harness.shrink.deletion import delete_all
 from splitbrain.harness.shrink.failure import FailingRun
@@ -28,7 +28,7 @@ SEEDS_MAX: Final = 80
 SEEDS_FACTOR: Final = 3.0
 """Multiplies the number of seeds needed recently. 3m runs miss a 1-in-m failure with probability e^-3, or 5 %."""
 COST_PER_CANDIDATE: Final = 1 / 40
-"""The share of the budget that one candidate may use for all its seeds, as estimated by `cost_s`."""
+"""The share of the budget that one candidate may use for all its seeds, as estimated by `estimate_cost_s`."""
 
 RunPlans = Callable[[Sequence[Plan]], Sequence[FailingRun | None]]
 """Runs plans, in parallel if it can. Returns how each one failed, or None if it did not."""
@@ -84,7 +84,7 @@ class PlanSearch:
         """Return how many seeds to try for a candidate: as many as a failure is likely to need, if affordable."""
         wanted = math.ceil(SEEDS_FACTOR * self.seeds_needed)
         wanted = min(SEEDS_MAX, max(self.seeds_min, wanted))
-        affordable = int(self.budget_s * COST_PER_CANDIDATE / cost_s(candidate))
+        affordable = int(self.budget_s * COST_PER_CANDIDATE / estimate_cost_s(candidate))
         return max(1, min(wanted, affordable))
 
     def run_once(self, plan: Plan) -> FailingRun | None:

@@ -28,9 +28,9 @@ from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.cost import cost_s
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.processor_limit import estimate_cost_s
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink import draws, edits
 from splitbrain.harness.shrink.candidates import CandidateRunner, WantedAnomalies
@@ -202,7 +202,7 @@ def _without_stop(exact: Plan) -> Plan:
 
 
 def _measure_slowness(test: Test, plan: Plan) -> float:
-    """Measure how many times longer than `cost_s` predicts a run takes on this machine.
+    """Measure how many times longer than `estimate_cost_s` predicts a run takes on this machine.
 
     It times a run in which nothing happens, because the bug may have made the failing run slow.
     """
@@ -210,7 +210,7 @@ def _measure_slowness(test: Test, plan: Plan) -> float:
     began_ns = clock.processor_ns()
     execute_in_scratch(_with_plan(test, idle))
     elapsed_s = (clock.processor_ns() - began_ns) / 1e9
-    return max(SLOWNESS_MIN, elapsed_s / cost_s(idle))
+    return max(SLOWNESS_MIN, elapsed_s / estimate_cost_s(idle))
 
 
 # ── the passes ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -333,7 +333,7 @@ def _generate_smaller_guesses(failure: FailingRun, current: Plan, allowance_s: f
             else:
                 yield guess
             seen.add(guess_hash)
-            allowance_s -= cost_s(guess)
+            allowance_s -= estimate_cost_s(guess)
         allowance_s -= GUESS_OVERHEAD_S
         if allowance_s < 0:
             return

@@ -12,10 +12,10 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
-from splitbrain.harness.runs import cost
 from splitbrain.harness.runs.execute import execute, execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.keep import begin_run, keep
+from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import require_available, resolve
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ def run_plan(
     if store is None:
         return execute_in_scratch(test)
     folder = begin_run(test, store)
-    finished = execute(test, folder, record="messages", processor_limit_s=cost.limit_s(test.plan))
+    finished = execute(test, folder, record="messages", processor_limit_s=choose_limit_s(test.plan))
     keep(finished, store)
     return finished
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from splitbrain.harness.base.output import ACTING as UNSAFE
+from splitbrain.harness.base.output import UNSAFE_CHARACTERS
 from splitbrain.reports.text import (
     format_count,
     format_duration,
@@ -30,11 +30,13 @@ JSON = st.recursive(
 
 @given(ANY_TEXT)
 def test_inert_text_has_no_control_characters(text: str) -> None:
-    assert UNSAFE.search(sanitize(text, 1000)) is None
+    assert UNSAFE_CHARACTERS.search(sanitize(text, 1000)) is None
 
 
 @given(
-    st.text(st.characters(categories=("L", "N", "P", "S")), max_size=40).filter(lambda text: not UNSAFE.search(text))
+    st.text(st.characters(categories=("L", "N", "P", "S")), max_size=40).filter(
+        lambda text: not UNSAFE_CHARACTERS.search(text)
+    )
 )
 def test_harmless_text_stays_as_it_is(text: str) -> None:
     assert sanitize(text) == text
@@ -52,7 +54,7 @@ def test_truncated_text_states_its_full_length() -> None:
 @given(JSON)
 def test_json_text_is_one_inert_line_of_equal_json(value: object) -> None:
     text = format_json(value)
-    assert UNSAFE.search(text) is None
+    assert UNSAFE_CHARACTERS.search(text) is None
     assert json.loads(text) == value
 
 

@@ -4,7 +4,7 @@ import asyncio
 import os
 import signal
 
-from splitbrain.harness.runs.open_operations import answering
+from splitbrain.harness.runs.terminal import dumping_open_operations
 
 
 async def reading(gate: asyncio.Event) -> None:
@@ -26,7 +26,7 @@ def test_the_key_prints_every_operation_with_the_place_where_its_client_waits():
 
     lines: list[str] = []
     before = signal.getsignal(signal.SIGQUIT)
-    with answering(lambda: [(4, "p4 read k 2.0 s"), (5, "p5 write k 1.0 s")], 3, lines.append):
+    with dumping_open_operations(lambda: [(4, "p4 read k 2.0 s"), (5, "p5 write k 1.0 s")], 3, lines.append):
         asyncio.run(run())
     first, waits, unknown = lines
     assert first == "2 under way"

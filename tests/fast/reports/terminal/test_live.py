@@ -15,7 +15,7 @@ from rich.console import Console
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.upgrades import make_upgrade_event
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.log_tails import following_logs
+from splitbrain.harness.runs.terminal import following_logs
 from splitbrain.reports.terminal.console import EscapingConsole
 from splitbrain.reports.terminal.live import PHASES, LivePanel
 from tests.support.made_runs import MS, SECOND, Op, busy_history
@@ -293,8 +293,7 @@ def test_nodes_show_their_last_log_line_even_if_another_log_is_gone() -> None:
                 asked_all.set()
             return {"n2": "started\nleader of generation 2\x1b[2J\n"}[node]
 
-    with following_logs(panel.logged) as follow:
-        follow(FakeLogs())
+    with following_logs(FakeLogs(), panel.logged):
         assert asked_all.wait(60)
     assert re.search("n2 up +leader of generation 2", picture(panel)) and "\x1b" not in picture(panel)
 

@@ -25,8 +25,8 @@ from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.generator.steering import Steering
 from splitbrain.harness.products import own_server
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.keys import keys_pressed
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.terminal import handling_keys
 from tests.support.campaigns import Listed, is_running, make_cases_here, make_here
 
 PATIENCE_S = 120
@@ -137,7 +137,7 @@ def test_a_closed_terminal_is_no_error(monkeypatch):
     window, terminal = os.openpty()
     with os.fdopen(terminal, "w") as stream, os.fdopen(os.dup(terminal)) as keyboard:
         monkeypatch.setattr(sys, "stdin", keyboard)
-        with keys_pressed(Steering(), print):
+        with handling_keys(Steering(), print):
             os.close(window)
         guarded = output.Output(stream, vital=True)
         guarded.write("nobody reads this\n")

@@ -12,9 +12,9 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.cli import main
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.cost import limit_s
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.keep import write_result
+from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, BugSetting
 from tests.support.story_facts import problems
@@ -54,7 +54,7 @@ def check_story(plan: Plan, folder: Path) -> tuple[Any, list[str]]:
     """The outcome of a run, and what is wrong with its story."""
     folder.mkdir()
     run = Run(folder)
-    finished = execute(resolve(plan), folder, processor_limit_s=limit_s(plan))
+    finished = execute(resolve(plan), folder, processor_limit_s=choose_limit_s(plan))
     if finished.exact is None:  # a planted bug may keep the cluster from starting
         return "failed", []
     result, _ = write_result(run, finished.result)
