@@ -36,12 +36,18 @@ from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.effects import assess_faults
 from splitbrain.harness.history.fault_families import NETWORK
 from splitbrain.harness.history.faults import FaultWindow, name_fault
+from splitbrain.harness.history.final_answers import (
+    HARMLESS_READS,
+    FinalAnswers,
+    find_final_answers,
+    find_lapsed,
+    served_side_by_side,
+)
 from splitbrain.harness.history.functions import CONSUMING
 from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
 from splitbrain.harness.history.operations import INFO, NEVER, OK
 from splitbrain.harness.history.profile import learn_profile
 from splitbrain.harness.history.result import Claim, Gap
-from splitbrain.harness.history.returns import HARMLESS_READS, FinalAnswers, find_final_answers, find_lapsed, take_turns
 from splitbrain.harness.history.servers import FILE, RUNNING, ServerExit, Servers
 from splitbrain.harness.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.harness.plan import Plan
@@ -618,7 +624,7 @@ def _have_nodes_served_side_by_side(run: RecordedRun, until_ns: int) -> bool:
         return False
     rows = run.served & (run.operations.response_ns < until_ns)
     successes = [run.history.events[index] for index in run.operations.completion[rows].tolist()]
-    return take_turns([op for op in successes if op.node])
+    return served_side_by_side([op for op in successes if op.node])
 
 
 def _find_versions_apart(run: RecordedRun) -> Iterator[Gap]:

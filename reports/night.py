@@ -8,7 +8,7 @@ from typing import Final
 
 from splitbrain.harness.archive.evidence import NightGap
 from splitbrain.harness.archive.record import Record
-from splitbrain.harness.archive.triage import STATES, Triage, Triaged, likely_share
+from splitbrain.harness.archive.triage import STATES, Triage, TriagedFinding, estimate_share
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.reports.story import Story
 from splitbrain.reports.text import format_count, format_others, lower_first, sanitize
@@ -19,15 +19,15 @@ DETAIL_MAX: Final = 1500
 """How many characters of a gap's detail are shown."""
 
 
-def format_frequency(finding: Triaged) -> str:
+def format_frequency(finding: TriagedFinding) -> str:
     """Say how often a finding occurs: "6 of 24 (12 to 45 %)". The interval has 95 % confidence."""
     if not finding.anomaly:
         return "proves nothing"
-    low, high = likely_share(finding.failed, finding.runs)
+    low, high = estimate_share(finding.failed, finding.runs)
     return f"{finding.failed} of {finding.runs} ({100 * low:.0f} to {100 * high:.0f} %)"
 
 
-def describe_place(finding: Triaged) -> str:
+def describe_place(finding: TriagedFinding) -> str:
     """Name the configuration and the fault under which a finding occurs."""
     return sanitize(f"{finding.configuration.key}, {finding.fault}")
 
@@ -39,7 +39,7 @@ class NightCombination:
     configuration: str
     fault: str
     records: tuple[Record, ...]
-    findings: tuple[Triaged, ...]
+    findings: tuple[TriagedFinding, ...]
 
     @property
     def failed(self) -> int:
@@ -142,7 +142,7 @@ class NightSummary:
         records_by_place: dict[tuple[str, str], list[Record]] = {}
         for record in self.records:
             records_by_place.setdefault(record.combination, []).append(record)
-        findings_by_place: dict[tuple[str, str], list[Triaged]] = {}
+        findings_by_place: dict[tuple[str, str], list[TriagedFinding]] = {}
         for finding in self.triage.findings:
             if finding.tonight:
                 findings_by_place.setdefault((finding.configuration.key, finding.fault), []).append(finding)

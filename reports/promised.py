@@ -13,7 +13,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from splitbrain.harness.interfaces.matrix.cells import Narrowed
+from splitbrain.harness.interfaces.matrix.cells import NarrowedPromises
 from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promise, Promises
 from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, list_implied_levels
 
@@ -23,7 +23,7 @@ OF_LINEARIZABLE_OBJECTS: Final = ("append-only", "counter", "fenced-lock", "set-
 
 
 @dataclass(frozen=True)
-class RunPromises(Narrowed):
+class RunPromises(NarrowedPromises):
     """Implements `harness.interfaces.matrix.Promises`.
 
     Attributes:

@@ -23,7 +23,7 @@ from pathlib import Path
 from playwright.sync_api import sync_playwright
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Found, Record, RunConfiguration
+from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.runs import overview
 
 NIGHTS = 30
@@ -51,7 +51,7 @@ def make_record(number: int, night: int) -> Record:
         faults=(fault,),
         outcome="violation" if fails else "valid",
         headline="Acknowledged writes were lost" if fails else "Nothing found",
-        findings=(Found("lost-write", "Acknowledged writes were lost", promised=promised),) if fails else (),
+        findings=(RecordedAnomaly("lost-write", "Acknowledged writes were lost", promised=promised),) if fails else (),
         seed=number,
         versions={"splitbrain": "0.1.0, commit 0123456789ab", "Python": "3.11.2"},
         unavailable_s=0.3 + number % 97 / (100 if night > 22 else 200),

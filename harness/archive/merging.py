@@ -108,7 +108,7 @@ def merge_night(
 
 def _collect_counted_folders(records: Sequence[Record], summaries: Sequence[Summary]) -> dict[str, str]:
     """Map each directory that a store has counted already to its night."""
-    nights = {}
+    nights: dict[str, str] = {}
     for summary in summaries:
         for job in summary.jobs:
             nights |= dict.fromkeys(job.unindexed, summary.night)

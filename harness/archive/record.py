@@ -24,7 +24,7 @@ BETWEEN_NIGHTS: Final = timedelta(hours=12)
 """After a pause of this length, runs no longer belong to the same night, nor repeat it."""
 
 
-class Found(msgspec.Struct, frozen=True, omit_defaults=True):
+class RecordedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True):
     """One kind of anomaly in a run.
 
     Attributes:
@@ -111,7 +111,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     headline: str = ""
     reason: str = ""
     caveat: str = ""
-    findings: tuple[Found, ...] = ()
+    findings: tuple[RecordedAnomaly, ...] = ()
     seed: int | None = None
     runs: int = 1
     decided: int = 1

@@ -49,7 +49,7 @@ _Z: Final = 1.959964
 
 
 @dataclass(frozen=True, kw_only=True)
-class Triaged:
+class TriagedFinding:
     """A finding with its state.
 
     Attributes:
@@ -108,13 +108,13 @@ class Triage:
     """
 
     nights: tuple[str, ...] = ()
-    findings: tuple[Triaged, ...] = ()
+    findings: tuple[TriagedFinding, ...] = ()
     records: tuple[Record, ...] = ()
     missing: tuple[str, ...] = ()
     dropped: tuple[tuple[str, str], ...] = ()
     older: tuple[Record, ...] = ()
 
-    def of(self, *states: str) -> list[Triaged]:
+    def of(self, *states: str) -> list[TriagedFinding]:
         """Select the findings in one of these states."""
         return [finding for finding in self.findings if finding.state in states]
 
@@ -200,7 +200,7 @@ def triage(records: Iterable[Record], marks: Iterable[KnownFinding] = (), until:
 
     known = {mark.finding: mark for mark in marks}
     newest = len(nights) - 1
-    findings: list[Triaged] = []
+    findings: list[TriagedFinding] = []
     dropped = []
     for combination, series in all_series.items():
         findings += _triage_anomalies(combination, series, nights, known)
@@ -237,7 +237,7 @@ def _triage_anomalies(
     series: _RunSeries,
     nights: Sequence[str],
     known: Mapping[tuple[str, str, str], KnownFinding],
-) -> Iterable[Triaged]:
+) -> Iterable[TriagedFinding]:
     """Yield one finding for each kind of anomaly that a combination showed within the window."""
     for anomaly, by_allowed in series.failures.items():
         mark = known.get((*combination, anomaly))
@@ -251,7 +251,7 @@ def _triage_anomalies(
             yield max(candidates, key=lambda finding: (finding.last, finding.state in URGENT))
 
 
-def _triage_untested(series: _RunSeries, nights: Sequence[str]) -> Triaged:
+def _triage_untested(series: _RunSeries, nights: Sequence[str]) -> TriagedFinding:
     """Build the finding for a combination that is untested in the newest night."""
     newest = len(nights) - 1
     untested = series.find_untested(newest)
@@ -263,7 +263,7 @@ def _triage_untested(series: _RunSeries, nights: Sequence[str]) -> Triaged:
     headline = "Too little was tested to find more" if example.findings else example.headline
     variants = _name_variants(untested, series.runs[newest])
     why = f"With {variants}: {example.reason}" if variants else example.reason
-    return Triaged(
+    return TriagedFinding(
         state="untested",
         configuration=example.configuration,
         fault=example.fault,
@@ -295,7 +295,7 @@ def _name_variants(some: Sequence[Record], records: Sequence[Record]) -> str:
 
 def _triage_failures(
     anomaly: str, failures: _Failures, series: _RunSeries, nights: Sequence[str], mark: KnownFinding | None
-) -> Triaged | None:
+) -> TriagedFinding | None:
     """Decide the state of one finding. Returns None if it last failed before the window."""
     failing = sorted(failures.nights)
     newest = len(nights) - 1
@@ -333,7 +333,7 @@ def _triage_failures(
         link = mark.link
     elif failures.promised is False:
         why = "the configuration does not promise it"
-    return Triaged(
+    return TriagedFinding(
         state=state,
         configuration=failures.example.configuration,
         fault=failures.example.fault,
@@ -372,10 +372,10 @@ def _find_missing_days(nights: Sequence[str]) -> Iterable[str]:
         day += timedelta(days=1)
 
 
-def likely_share(failed: int, runs: int) -> tuple[float, float]:
+def estimate_share(failed: int, runs: int) -> tuple[float, float]:
     """Return the Wilson score interval, which holds the true share of failing runs with 95 % confidence.
 
-    >>> tuple(round(bound, 2) for bound in likely_share(6, 24))
+    >>> tuple(round(bound, 2) for bound in estimate_share(6, 24))
     (0.12, 0.45)
     """
     if runs == 0:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from splitbrain.harness.archive.record import DECIDED, Found, Record, RunConfiguration
+from splitbrain.harness.archive.record import DECIDED, Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
@@ -32,7 +32,9 @@ def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "")
     """
     findings = []
     for finding in report.findings:
-        findings.append(Found(finding.anomaly, finding.headline, finding.sentence, finding.promised, finding.rounds))
+        findings.append(
+            RecordedAnomaly(finding.anomaly, finding.headline, finding.sentence, finding.promised, finding.rounds)
+        )
     is_partial = not findings and bool(report.faults_noun) and report.tried < len(report.fault_rows)
     is_evidence = are_enough_decided(report.decided, report.rounds)
     failed_rounds = sum(report.outcomes.get(outcome, 0) for outcome in FAILED)
@@ -87,7 +89,9 @@ def matrix_records(folder: Run, table: MatrixTable) -> Iterator[Record]:
             configuration=RunConfiguration(table.system, cell.workload, table.on, settings | dict(cell.options)),
             faults=tuple(sorted(cell.faults)),
             findings=tuple(
-                Found(one.guarantee, find_kind(one.guarantee).headline, one.sentence, one.promise.holds, one.broken)
+                RecordedAnomaly(
+                    one.guarantee, find_kind(one.guarantee).headline, one.sentence, one.promise.holds, one.broken
+                )
                 for one in row.observations
                 if one.broken
             ),
@@ -107,7 +111,7 @@ def bug_records(folder: Run, report: BugsReport) -> list[Record]:
             "leader-follower",
             kind="bugs",
             configuration=RunConfiguration("leader-follower", row.workload, "sim", {"bug": row.name}),
-            findings=() if row.runs else (Found("missed-bug", missed, row.safeguard, True, row.given_up),),
+            findings=() if row.runs else (RecordedAnomaly("missed-bug", missed, row.safeguard, True, row.given_up),),
             runs=sum(row.runs) + row.given_up * row.limit,
             decided=len(row.runs) + row.given_up,
             page="bugs.md",
@@ -115,7 +119,7 @@ def bug_records(folder: Run, report: BugsReport) -> list[Record]:
         for row in report.bugs
     ]
     for correct in report.correct:
-        alarm = Found("false-alarm", "The correct store was flagged", "", True, len(correct.alarms))
+        alarm = RecordedAnomaly("false-alarm", "The correct store was flagged", "", True, len(correct.alarms))
         records.append(
             _record(
                 folder,
@@ -133,7 +137,7 @@ def bug_records(folder: Run, report: BugsReport) -> list[Record]:
     return records
 
 
-def _record(folder: Run, system: str, *, findings: Sequence[Found], decided: int, **fields: Any) -> Record:
+def _record(folder: Run, system: str, *, findings: Sequence[RecordedAnomaly], decided: int, **fields: Any) -> Record:
     outcome = "violation" if findings else "valid" if decided else "untested"
     headline = findings[0].headline if findings else "Nothing found" if decided else "No run proves anything"
     return Record(

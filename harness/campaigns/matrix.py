@@ -26,15 +26,15 @@ from splitbrain.harness.interfaces.matrix import (
     CheckedStatement,
     MatrixRow,
     MatrixTable,
-    Narrowed,
+    NarrowedPromises,
     Promises,
     RunReport,
-    covering,
-    named_cells,
-    row_of,
+    build_row,
+    choose_cells,
+    list_named_cells,
 )
 from splitbrain.harness.interfaces.matrix.figures import measure
-from splitbrain.harness.interfaces.options import named_apart
+from splitbrain.harness.interfaces.options import prefix_clashing
 from splitbrain.harness.interfaces.protocols import Simulated, Tunable
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Setting
@@ -175,7 +175,7 @@ class MatrixCampaign(Campaign):
         lacking = environment.lacking({}) if isinstance(environment, Tunable) else {}
         offered = environment.faults | system_faults(system)
         kinds = {name for name, kind in usable_faults().items() if kind.needs <= offered and name not in lacking}
-        self.promises: Promises = Narrowed.to(system.promises, system.options, kinds)
+        self.promises: Promises = NarrowedPromises.to(system.promises, system.options, kinds)
         cells = [cell for cell in self._cells() if options.only in _searchable(cell)]
         if not cells:
             raise UsageError(f"No row of the table contains {options.only!r}; add --dry to list them.")
@@ -185,7 +185,7 @@ class MatrixCampaign(Campaign):
         self.shard = options.shard
         self.identity = identify(replace(options, shard=WHOLE))
         self.summary_folder = f"matrix-{short_name(options.system)}"
-        self.table = self._table([row_of(cell, ()) for cell in self.cells])
+        self.table = self._table([build_row(cell, ()) for cell in self.cells])
         self._reports: dict[int, list[RunReport]] = {}
         self._remaining = self._list_cases()
         self._began_ns = clock.monotonic_ns()
@@ -210,7 +210,7 @@ class MatrixCampaign(Campaign):
 
         rows = []
         for row, reports in sorted(self._reports.items()):  # after Ctrl-C, some rows have no run
-            rows.append(row_of(self.cells[row], sorted(reports, key=lambda report: report.seed)))
+            rows.append(build_row(self.cells[row], sorted(reports, key=lambda report: report.seed)))
         self.table = msgspec.structs.replace(
             self._table(rows),
             seconds=(clock.monotonic_ns() - self._began_ns) / 1e9,
@@ -238,12 +238,12 @@ class MatrixCampaign(Campaign):
         promises = self.promises
         rows = self.options.rows
         judged: Mapping[str, Sequence[str]] = {name: judged_guarantees(name, promises) for name in promises.workloads}
-        named = named_cells(promises, judged)
+        named = list_named_cells(promises, judged)
         if not self.is_simulated and promises.scenarios:
             suitable = {scenario.name for scenario in promises.scenarios if scenario.docker}
             named = [cell for cell in named if cell.name in suitable]
             rows = "named" if rows == "all" else rows
-        return [*(named if rows != "pairs" else []), *(covering(promises, judged) if rows != "named" else [])]
+        return [*(named if rows != "pairs" else []), *(choose_cells(promises, judged) if rows != "named" else [])]
 
     def _table(self, rows: Sequence[MatrixRow]) -> MatrixTable:
         observed = [observation.guarantee for row in rows for observation in row.observations]
@@ -272,7 +272,7 @@ class MatrixCampaign(Campaign):
 
 
 def _searchable(cell: Cell) -> str:
-    return f"{cell.name} | {cell.described({})} | {cell.format_faults()} | {cell.workload}"
+    return f"{cell.name} | {cell.describe({})} | {cell.format_faults()} | {cell.workload}"
 
 
 def _base_settings(system: System) -> dict[str, Any]:
@@ -295,7 +295,7 @@ def plan_of(cell: Cell, given: TableOptions, on: str, number: int) -> Plan:
     system = registry.load("systems", given.system)
     workload = registry.load("workloads", cell.workload)
     chosen = {**cell.configuration, **cell.options}
-    named = named_apart(system.options, system.name, workload.options)
+    named = prefix_clashing(system.options, system.name, workload.options)
     options: dict[str, Setting] = {
         renamed.name: chosen.pop(option.name, option.default)
         for option, renamed in zip(system.options, named, strict=True)

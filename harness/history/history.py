@@ -66,5 +66,9 @@ class History:
         start_ns = min(op.time for op in self.events if op.time is not None)
         if start_ns < SINCE_1970_NS:  # the times come from different clocks
             return self
-        events = [op if op.time is None else replace(op, time=op.time - start_ns) for op in self.events]
+        events = []
+        for op in self.events:
+            if op.time is not None:
+                op = replace(op, time=op.time - start_ns)
+            events.append(op)
         return History(self.header, events, truncated=self.truncated, unknown=self.unknown, lines=self.lines)

@@ -20,7 +20,7 @@ from splitbrain.harness.interfaces.protocols import Option
 T = TypeVar("T")
 
 
-def named_apart(options: Iterable[Option], owner: str, taken: Sequence[Option]) -> tuple[Option, ...]:
+def prefix_clashing(options: Iterable[Option], owner: str, taken: Sequence[Option]) -> tuple[Option, ...]:
     """Return the options, with the owner's name prefixed to those that clash.
 
     Args:

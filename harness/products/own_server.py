@@ -315,10 +315,12 @@ async def _run_in_group(words: Sequence[str], timeout_s: float) -> subprocess.Co
         process.kill()
         process.wait()
         if isinstance(error, subprocess.TimeoutExpired):
-            return subprocess.CompletedProcess(words, -signal.SIGKILL, error.stdout or b"", error.stderr or b"")
+            return subprocess.CompletedProcess(
+                words, returncode=-signal.SIGKILL, stdout=error.stdout or b"", stderr=error.stderr or b""
+            )
         raise
     commands.cancel_watchdog(watchdog)
-    return subprocess.CompletedProcess(words, process.returncode, stdout, stderr)
+    return subprocess.CompletedProcess(words, returncode=process.returncode, stdout=stdout, stderr=stderr)
 
 
 def _read_and_close(process: subprocess.Popen[bytes], timeout_s: float) -> tuple[bytes, bytes]:

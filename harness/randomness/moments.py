@@ -154,7 +154,7 @@ Skip = tuple[int, int]
 """Time that shrinking removed, as (after_ns, skipped_ns): from after_ns on, draws add skipped_ns to their time."""
 
 
-def skipping(skips: Sequence[Skip], now_ns: Callable[[], int]) -> Callable[[], int]:
+def undo_skips(skips: Sequence[Skip], now_ns: Callable[[], int]) -> Callable[[], int]:
     """Wrap a clock so that it shows the time of the original run, before the skips were removed."""
     if not skips:
         return now_ns

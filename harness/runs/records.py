@@ -16,7 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import DECIDED, SCENARIO, Found, Record, RunConfiguration
+from splitbrain.harness.archive.record import DECIDED, SCENARIO, Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
 from splitbrain.harness.base.system_files import short_name
@@ -140,7 +140,9 @@ def _with_scenario_outcome(record: Record, played: Played) -> Record:
         return replace(record, outcome="valid", headline=headline, reason="", findings=(), decided=1)
     if played.exit_code == 1 and played.surprises:
         headline = "The scenario did not go as written"
-        surprise = Found(anomaly="surprise", headline=headline, text="; ".join(played.surprises), promised=True)
+        surprise = RecordedAnomaly(
+            anomaly="surprise", headline=headline, text="; ".join(played.surprises), promised=True
+        )
         return replace(record, outcome="violation", headline=headline, reason="", findings=(surprise,), decided=1)
     if played.verdict == "violation" and played.reason:  # it showed what it expects, but did not reach its end
         headline = "The run failed"
@@ -244,13 +246,15 @@ def _find_default_options(plan: Plan) -> dict[str, Setting]:
     return {option.name: option.default for option in options}
 
 
-def _list_findings(plan: Plan, result: Result, story: Story) -> list[Found]:
+def _list_findings(plan: Plan, result: Result, story: Story) -> list[RecordedAnomaly]:
     """Return a finding for each kind of anomaly, with whether the system promises that it does not happen."""
     faults = {fault.kind for fault in result.faults if fault.proven}
     findings = []
     for group in story.groups:
         promised = is_promised(plan, faults, group.name, group.promises)
-        findings.append(Found(anomaly=group.name, headline=group.headline, text=group.text, promised=promised))
+        findings.append(
+            RecordedAnomaly(anomaly=group.name, headline=group.headline, text=group.text, promised=promised)
+        )
     return findings
 
 

@@ -28,7 +28,7 @@ from splitbrain.harness.interfaces.environment_kind import (
     environment_traits,
     find_environment,
 )
-from splitbrain.harness.interfaces.options import named_apart
+from splitbrain.harness.interfaces.options import prefix_clashing
 from splitbrain.harness.interfaces.protocols import (
     ConfiguresWorld,
     Counted,
@@ -265,8 +265,8 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
         system=system,
         workload=workload,
         environment=environment,
-        system_options=named_apart(system_options, system.name, workload.options),
-        environment_options=named_apart(environment.options, plan.on, [*workload.options, *system_options]),
+        system_options=prefix_clashing(system_options, system.name, workload.options),
+        environment_options=prefix_clashing(environment.options, plan.on, [*workload.options, *system_options]),
     )
 
 

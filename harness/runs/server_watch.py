@@ -16,9 +16,9 @@ from splitbrain.harness.base.errors import InfrastructureError, StoreError
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.final_answers import FinalAnswers, find_final_answers, find_lapsed
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS, NOT_WELL, Op
 from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.history.returns import FinalAnswers, find_final_answers, find_lapsed
 from splitbrain.harness.history.servers import FILE, NOT_LISTENING, NOT_SERVING, RUNNING, ServerExit, Servers, quote_log
 from splitbrain.harness.interfaces.product_protocol import is_listening
 from splitbrain.harness.interfaces.protocols import Cluster

@@ -7,7 +7,7 @@ from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
 
-from splitbrain.harness.archive.triage import STATES, URGENT, Triaged
+from splitbrain.harness.archive.triage import STATES, URGENT, TriagedFinding
 from splitbrain.reports.ci.markdown import escape_markdown
 from splitbrain.reports.night import DETAIL_MAX, SEEN, NightCombination, NightSummary, describe_place, format_frequency
 from splitbrain.reports.text import format_json, sanitize
@@ -55,7 +55,7 @@ def _link(summary: NightSummary, page: str) -> str:
     return f"{quote(summary.url.rstrip('/'), safe=':/%@')}/{quote(page)}" if summary.url else ""
 
 
-def _link_run(summary: NightSummary, finding: Triaged) -> str:
+def _link_run(summary: NightSummary, finding: TriagedFinding) -> str:
     return _link(summary, f"{finding.example.run}/{finding.example.page}") if finding.example.page else ""
 
 

@@ -16,7 +16,7 @@ from urllib.parse import quote
 from markupsafe import Markup
 
 from splitbrain.harness.archive.record import DECIDED, Record
-from splitbrain.harness.archive.triage import STATES, URGENT, Triage, Triaged
+from splitbrain.harness.archive.triage import STATES, URGENT, Triage, TriagedFinding
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, group
 from splitbrain.reports.night import format_frequency
@@ -77,7 +77,7 @@ def render_index(triage: Triage, *, store: str, token: str = "", summary: str = 
     )
 
 
-def describe_finding(finding: Triaged) -> dict[str, Any]:
+def describe_finding(finding: TriagedFinding) -> dict[str, Any]:
     """A finding for a list: what, where, how often, since when, and the run that shows it."""
     share = f"{finding.failed} of {finding.runs} runs" if finding.anomaly else sanitize(finding.why, 200)
     if finding.state == "flaky":
@@ -212,7 +212,7 @@ class _RunGrid:
         }
 
 
-def _combination(finding: Triaged) -> Combination:
+def _combination(finding: TriagedFinding) -> Combination:
     return finding.configuration.key, finding.fault
 
 

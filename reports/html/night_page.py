@@ -8,7 +8,7 @@ from typing import Any
 
 from markupsafe import Markup
 
-from splitbrain.harness.archive.triage import STATES, Triaged, likely_share
+from splitbrain.harness.archive.triage import STATES, TriagedFinding, estimate_share
 from splitbrain.reports.ci.night import render_night_markdown
 from splitbrain.reports.html.index_page import STATE_LABELS, describe_finding, format_night, link_to_run
 from splitbrain.reports.html.picture import draw_story
@@ -55,7 +55,7 @@ def render_night(summary: NightSummary) -> bytes:
     )
 
 
-def _describe_changes(finding: Triaged) -> str:
+def _describe_changes(finding: TriagedFinding) -> str:
     """Which versions differ from those of the last good run; "" if none do."""
     before = finding.good.versions if finding.good else {}
     now = finding.example.versions
@@ -63,7 +63,7 @@ def _describe_changes(finding: Triaged) -> str:
     return sanitize(f"Changed since the last good run: {'; '.join(changes)}.", 600) if changes else ""
 
 
-def _format_comparison(store: str, finding: Triaged) -> str:
+def _format_comparison(store: str, finding: TriagedFinding) -> str:
     """The command that compares a finding's run with the last good one; "" unless both are stored single runs."""
     runs = [f"{store}/{one.run}" for one in (finding.good, finding.example) if one and one.page and one.kind == "run"]
     return shlex.join(["splitbrain", "runs", "compare", *runs]) if len(runs) == 2 else ""
@@ -86,7 +86,7 @@ def _combination(combination: NightCombination) -> dict[str, Any]:
 
 def _draw_interval(failed: int, runs: int) -> Markup:
     """Draw the confidence interval of the failure rate, as a bar between 0 and 100 %."""
-    low, high = likely_share(failed, runs)
+    low, high = estimate_share(failed, runs)
     parts = [
         element("rect", x=0, y=6, width="100%", height=2, class_="rail"),
         element("rect", x=share(low), y=4, width=share(high - low), height=6, rx=3, class_="likely"),

@@ -11,7 +11,7 @@ from typing import Final
 
 from splitbrain.harness.history.levels import level_of
 from splitbrain.harness.interfaces.matrix.promise import Promises
-from splitbrain.harness.interfaces.matrix.unpromised import option_text, promising_option
+from splitbrain.harness.interfaces.matrix.unpromised import find_promising_option, format_option
 from splitbrain.harness.plan import Setting
 from splitbrain.reports.levels import TRANSACTIONS
 from splitbrain.reports.promised import find_declared
@@ -70,12 +70,12 @@ def explain_promise(
     if promise.holds:
         return Why(promised=True, text="This is a bug: the configuration promises it.", reason=reason)
 
-    option = promising_option(promises, configuration, relevant_faults, guarantee, anomaly)
+    option = find_promising_option(promises, configuration, relevant_faults, guarantee, anomaly)
     if option is None:
         return Why(promised=False, text=f"This configuration does not promise it: {reason}.", reason=reason)
     name, safe_value = option
-    setting = sanitize(option_text(name, configuration[name]), 80)
-    remedy = sanitize(option_text(name, safe_value), 80)
+    setting = sanitize(format_option(name, configuration[name]), 80)
+    remedy = sanitize(format_option(name, safe_value), 80)
     return Why(promised=False, text=f"With {setting}, {reason}.", reason=reason, option=setting, remedy=remedy)
 
 

@@ -77,7 +77,7 @@ def format_observation(observation: Observation) -> str:
 
 def label_row(row: MatrixRow, table: MatrixTable) -> str:
     """Return a row's name, or else its non-default options."""
-    return sanitize(row.cell.name or row.cell.described(table.usual), 200)
+    return sanitize(row.cell.name or row.cell.describe(table.usual), 200)
 
 
 def _build_grid(table: MatrixTable) -> Grid:

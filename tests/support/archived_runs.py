@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Found, Record, RunConfiguration
+from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
 
 STORE = RunConfiguration("store", "register", "sim")
 
@@ -17,7 +17,7 @@ def make_run(store: Path, day: int, anomaly: str = "lost-write", size: int = 100
         at=f"2020-10-{day:02}T02:00:00+00:00",
         configuration=STORE,
         outcome="violation",
-        findings=(Found(anomaly, "Acknowledged writes were lost"),),
+        findings=(RecordedAnomaly(anomaly, "Acknowledged writes were lost"),),
     )
     folder = store / record.run
     (folder / "nodes/n1").mkdir(parents=True)

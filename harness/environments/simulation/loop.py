@@ -51,7 +51,7 @@ from splitbrain.harness.environments.simulation.spinning import interrupt_spins
 from splitbrain.harness.environments.simulation.timers import Timers
 from splitbrain.harness.environments.simulation.trace import FOLD_NUMBERS, Trace
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.randomness.moments import parse_memory, parse_skips, skipping
+from splitbrain.harness.randomness.moments import parse_memory, parse_skips, undo_skips
 from splitbrain.harness.randomness.streams import Streams
 
 SPIN_CALLBACKS: Final = 2_000_000
@@ -98,7 +98,7 @@ class SimLoop(RefusingLoop):
         self.steps = 0
         self.exposed: dict[str, Callable[[], Mapping[str, Any]]] = {}
         if self.world.draws == "by-moment":
-            moment_ns = skipping(parse_skips(self.world.skips), self.now_ns)
+            moment_ns = undo_skips(parse_skips(self.world.skips), self.now_ns)
             streams.by_moment(moment_ns, parse_memory(self.world.remembered))
         elif self.world.draws == "noted":
             streams.remember(self.now_ns)

@@ -177,7 +177,8 @@ def _open(token: str, offset: int) -> _OpenForm:
     if token[0] != "{":
         return _OpenForm(token, offset, [])
     words = token[1:].replace(",", "").split()
-    return _OpenForm("{", offset, [intern(word[1:]) if word[0] == ":" else int(word) for word in words])
+    items = [intern(word[1:]) if word[0] == ":" else int(word) for word in words]
+    return _OpenForm("{", offset, items)
 
 
 def _keep_complete(stack: list[_OpenForm], text: str, starts: dict[int, int]) -> Edn:

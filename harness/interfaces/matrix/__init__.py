@@ -8,7 +8,7 @@
 - `unpromised`  explains a violation of a guarantee that was not promised
 """
 
-from splitbrain.harness.interfaces.matrix.cells import Cell, Narrowed, covering, named_cells
+from splitbrain.harness.interfaces.matrix.cells import Cell, NarrowedPromises, choose_cells, list_named_cells
 from splitbrain.harness.interfaces.matrix.figures import Figures, measure
 from splitbrain.harness.interfaces.matrix.promise import NamedRow, Promise, Promises, Statement
 from splitbrain.harness.interfaces.matrix.table import (
@@ -18,8 +18,8 @@ from splitbrain.harness.interfaces.matrix.table import (
     Observation,
     RunReport,
     State,
-    row_of,
-    state_of,
+    build_row,
+    classify_promise,
 )
 from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 
@@ -30,17 +30,17 @@ __all__ = [
     "MatrixRow",
     "MatrixTable",
     "NamedRow",
-    "Narrowed",
+    "NarrowedPromises",
     "Observation",
     "Promise",
     "Promises",
     "RunReport",
     "State",
     "Statement",
-    "covering",
+    "build_row",
+    "choose_cells",
+    "classify_promise",
     "describe_unpromised",
+    "list_named_cells",
     "measure",
-    "named_cells",
-    "row_of",
-    "state_of",
 ]

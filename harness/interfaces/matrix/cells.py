@@ -9,7 +9,7 @@ There are thousands of combinations, but most bugs need at most two particular c
 
 Rows are chosen greedily, with ties going to the first, so the same promises always give the same table.
 
-    covering(promises, {"register": ("linearizability", "durability")})
+    choose_cells(promises, {"register": ("linearizability", "durability")})
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
         """The guarantees that this row checks, in column order."""
         return tuple(self.promises)
 
-    def described(self, usual: Mapping[str, Setting]) -> str:
+    def describe(self, usual: Mapping[str, Setting]) -> str:
         """Describe how the configuration differs from the usual one."""
         words = []
         for name, value in self.configuration.items():
@@ -69,7 +69,7 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
 
 
 @dataclass(frozen=True)
-class Narrowed:
+class NarrowedPromises:
     """The part of a system's `Promises` (`whole`) that the current environment can test."""
 
     whole: Promises
@@ -81,7 +81,7 @@ class Narrowed:
     statements: Sequence[Statement]
 
     @classmethod
-    def to(cls, whole: Promises, options: Sequence[Option], kinds: Collection[str]) -> Narrowed:
+    def to(cls, whole: Promises, options: Sequence[Option], kinds: Collection[str]) -> NarrowedPromises:
         """Drop the option values and faults that aren't available.
 
         Args:
@@ -114,7 +114,7 @@ class Narrowed:
         return self.whole.promise(configuration, faults, guarantee, anomaly)
 
 
-def covering(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
+def choose_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
     """Choose rows that cover every pair and reason. `judged` lists the guarantees that each workload checks."""
     cells = list(_list_all_cells(promises, judged))
     # This is greedy set cover. Each pair or reason is one bit, and a cell's mask has the bits that it covers.
@@ -130,7 +130,7 @@ def covering(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Ce
     return [cells[index] for index in sorted(chosen)]
 
 
-def named_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
+def list_named_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
     """Return the named rows whose options and faults are available."""
     known = {name: set(values) for name, values in promises.dimensions.items()}
     kinds = {kind for faults in promises.faults for kind in faults}
@@ -138,12 +138,12 @@ def named_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list
     for row in promises.scenarios:
         has_options = all(value in known.get(name, ()) for name, value in row.configuration.items())
         if has_options and kinds.issuperset(row.faults):
-            cell = cell_of(promises, judged[row.workload], row.workload, row.configuration, row.faults)
+            cell = build_cell(promises, judged[row.workload], row.workload, row.configuration, row.faults)
             cells.append(msgspec.structs.replace(cell, name=row.name, settings=row.settings, options=row.options))
     return cells
 
 
-def cell_of(
+def build_cell(
     promises: Promises,
     guarantees: Sequence[str],
     workload: str,
@@ -167,7 +167,7 @@ def _list_all_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> 
         if not promises.possible(configuration):
             continue
         for faults, (workload, guarantees) in product(promises.faults, judged.items()):
-            yield cell_of(promises, guarantees, workload, configuration, sorted(faults))
+            yield build_cell(promises, guarantees, workload, configuration, sorted(faults))
 
 
 def _coverage_mask(cell: Cell, bit_numbers: dict[Any, int]) -> int:

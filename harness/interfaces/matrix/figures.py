@@ -90,7 +90,7 @@ def measure(history: History, result: Result) -> Figures:
     )
 
 
-def together(figures: Sequence[Figures]) -> Figures:
+def combine_figures(figures: Sequence[Figures]) -> Figures:
     """Combine the runs of one cell: sum the counts, take the median of rates and latencies, and the longest outage."""
     broken = Counter[str]()
     for run in figures:

@@ -22,7 +22,7 @@ import msgspec
 
 from splitbrain.harness.history.verdict import FAILED, Answer, Outcome
 from splitbrain.harness.interfaces.matrix.cells import Cell
-from splitbrain.harness.interfaces.matrix.figures import Figures, together
+from splitbrain.harness.interfaces.matrix.figures import Figures, combine_figures
 from splitbrain.harness.interfaces.matrix.promise import Promise
 from splitbrain.harness.plan import Setting
 
@@ -163,7 +163,7 @@ class MatrixTable(msgspec.Struct, frozen=True, kw_only=True):
         return 0
 
 
-def state_of(promise: Promise, broken: int, decided: int) -> State:
+def classify_promise(promise: Promise, broken: int, decided: int) -> State:
     """Classify a `promise`, given the number of runs that `decided` it and in how many it was `broken`."""
     if broken:
         return "broken" if promise.holds else "seen"
@@ -172,14 +172,14 @@ def state_of(promise: Promise, broken: int, decided: int) -> State:
     return "held" if promise.holds else "not-seen"
 
 
-def row_of(cell: Cell, runs: Sequence[RunReport]) -> MatrixRow:
+def build_row(cell: Cell, runs: Sequence[RunReport]) -> MatrixRow:
     """Compare the promises of a cell with its runs."""
     figures = [run.figures for run in runs if run.figures is not None]
     troubles = dict.fromkeys(f"{run.outcome}: {run.reason}" for run in runs if run.reason)
     observations = tuple(_observe(guarantee, promise, runs) for guarantee, promise in cell.promises.items())
     unexplained = sorted({checker for run in runs for checker in run.unexplained})
     observations += tuple(_observe_unexplained(checker, runs) for checker in unexplained)
-    combined = together(figures) if figures else None
+    combined = combine_figures(figures) if figures else None
     return MatrixRow(cell=cell, observations=observations, figures=combined, runs=tuple(runs), troubles=tuple(troubles))
 
 
@@ -209,7 +209,7 @@ def _observe(guarantee: str, promise: Promise, runs: Sequence[RunReport]) -> Obs
     return Observation(
         guarantee=guarantee,
         promise=promise,
-        state=state_of(promise, len(broken), decided),
+        state=classify_promise(promise, len(broken), decided),
         broken=len(broken),
         decided=decided,
         repeat=repeat,

@@ -11,7 +11,7 @@ from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, 
 from splitbrain.harness.plan import Setting
 
 
-def promising_option(
+def find_promising_option(
     promises: Promises, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = ""
 ) -> tuple[str, Setting] | None:
     """Find a single option change that makes the system promise a guarantee, trying the safest values first.
@@ -40,7 +40,7 @@ def describe_unpromised(
 
     Args:
         system: The name of the system.
-        promises, configuration, faults, guarantee: As for `promising_option`.
+        promises, configuration, faults, guarantee: As for `find_promising_option`.
 
     Returns:
         "" if the guarantee was promised, or if the system says nothing about it.
@@ -51,15 +51,15 @@ def describe_unpromised(
     promise = promises.promise(configuration, faults, guarantee)
     if promise.holds:
         return ""
-    option = promising_option(promises, configuration, faults, guarantee)
+    option = find_promising_option(promises, configuration, faults, guarantee)
     if option is not None:
         name, value = option
-        now = option_text(name, configuration[name])
-        better = option_text(name, value)
+        now = format_option(name, configuration[name])
+        better = format_option(name, value)
         return f"{system} with {now} does not promise {guarantee}; {better} does."
     return f"{system} does not promise {guarantee} here: {promise.reason}."
 
 
-def option_text(name: str, value: Setting) -> str:
+def format_option(name: str, value: Setting) -> str:
     """Format an option as it is typed: "--replication async"."""
     return f"{flag(name)} {format_setting(value)}"

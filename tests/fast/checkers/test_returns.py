@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.evidence import RecordedRun, weigh_claims
 from splitbrain.checkers.exits import check_servers
+from splitbrain.harness.history.final_answers import find_final_answers, find_lapsed
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS, NOT_WELL
-from splitbrain.harness.history.returns import find_final_answers, find_lapsed
 from splitbrain.harness.history.servers import parse_servers
 from splitbrain.harness.interfaces.product_protocol import Patience
 from splitbrain.harness.plan import Plan

@@ -7,7 +7,7 @@ from html.parser import HTMLParser
 import pytest
 from rich.console import Console
 
-from splitbrain.harness.interfaces.matrix import Cell, CheckedStatement, MatrixTable, Promise, RunReport, row_of
+from splitbrain.harness.interfaces.matrix import Cell, CheckedStatement, MatrixTable, Promise, RunReport, build_row
 from splitbrain.harness.interfaces.matrix.table import STATE_WORDS
 from splitbrain.reports.html.matrix_page import render_matrix_page
 from splitbrain.reports.terminal.matrix import print_table
@@ -40,7 +40,7 @@ def run(**answers):
 
 
 def table(*runs, **more):
-    rows = (row_of(cell("the named row"), runs), row_of(cell(replication="async", fencing=False), runs))
+    rows = (build_row(cell("the named row"), runs), build_row(cell(replication="async", fencing=False), runs))
     statements = (CheckedStatement("One is fast.", True, "3 ms"), CheckedStatement("Two is slow.", False, "3 ms too"))
     settings = {"statements": statements, "runs": len(runs) * 2, "seconds": 12.3, "jobs": 2} | more
     return MatrixTable(

@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.archive.record import Found, Record, RunConfiguration
+from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.archive.triage import triage
 from splitbrain.reports.ci.night import render_night_junit, render_night_markdown
 from splitbrain.reports.html.night_page import render_night
@@ -18,7 +18,7 @@ from splitbrain.reports.story.structure import Moment
 
 def run(day: int, fault: str, *anomalies: str, promised: bool = True, decided: int = 1) -> Record:
     outcome = "violation" if anomalies else "valid" if decided else "untested"
-    findings = tuple(Found(name, f"{name} <happened>", promised=promised) for name in anomalies)
+    findings = tuple(RecordedAnomaly(name, f"{name} <happened>", promised=promised) for name in anomalies)
     return Record(
         run=f"s/{day}-{fault}",
         at=f"2026-12-{day:02}T02:00:00+00:00",

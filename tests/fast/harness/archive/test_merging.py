@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.merging import merge_night
-from splitbrain.harness.archive.record import Found, Record, RunConfiguration
+from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.archive.triage import triage
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import UsageError
@@ -25,7 +25,7 @@ def job(store: Path, at: str, fault: str, *anomalies: str) -> Path:
         faults=(fault,),
         page="",  # as after --keep: only the record is left
         outcome="violation" if anomalies else "valid",
-        findings=tuple(Found(name, name) for name in anomalies),
+        findings=tuple(RecordedAnomaly(name, name) for name in anomalies),
     )
     index.add(store, [record])
     return store

@@ -8,8 +8,8 @@ from datetime import date, timedelta
 from msgspec.structs import replace
 
 from splitbrain.harness.archive.marks import KnownFinding
-from splitbrain.harness.archive.record import Found, Record, RunConfiguration
-from splitbrain.harness.archive.triage import RESOLVED_AFTER, Triage, likely_share, triage
+from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
+from splitbrain.harness.archive.triage import RESOLVED_AFTER, Triage, estimate_share, triage
 
 FIRST = date(2026, 11, 19)
 STORE = RunConfiguration("store", "register", "sim")
@@ -29,7 +29,7 @@ def run(
         configuration=configuration,
         faults=(fault,),
         outcome=more.pop("outcome", "violation" if anomalies else "valid"),
-        findings=tuple(Found(name, f"{name} happened", promised=promised) for name in anomalies),
+        findings=tuple(RecordedAnomaly(name, f"{name} happened", promised=promised) for name in anomalies),
         seed=seed,
         **more,
     )
@@ -151,9 +151,9 @@ def test_a_new_finding_names_the_last_run_that_passed() -> None:
 
 
 def test_the_wilson_interval_has_its_published_values() -> None:
-    assert [round(bound, 3) for bound in likely_share(0, 10)] == [0.0, 0.278]
-    assert [round(bound, 3) for bound in likely_share(8, 90)] == [0.046, 0.166]
-    assert likely_share(0, 0) == (0.0, 1.0)
+    assert [round(bound, 3) for bound in estimate_share(0, 10)] == [0.0, 0.278]
+    assert [round(bound, 3) for bound in estimate_share(8, 90)] == [0.046, 0.166]
+    assert estimate_share(0, 0) == (0.0, 1.0)
 
 
 def test_an_allowed_failure_does_not_hide_a_broken_promise() -> None:

@@ -12,7 +12,7 @@ from splitbrain.harness.randomness.moments import (
     format_skips,
     parse_memory,
     parse_skips,
-    skipping,
+    undo_skips,
     with_skip,
 )
 from splitbrain.harness.randomness.streams import Streams
@@ -80,7 +80,7 @@ def test_recorded_draws_round_trip_through_text_and_malformed_text_is_refused():
 
 def test_draws_after_a_skip_are_those_of_the_later_time():
     time = FakeClock()
-    skipped = MomentRandom(7, skipping([(100, 400), (200, 5)], time), {})
+    skipped = MomentRandom(7, undo_skips([(100, 400), (200, 5)], time), {})
     later = MomentRandom(7, time, {})
     for at, as_of in ((99, 99), (100, 500), (199, 599), (200, 605)):
         time.now_ns = at

@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Found, Record, RunConfiguration
+from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.base.memory import gc_paused
 
 STORE = RunConfiguration("store", "register", "sim", {"read": "follower", "share": 0.5, "cas": True})
@@ -18,7 +18,7 @@ def record(number: int, outcome: str = "valid") -> Record:
         at=f"2026-12-{number % 28 + 1:02}T02:00:00+00:00",
         configuration=STORE,
         outcome=outcome,  # type: ignore[arg-type]  # any string will do
-        findings=(Found("lost-write", "Acknowledged writes were lost", "3 of 9 are gone", True),),
+        findings=(RecordedAnomaly("lost-write", "Acknowledged writes were lost", "3 of 9 are gone", True),),
         versions={"splitbrain": "0.1.0, commit 6692d454cef7", "Python": "3.11.7"},
         seed=number,
     )

@@ -15,7 +15,7 @@ import pytest
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.marks import read_marks
-from splitbrain.harness.archive.record import Found, Record, RunConfiguration
+from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.runs.serve import StoreServer, make_server
 
@@ -23,7 +23,7 @@ from splitbrain.harness.cli.runs.serve import StoreServer, make_server
 @pytest.fixture
 def store(tmp_path: Path) -> Path:
     configuration = RunConfiguration("store<b>", "register", "sim")
-    findings = (Found("lost-write", "Acknowledged writes were lost", promised=True),)
+    findings = (RecordedAnomaly("lost-write", "Acknowledged writes were lost", promised=True),)
     run = Record(
         run="s/1", at="2026-12-18T02:00:00+00:00", configuration=configuration, outcome="violation", findings=findings
     )

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.archive.record import Found, Record, RunConfiguration
+from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.archive.triage import triage
 from splitbrain.reports.html.index_page import render_index
 
@@ -23,7 +23,9 @@ def records() -> list[Record]:
         for fault in ("kill", "pause"):
             for seed in (1, 2, 3):
                 is_lost = fault == "kill" and night == 11
-                findings = (Found("lost-write", "Acknowledged writes were lost", promised=True),) if is_lost else ()
+                findings = (
+                    (RecordedAnomaly("lost-write", "Acknowledged writes were lost", promised=True),) if is_lost else ()
+                )
                 result.append(
                     Record(
                         run=f"s/{night}-{fault}-{seed}",

@@ -4,7 +4,7 @@ from itertools import combinations
 
 import pytest
 
-from splitbrain.harness.interfaces.matrix import Narrowed, covering, named_cells
+from splitbrain.harness.interfaces.matrix import NarrowedPromises, choose_cells, list_named_cells
 from splitbrain.harness.interfaces.protocols import Option
 from tests.support.made_promises import JUDGED, MadePromises
 
@@ -31,12 +31,12 @@ def all_pairs():
 
 
 def test_every_pair_of_choices_is_covered() -> None:
-    assert pairs(covering(PROMISES, JUDGED)) == all_pairs()
+    assert pairs(choose_cells(PROMISES, JUDGED)) == all_pairs()
 
 
 def test_every_safe_pair_is_covered_by_a_row_that_promises_everything() -> None:
     safe_cells = [
-        cell for cell in covering(PROMISES, JUDGED) if all(promise.holds for promise in cell.promises.values())
+        cell for cell in choose_cells(PROMISES, JUDGED) if all(promise.holds for promise in cell.promises.values())
     ]
     covered = pairs(safe_cells)
     assert (("sync", False), ("faults", ("kill",))) in covered
@@ -46,21 +46,23 @@ def test_every_safe_pair_is_covered_by_a_row_that_promises_everything() -> None:
 
 
 def test_every_reason_is_covered() -> None:
-    reasons = {(name, promise.reason) for cell in covering(PROMISES, JUDGED) for name, promise in cell.promises.items()}
+    reasons = {
+        (name, promise.reason) for cell in choose_cells(PROMISES, JUDGED) for name, promise in cell.promises.items()
+    }
     assert ("durability", "only one copy") in reasons
     assert {(name, "not synced") for name in PROMISES.guarantees} <= reasons
 
 
 def test_the_rows_are_few_and_always_the_same() -> None:
-    cells = covering(PROMISES, JUDGED)
-    assert cells == covering(PROMISES, JUDGED)
+    cells = choose_cells(PROMISES, JUDGED)
+    assert cells == choose_cells(PROMISES, JUDGED)
     full_size = sum(1 for copies in "ab" for _ in "abc" for _ in "ab") * 4 * 2 - 16
     assert len(cells) < full_size / 2
     assert not any(cell.configuration["copies"] == "one" and cell.configuration["colour"] == "blue" for cell in cells)
 
 
 def test_named_rows_appear_as_far_as_their_switches_and_faults_exist() -> None:
-    (cell,) = named_cells(PROMISES, JUDGED)
+    (cell,) = list_named_cells(PROMISES, JUDGED)
     assert (cell.name, cell.faults, cell.settings) == ("one copy", ("kill",), {"target": "leader"})
     assert {name: promise.holds for name, promise in cell.promises.items()} == {
         "linearizability": True,
@@ -71,14 +73,14 @@ def test_named_rows_appear_as_far_as_their_switches_and_faults_exist() -> None:
 def test_promises_narrow_to_what_exists() -> None:
     switches = (("copies", "all", ("all", "one")), ("sync", True, ()), ("colour", "red", ("red",)))
     options = [Option(name, default, "", choices) for name, default, choices in switches]
-    narrowed = Narrowed.to(PROMISES, options, {"kill"})
+    narrowed = NarrowedPromises.to(PROMISES, options, {"kill"})
     assert narrowed.dimensions == {"copies": ("all", "one"), "sync": (True, False), "colour": ("red",)}
     assert list(narrowed.faults) == [frozenset(), frozenset({"kill"})]
-    assert {cell.configuration["colour"] for cell in covering(narrowed, JUDGED)} == {"red"}
+    assert {cell.configuration["colour"] for cell in choose_cells(narrowed, JUDGED)} == {"red"}
 
 
 def test_a_dimension_that_the_system_does_not_have_is_left_out() -> None:
-    narrowed = Narrowed.to(PROMISES, [Option("copies", "all", "", ("all", "one"))], set())
+    narrowed = NarrowedPromises.to(PROMISES, [Option("copies", "all", "", ("all", "one"))], set())
     assert list(narrowed.dimensions) == ["copies"]
 
 
@@ -91,5 +93,5 @@ def test_a_dimension_that_the_system_does_not_have_is_left_out() -> None:
     ],
 )
 def test_a_row_is_described_by_its_non_default_options(defaults, description) -> None:
-    (cell,) = named_cells(PROMISES, JUDGED)
-    assert cell.described(defaults) == description
+    (cell,) = list_named_cells(PROMISES, JUDGED)
+    assert cell.describe(defaults) == description

@@ -5,7 +5,7 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.history.verdict import Verdict
 from splitbrain.harness.interfaces.matrix import measure
-from splitbrain.harness.interfaces.matrix.figures import together
+from splitbrain.harness.interfaces.matrix.figures import combine_figures
 from tests.support.made_runs import about
 
 SECOND = 1_000_000_000
@@ -99,7 +99,7 @@ def test_a_run_without_events_has_figures_too() -> None:
 
 
 def test_several_runs_add_up() -> None:
-    figures = together([measure(RUN, result()), measure(RUN, result(lost=2)), measure(RUN, result(lost=3))])
+    figures = combine_figures([measure(RUN, result()), measure(RUN, result(lost=2)), measure(RUN, result(lost=3))])
     assert (figures.runs, figures.acked, figures.lost) == (3, 15, 5)
     assert (figures.write_ms_p50, figures.unavailable_s_max, figures.deposed_acks_clear) == (4.0, 1.5, 3)
     assert figures.broken == {"durability": 2}

@@ -3,12 +3,19 @@
 import msgspec
 import pytest
 
-from splitbrain.harness.interfaces.matrix import MatrixTable, Promise, RunReport, named_cells, row_of, state_of
+from splitbrain.harness.interfaces.matrix import (
+    MatrixTable,
+    Promise,
+    RunReport,
+    build_row,
+    classify_promise,
+    list_named_cells,
+)
 from tests.support.made_promises import JUDGED, NOTHING, MadePromises
 
 HOLDS = Promise(True, "it holds")
 MAY = Promise(False, "it may break")
-(CELL,) = named_cells(MadePromises(), JUDGED)  # linearizability holds, durability may break
+(CELL,) = list_named_cells(MadePromises(), JUDGED)  # linearizability holds, durability may break
 
 
 def run(outcome="valid", seed=1, **answers):
@@ -29,14 +36,14 @@ def run(outcome="valid", seed=1, **answers):
 def states(*runs):
     return {
         observation.guarantee: (observation.state, observation.broken, observation.decided)
-        for observation in row_of(CELL, runs).observations
+        for observation in build_row(CELL, runs).observations
     }
 
 
 def table(*runs):
     guarantees = ("linearizability", "durability")
     return MatrixTable(
-        system="made", on="sim", command="", guarantees=guarantees, rows=(row_of(CELL, runs),), runs=len(runs)
+        system="made", on="sim", command="", guarantees=guarantees, rows=(build_row(CELL, runs),), runs=len(runs)
     )
 
 
@@ -52,7 +59,7 @@ def table(*runs):
     ],
 )
 def test_the_state_of_a_promise(promise, broken, decided, state) -> None:
-    assert state_of(promise, broken, decided) == state
+    assert classify_promise(promise, broken, decided) == state
 
 
 def test_runs_are_counted_for_each_guarantee() -> None:
@@ -61,7 +68,7 @@ def test_runs_are_counted_for_each_guarantee() -> None:
 
 
 def test_a_broken_promise_shows_the_run_that_broke_it() -> None:
-    row = row_of(CELL, [run(), run("violation", seed=7, linearizability="invalid")])
+    row = build_row(CELL, [run(), run("violation", seed=7, linearizability="invalid")])
     first = row.observations[0]
     assert (first.state, first.repeat) == ("broken", "again 7")
     assert first.sentence == "linearizability was broken by seed 7"
@@ -78,7 +85,7 @@ def test_an_undecided_guarantee_does_not_count() -> None:
 
 
 def test_equal_problems_are_listed_once() -> None:
-    assert row_of(CELL, [run("untested"), run("untested", seed=2), run()]).troubles == ("untested: because",)
+    assert build_row(CELL, [run("untested"), run("untested", seed=2), run()]).troubles == ("untested: because",)
 
 
 @pytest.mark.parametrize(

@@ -73,7 +73,7 @@ def find_lapsed(events: Sequence[Op], answers: FinalAnswers) -> list[str]:
     functions = {refusal.read.f for refusals in answers.refusals.values() for refusal in refusals}
     completions = [op for op in _before_faults(events) if op.type != "invoke" and op.process != NEMESIS]
     successes = [op for op in completions if op.type == "ok" and op.node]
-    if not take_turns(successes):
+    if not served_side_by_side(successes):
         return []
     # Followers may pass writes on, and yet refuse reads.
     reads = [op for op in completions if op.f in functions]
@@ -83,7 +83,7 @@ def find_lapsed(events: Sequence[Op], answers: FinalAnswers) -> list[str]:
     return [node for node in answers.refusals if node in readers]
 
 
-def take_turns(successes: Sequence[Op]) -> bool:
+def served_side_by_side(successes: Sequence[Op]) -> bool:
     """Whether several nodes served side by side, and not as the leaders of different times or keys."""
     # Answers by n1, n1, n2, n1 are the turns n1, n2, n1, of which one is repeated.
     turns = [node for node, _ in groupby(op.node for op in successes)]
