@@ -1,4 +1,4 @@
-"""Topological order and shortest paths, for checkers that keep a graph in their own lists.
+"""Topological order, shortest paths and components, for checkers that keep a graph in their own lists.
 
 These graphs change between two calls, or exist only as a rule that lists the neighbours of a node. networkx would need
 a copy of the graph for each call, and is slow to import. Verifiers and test oracles have their own algorithms.
@@ -74,3 +74,63 @@ def find_shortest_path(
             reached_by[target] = (node, label)
             queue.append(target)
     return []
+
+
+def walk_components(starts: list[int], ends: list[int], targets: list[int]) -> Iterator[list[int]]:
+    """Yield the strongly connected components in reverse topological order (Tarjan, SIAM J. Comput. 1972).
+
+    Takes O(nodes + edges), and uses no recursion.
+
+    Args:
+        starts, ends, targets: The successors of node i are `targets[starts[i] : ends[i]]`.
+    """
+    node_count = len(starts)
+    # The search numbers the nodes from 1 as it reaches them; 0 means not reached. Once a node's component is yielded,
+    # its number becomes `finished`, which is too high to lower any `low`.
+    number = [0] * node_count
+    finished = node_count + 1
+    low = [0] * node_count  # the lowest number that a node is known to reach
+    next_edge = starts[:]
+    stack: list[int] = []
+    reached = 0
+    for root in range(node_count):
+        if number[root]:
+            continue
+        reached += 1
+        number[root] = low[root] = reached
+        stack.append(root)
+        path = [root]
+        # Invariant: `path` leads from the root to the current node. `stack` has, in order of their numbers, the nodes
+        # that were reached and whose component is not yet yielded.
+        while path:
+            node = path[-1]
+            lowest = low[node]
+            child = -1
+            for edge in range(next_edge[node], ends[node]):
+                target_number = number[targets[edge]]
+                if not target_number:
+                    child = targets[edge]
+                    next_edge[node] = edge + 1
+                    break
+                if target_number < lowest:
+                    lowest = target_number
+            low[node] = lowest
+            if child >= 0:
+                reached += 1
+                number[child] = low[child] = reached
+                stack.append(child)
+                path.append(child)
+                continue
+
+            # All edges of the node are done, so return to its parent.
+            path.pop()
+            if path and lowest < low[path[-1]]:
+                low[path[-1]] = lowest
+            if lowest == number[node]:
+                # It reaches no earlier node of the stack. So it forms a component with all nodes above it.
+                members = [stack.pop()]
+                while members[-1] != node:
+                    members.append(stack.pop())
+                for member in members:
+                    number[member] = finished
+                yield members

@@ -4,11 +4,11 @@ Start at `checker`. The other modules are, by stage:
 
     parse steps into columns      table, reading, scans, phantoms
     check each read by itself     facts
-    order, unique values          uncommitted, committed, weak, strong; they use dependencies, dependency_graph, graph,
-                                  cycles and solver
+    order, unique values          uncommitted, committed, weak, strong; they use dependencies, dependency_graph,
+                                  graph_arrays, cycles and solver
     order, repeated values        registers; it uses possible_writers, precedence, inference, ordering, visibility,
                                   conditions, clause_learning and clingo_search
-    explain a violation           wording, witness, witness_wording
+    explain a violation           wording, witness, witness_wording, kinds
     check during a run            stream
 
 `bank`, `comments` and `long_fork` each check one invariant of a special workload. `durability` finds

@@ -4,11 +4,13 @@
 
     wrong-total        a read shows another total than it should
     negative-balance   an account is overdrawn (unless `overdraft`)
-    no-balance         an account has none, or no number
+    no-balance         an account's balance is not a whole number
     other-accounts     a read shows other accounts than the first one did
 
-The total is given, as `total` or as `initial` of the history's header ({account: balance}); else it is what the first
-read shows, and a read that differs shows, together with that one, that one of the two is wrong. O(input).
+The total comes from the option `total`, or from `initial` in the history's header ({account: balance}). Without either,
+it is what the first read shows. If another read differs then, one of the two is wrong, and the anomaly names both.
+
+Cost: one pass over the reads. Source: the bank test of Jepsen.
 
 Limits: it does not check which transfers happened. That is serializability; see `checker`.
 """
@@ -28,6 +30,7 @@ from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
+ACCOUNTS_SHOWN_MAX: Final = 10
 KINDS: Final = (
     AnomalyKind(
         name="wrong-total",
@@ -45,7 +48,7 @@ class Bank:
 
     Attributes:
         total: The sum of all balances; None takes it from the header or the first read.
-        overdraft: whether a balance may be negative.
+        overdraft: Whether a balance may be negative.
     """
 
     info = CheckerInfo(
@@ -61,51 +64,69 @@ class Bank:
     overdraft: bool = False
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        reads = [call for call in calls_of(history) if call.f == "read" and call.ok]
-        reads = [call for call in reads if isinstance(call.result, dict)]
-        total = self.total
-        first = None
-        if total is None and isinstance(history.header.initial, dict):
-            total = _sum_balances(history.header.initial)
+        reads = [call for call in calls_of(history) if call.f == "read" and call.ok and isinstance(call.result, dict)]
+        total, source = self._find_total(history.header.initial, reads)
+        anomalies: list[Anomaly] = []
+        for read in with_checkpoints(reads):
+            anomalies += self._check_read(read, total, source, first_read=reads[0])
+        summary = ""
+        undecided = ""
         if total is None:
-            first = next((call for call in reads if _sum_balances(call.result) is not None), None)
-            total = None if first is None else _sum_balances(first.result)
-        anomalies = [
-            anomaly for call in with_checkpoints(reads) for anomaly in self._check_read(call, total, first, reads[0])
-        ]
-        undecided = "" if total is not None else "no read shows balances"
+            undecided = "no read shows balances"
+        else:
+            summary = f"All of {len(reads):,} reads show a total of {total:,}."
         counts = {"reads": len(reads)}
-        summary = f"All of {len(reads):,} reads show a total of {total:,}." if total is not None else ""
         return verdict_of(self.info.name, anomalies, counts, summary, undecided, total=total, overdraft=self.overdraft)
 
-    def _check_read(self, call: Call, total: int | None, first: Call | None, any_read: Call) -> Iterator[Anomaly]:
-        balances: dict[str, Any] = call.result
-        opening = f"Process {call.process} read"
-        if balances.keys() != any_read.result.keys():
-            accounts = f"{_format_accounts(call)}, not {_format_accounts(any_read)}"
-            sentence = f"{opening} other accounts than process {any_read.process} had: {accounts}."
-            yield finding("other-accounts", "bank:accounts", [any_read], call, sentence, other=any_read.invoke)
+    def _find_total(self, initial: Any, reads: list[Call]) -> tuple[int | None, Call | None]:
+        """Return the total that all reads must show, if it is known, and the read that it comes from, if any."""
+        total = self.total
+        if total is None and isinstance(initial, dict):
+            total = _sum_balances(initial)
+        if total is not None:
+            return total, None
+        for read in reads:
+            total = _sum_balances(read.result)
+            if total is not None:
+                return total, read
+        return None, None
+
+    def _check_read(self, read: Call, total: int | None, source: Call | None, first_read: Call) -> Iterator[Anomaly]:
+        balances: dict[str, Any] = read.result
+        opening = f"Process {read.process} read"
+        if balances.keys() != first_read.result.keys():
+            accounts = f"{_format_accounts(read)}, not {_format_accounts(first_read)}"
+            sentence = f"{opening} other accounts than process {first_read.process} had: {accounts}."
+            yield finding("other-accounts", "bank:accounts", [first_read], read, sentence, other=first_read.invoke)
             return
-        broken = [account for account, balance in balances.items() if type(balance) is not int]
-        if broken:
-            sentence = f"{opening} {format_value(balances[broken[0]])} as the balance of account {broken[0]}."
-            yield finding("no-balance", "bank:balance", [], call, sentence, account=broken[0])
-            return
+        for account, balance in balances.items():
+            if type(balance) is not int:
+                sentence = f"{opening} {format_value(balance)} as the balance of account {account}."
+                yield finding("no-balance", "bank:balance", [], read, sentence, account=account)
+                return
+
         actual = sum(balances.values())
         if total is not None and actual != total:
-            source = "" if first is None else f", as process {first.process} had read"
-            sentence = f"{opening} balances that add up to {actual:,}, not to {total:,}{source}."
-            other = -1 if first is None else first.invoke
-            yield finding("wrong-total", "bank:total", [first], call, sentence, total=total, other=other)
+            sentence = f"{opening} balances that add up to {actual:,}, not to {total:,}"
+            source_invocation = -1
+            if source is not None:
+                sentence += f", as process {source.process} had read"
+                source_invocation = source.invoke
+            sentence += "."
+            yield finding("wrong-total", "bank:total", [source], read, sentence, total=total, other=source_invocation)
         for account, balance in balances.items():
             if balance < 0 and not self.overdraft:
                 sentence = f"{opening} a balance of {balance:,} in account {account}."
-                yield finding("negative-balance", "bank:negative", [], call, sentence, account=account)
+                yield finding("negative-balance", "bank:negative", [], read, sentence, account=account)
 
 
 def _sum_balances(balances: dict[str, Any]) -> int | None:
-    return sum(balances.values()) if all(type(balance) is int for balance in balances.values()) else None
+    """Return the total, or None unless all balances are whole numbers."""
+    if any(type(balance) is not int for balance in balances.values()):
+        return None
+    total: int = sum(balances.values())
+    return total
 
 
-def _format_accounts(call: Call) -> str:
-    return format_value(sorted(call.result)[:10])
+def _format_accounts(read: Call) -> str:
+    return format_value(sorted(read.result)[:ACCOUNTS_SHOWN_MAX])

@@ -2,6 +2,9 @@
 
 A read may be as stale as it likes, so it makes no edge to the writers that it missed. The transactions need an order
 in which each value is committed before it is read, and in which lists grow as the reads show.
+
+With unique values, that is a topological order of the ww and wr edges. With repeated values, a greedy pass finds it.
+Cost: O(n log n) for n steps. Source: Adya, "Weak Consistency", MIT 1999.
 """
 
 from __future__ import annotations
@@ -14,7 +17,7 @@ import numpy as np
 from splitbrain.checkers.transactions.dependencies import WR, WW, Edges
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
-from splitbrain.checkers.transactions.graph import barriers, sessions
+from splitbrain.checkers.transactions.graph_arrays import list_real_time_edges, list_session_edges
 from splitbrain.checkers.transactions.inference import ImpossibleError
 from splitbrain.checkers.transactions.possible_writers import RegisterProblem
 from splitbrain.checkers.transactions.table import Ints
@@ -24,15 +27,16 @@ from splitbrain.harness.history.levels import REAL_TIME, SESSION
 
 def build_committed_graph(facts: Facts, edges: Edges) -> DependencyGraph:
     """Return the graph of a history with unique values. `edges` must not assume that no update is lost."""
-    chosen = (edges.kind == WW) | (edges.kind == WR)
-    return DependencyGraph(facts.table, edges.select(chosen), hubs=0, happened=facts.happened)
+    is_required = (edges.kind == WW) | (edges.kind == WR)
+    return DependencyGraph(facts.table, edges.select(is_required), hub_count=0, happened=facts.happened)
 
 
 def order_commits(problem: RegisterProblem, order: int) -> Ints:
     """Order transactions on registers whose values repeat.
 
     A commit never prevents another one. So it is safe to commit any transaction whose predecessors have committed and
-    whose reads some committed transaction explains, and no search is needed.
+    whose reads some committed transaction explains, and no search is needed. This is no plain topological sort: a read
+    waits for any one writer of its value, not for all of them.
 
     Args:
         problem: The reads and writes; their possible writers are not used.
@@ -51,28 +55,29 @@ def order_commits(problem: RegisterProblem, order: int) -> Ints:
         successors[source].append(target)
         awaited[target] += 1
 
-    readers = defaultdict[tuple[int, int], list[int]](list)
-    written = problem.read_value != problem.initial[problem.read_key]
-    reads = (column[written].tolist() for column in (problem.read_txn, problem.read_key, problem.read_value))
-    for txn, key, value in zip(*reads, strict=True):
-        readers[key, value].append(txn)
+    waiting_readers = defaultdict[tuple[int, int], list[int]](list)  # by key and value
+    needs_writer = problem.read_value != problem.initial[problem.read_key]
+    reads = np.column_stack([problem.read_txn, problem.read_key, problem.read_value])
+    for txn, key, value in reads[needs_writer].tolist():
+        waiting_readers[key, value].append(txn)
         awaited[txn] += 1
 
-    versions = defaultdict[int, list[tuple[int, int]]](list)
-    writes = (column.tolist() for column in (problem.write_txn, problem.write_key, problem.write_value))
-    for txn, key, value in zip(*writes, strict=True):
-        versions[txn].append((key, value))
+    versions_left = defaultdict[int, list[tuple[int, int]]](list)
+    for txn, key, value in problem.walk_writes():
+        versions_left[txn].append((key, value))
 
     commits = []
     ready = [node for node, count in enumerate(awaited) if count == 0]
+    # Invariant: `awaited` counts the predecessors and the values that a node still waits for. The heap `ready` has the
+    # nodes that wait for nothing and have not committed yet.
     while ready:
         checkpoint()
         node = heapq.heappop(ready)
-        if node < len(problem):
+        if node < len(problem):  # not a barrier
             commits.append(node)
         released = successors[node]
-        for version in versions[node]:
-            released += readers.pop(version, ())
+        for version in versions_left[node]:
+            released += waiting_readers.pop(version, ())
         for other in released:
             awaited[other] -= 1
             if awaited[other] == 0:
@@ -85,10 +90,10 @@ def order_commits(problem: RegisterProblem, order: int) -> Ints:
 def _list_required_edges(problem: RegisterProblem, order: int) -> tuple[Ints, Ints, int]:
     """Return the sources and targets of the edges of an order, and how many barriers they use."""
     if order == REAL_TIME:
-        sources, targets, moments = barriers(problem.invoke, problem.response)
-        return sources, targets, len(moments)
+        sources, targets, barrier_events = list_real_time_edges(problem.invoke, problem.response)
+        return sources, targets, len(barrier_events)
     if order == SESSION:
-        sources, targets = sessions(problem.session.astype(np.int32), problem.response)
+        sources, targets = list_session_edges(problem.session, problem.response)
         return sources, targets, 0
-    none = np.zeros(0, np.int64)
-    return none, none, 0
+    nothing = np.zeros(0, np.int64)
+    return nothing, nothing, 0

@@ -1,27 +1,31 @@
-"""Collects the open questions as conditions (clauses), and solves them in independent parts.
+"""Collects the open questions of a search as conditions (clauses), and solves them in independent parts.
 
 A condition says that one of some statements is true: "read 7 returned what T3 wrote", "T3 precedes T5", "T9, which is
-indeterminate, happened". Statements are numbered, their negation is the negative number.
+indeterminate, happened". Statements are numbered from 1. A *literal* is such a number, or its negative for "not". The
+true arcs must form no cycle with the known ones.
 
-An arc that lies on no cycle of all open and known arcs can simply be true. The rest falls into strongly connected
-components; conditions about different components, without a common statement, are solved by themselves.
+An arc that lies on no cycle of all open and known arcs is *free*: it can simply be true. The other arcs fall into
+strongly connected components. Conditions that share neither a component nor a statement don't affect each other, so
+each part is solved by itself. Splitting takes nearly linear time; solving a part is NP-complete (`clause_learning`).
 """
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, Literal
 
 import numpy as np
 
 from splitbrain.checkers.transactions.clause_learning import Arc, ClauseSearch, Formula, OutOfStepsError, OutOfTimeError
-from splitbrain.checkers.transactions.graph import tarjan
+from splitbrain.checkers.transactions.graph_arrays import walk_array_components
 from splitbrain.checkers.transactions.precedence import Precedence
 from splitbrain.checkers.transactions.table import Ints
 
-Statement = tuple[str, int, int]
+StatementKind = Literal["arc", "from", "happened"]
+Statement = tuple[StatementKind, int, int]
+"""One of ("arc", earlier node, later node), ("from", read, its writer) and ("happened", transaction, 0)."""
+
 OWN_SEARCH_STEPS: Final = 10_000_000
 """After this many steps of our own search on one part, clingo takes over if it is installed."""
 STEPS_PER_CONDITION: Final = 50
@@ -33,7 +37,7 @@ class UnsolvableError(Exception):
     """Some conditions contradict each other.
 
     Attributes:
-        conditions: their numbers.
+        conditions: Their indices.
     """
 
     def __init__(self, conditions: Sequence[int]) -> None:
@@ -46,60 +50,85 @@ class OpenConditionsError(Exception):
 
 
 @dataclass
+class _Components:
+    """The strongly connected components of all open and known arcs.
+
+    Attributes:
+        of_node: The component of each node that lies on a cycle.
+        known_arcs: The known arcs within each component.
+        free_arcs: The numbers of the open arcs that are within no component.
+    """
+
+    of_node: dict[int, int] = field(default_factory=dict)
+    known_arcs: dict[int, list[Arc]] = field(default_factory=dict)
+    free_arcs: set[int] = field(default_factory=set)
+
+    def is_on_cycle(self, source: int, target: int) -> bool:
+        return source in self.of_node and self.of_node[source] == self.of_node.get(target)
+
+
 class Conditions:
     """A growing set of conditions, and its last solution.
 
-    Attributes:
+    Args:
         precedence: The known order of the nodes.
-        steps_left: The work that may still be done; see `clause_learning`.
-        about: The read that caused each condition; -1 for a write conflict.
-        true: The numbers of the statements that are true in the last solution.
+        steps_max: The work that all searches together may do; see `clause_learning`.
+
+    Attributes:
+        read_of: The read that caused each condition; -1 for a write conflict.
     """
 
-    precedence: Precedence
-    seconds_left: Callable[[], float]
-    steps_left: float = math.inf
-    conditions: list[list[int]] = field(default_factory=list)
-    about: list[int] = field(default_factory=list)
-    true: set[int] = field(default_factory=set)
-    _numbers: dict[Statement, int] = field(default_factory=dict)
-    _arcs: dict[int, Arc] = field(default_factory=dict)
-    _solved: dict[tuple[int, ...], set[int]] = field(default_factory=dict)
+    def __init__(self, precedence: Precedence, seconds_left: Callable[[], float], steps_max: float) -> None:
+        self._precedence = precedence
+        self._seconds_left = seconds_left
+        self._steps_left = steps_max
+        self._conditions: list[list[int]] = []
+        self.read_of: list[int] = []
+        self._numbers: dict[Statement, int] = {}
+        self._arcs: dict[int, Arc] = {}  # by the number of their statement
+        # The true statements of the last solution: all of them, and by the indices of each part's conditions.
+        self._true: set[int] = set()
+        self._true_by_part: dict[tuple[int, ...], set[int]] = {}
+
+    def __len__(self) -> int:
+        return len(self._conditions)
 
     def number(self, statement: Statement) -> int:
-        """Return the number of a statement. ("arc", a, b) says that node a precedes node b."""
+        """Return the number of a statement. A new one gets the next number."""
         number = self._numbers.get(statement)
         if number is None:
-            number = self._numbers[statement] = len(self._numbers) + 1
-            if statement[0] == "arc":
-                self._arcs[number] = statement[1:]
+            number = len(self._numbers) + 1
+            self._numbers[statement] = number
+            kind, source, target = statement
+            if kind == "arc":
+                self._arcs[number] = (source, target)
         return number
 
     def add(self, literals: Iterable[int], read: int) -> None:
         """Add a condition, and remember which read caused it."""
-        self.conditions.append(list(literals))
-        self.about.append(read)
-        self.steps_left -= STEPS_PER_CONDITION
+        self._conditions.append(list(literals))
+        self.read_of.append(read)
+        self._steps_left -= STEPS_PER_CONDITION
 
     def is_exhausted(self) -> bool:
         """Whether the time or the granted work is used up."""
-        return self.steps_left <= 0 or self.seconds_left() <= 0
+        return self._steps_left <= 0 or self._seconds_left() <= 0
 
-    def describe_open(self, numbers: Sequence[int]) -> str:
+    def describe_open(self, indices: Sequence[int]) -> str:
         """Say how many conditions, about how many reads, the search did not solve."""
-        reads = {self.about[number] for number in numbers}
-        return f"{len(numbers):,} conditions about {len(reads):,} reads stay open"
+        reads = {self.read_of[index] for index in indices}
+        return f"{len(indices):,} conditions about {len(reads):,} reads stay open"
 
     def is_true(self, statement: Statement) -> bool:
         """Whether a statement is true in the last solution."""
-        return self._numbers.get(statement, 0) in self.true
+        return self._numbers.get(statement) in self._true
 
-    def arcs(self) -> list[Arc]:
-        """All arcs of the last solution."""
-        return [self._arcs[number] for number in sorted(self.true) if number in self._arcs]
+    def list_true_arcs(self) -> list[Arc]:
+        """Return all arcs of the last solution."""
+        return [self._arcs[number] for number in sorted(self._true) if number in self._arcs]
 
     def solve(self, holds: Callable[[Statement], bool]) -> None:
-        """Find a solution of all conditions, and store it in `true`.
+        """Find a solution of all conditions, and keep it.
 
         Args:
             holds: Whether a statement is true in the current order. A part that this order satisfies needs no search.
@@ -108,127 +137,128 @@ class Conditions:
             UnsolvableError: No solution exists.
             OpenConditionsError: The time or the granted work ran out.
         """
-        self.steps_left -= STEPS_PER_CONDITION * len(self.conditions)
-        names = {number: statement for statement, number in self._numbers.items()}
-        component, known = self._find_components()
-        free = {number for number, (a, b) in self._arcs.items() if component.get(a, -1) != component.get(b, -2)}
-        self.true = set()
-        solved = {}
-        for numbers in self._split_into_parts(component, free):
-            key = tuple(numbers)
-            true = self._solved.get(key)
+        self._steps_left -= STEPS_PER_CONDITION * len(self._conditions)
+        statements = {number: statement for statement, number in self._numbers.items()}
+
+        def holds_now(number: int) -> bool:
+            return holds(statements[number])
+
+        components = self._find_components()
+        self._true = set()
+        true_by_part = {}
+        for part in self._split_into_parts(components):
+            true = self._true_by_part.get(part)  # a part without new conditions keeps its solution
             if true is None:
-                conditions = [self.conditions[number] for number in numbers]
-                true = _try_current_order(conditions, lambda number: holds(names[number]))
-                if true is None:
-                    true = self._search(numbers, component, known, free, lambda number: holds(names[number]))
-            solved[key] = true
-            self.true |= true
-        self._solved = solved
-        for condition in self.conditions:
-            if not any((abs(literal) in self.true) == (literal > 0) for literal in condition):
-                self.true.add(next(literal for literal in condition if literal in free))
+                true = _try_current_order([self._conditions[index] for index in part], holds_now)
+            if true is None:
+                true = self._search(part, components, holds_now)
+            true_by_part[part] = true
+            self._true |= true
+        self._true_by_part = true_by_part
 
-    def _find_components(self) -> tuple[dict[int, int], dict[int, list[Arc]]]:
-        """Return the component of each node on a cycle of open and known arcs, and the known arcs by component."""
+        # Each condition that is in no part has a free arc. Use it, unless the condition is already satisfied.
+        for condition in self._conditions:
+            if not any((abs(literal) in self._true) == (literal > 0) for literal in condition):
+                self._true.add(next(literal for literal in condition if literal in components.free_arcs))
+
+    def _find_components(self) -> _Components:
+        components = _Components()
         if not self._arcs:
-            return {}, {}
-        arcs = np.array(list(self._arcs.values()), np.int64)
-        nodes = np.unique(arcs)
-        known = _find_known_arcs(self.precedence, nodes)
-        sources, targets = (np.concatenate([arcs[:, side], known[side]]) for side in (0, 1))
-        order = np.argsort(sources, kind="stable")
-        sources = sources[order]
-        targets = targets[order]
-        starts = np.searchsorted(sources, nodes)
-        ends = np.searchsorted(sources, nodes, side="right")
-        component: dict[int, int] = {}
-        parts = tarjan(starts.tolist(), ends.tolist(), np.searchsorted(nodes, targets).tolist())
-        for number, members in enumerate(parts):
+            return components
+        open_arcs = np.array(list(self._arcs.values()), np.int64)  # shape (arcs, 2)
+        known_sources, known_targets = _find_known_arcs(self._precedence, np.unique(open_arcs))
+        sources = np.concatenate([open_arcs[:, 0], known_sources])
+        targets = np.concatenate([open_arcs[:, 1], known_targets])
+        for component, members in enumerate(walk_array_components(sources, targets)):
             if len(members) > 1:
-                component.update(dict.fromkeys(nodes[members].tolist(), number))
-        inside: dict[int, list[Arc]] = {}
-        for source, target in zip(known[0].tolist(), known[1].tolist(), strict=True):
-            if component.get(source, -1) == component.get(target, -2):
-                inside.setdefault(component[source], []).append((source, target))
-        return component, inside
+                components.of_node.update(dict.fromkeys(members, component))
+        for source, target in zip(known_sources.tolist(), known_targets.tolist(), strict=True):
+            if components.is_on_cycle(source, target):
+                components.known_arcs.setdefault(components.of_node[source], []).append((source, target))
+        components.free_arcs = {number for number, arc in self._arcs.items() if not components.is_on_cycle(*arc)}
+        return components
 
-    def _split_into_parts(self, component: dict[int, int], free: set[int]) -> list[list[int]]:
-        """Group the conditions by union-find. Omit those that a free arc (one on no cycle) satisfies."""
+    def _split_into_parts(self, components: _Components) -> list[tuple[int, ...]]:
+        """Return the indices of the conditions in each part. Omit the conditions that a free arc satisfies.
+
+        A condition joins the *topics* of its literals, by union-find. The topic of an arc is its component, as a
+        negative number. Any other statement is its own topic.
+        """
+        free_arcs = components.free_arcs
         parent: dict[int, int] = {}
 
-        def root(item: int) -> int:
-            while (above := parent.setdefault(item, item)) != item:
-                parent[item] = parent.setdefault(above, above)
-                item = parent[item]
-            return item
+        def find_root(topic: int) -> int:
+            while parent.setdefault(topic, topic) != topic:
+                parent[topic] = parent[parent[topic]]  # halve the path
+                topic = parent[topic]
+            return topic
 
-        def item_of(literal: int) -> int:
-            """Map a literal to its statement, or, for an arc, to its component as a negative number."""
-            arc = self._arcs.get(abs(literal))
-            return abs(literal) if arc is None else -1 - component[arc[0]]
+        def get_topic(number: int) -> int:
+            if number not in self._arcs:
+                return number
+            source, _ = self._arcs[number]
+            return -1 - components.of_node[source]
 
-        kept = []
-        for number, condition in enumerate(self.conditions):
-            if any(literal in free for literal in condition):
+        first_topics: dict[int, int] = {}  # by the index of the condition
+        for index, condition in enumerate(self._conditions):
+            if not free_arcs.isdisjoint(condition):
                 continue
-            items = [item_of(literal) for literal in condition if abs(literal) not in free]
-            if not items:
-                raise UnsolvableError([number])
-            for item in items[1:]:
-                parent[root(item)] = root(items[0])
-            kept.append((number, items[0]))
+            topics = [get_topic(number) for number in map(abs, condition) if number not in free_arcs]
+            if not topics:
+                raise UnsolvableError([index])
+            for topic in topics[1:]:
+                parent[find_root(topic)] = find_root(topics[0])
+            first_topics[index] = topics[0]
         parts: dict[int, list[int]] = {}
-        for number, item in kept:
-            parts.setdefault(root(item), []).append(number)
-        return list(parts.values())
+        for index, topic in first_topics.items():
+            parts.setdefault(find_root(topic), []).append(index)
+        return [tuple(indices) for indices in parts.values()]
 
-    def _search(
-        self,
-        numbers: list[int],
-        component: dict[int, int],
-        known: dict[int, list[Arc]],
-        free: set[int],
-        holds: Callable[[int], bool],
-    ) -> set[int]:
-        """Solve a part that the last order does not satisfy."""
-        conditions = [[lit for lit in self.conditions[number] if abs(lit) not in free] for number in numbers]
-        used = {abs(literal) for condition in conditions for literal in condition}
-        arcs = {number: self._arcs[number] for number in used if number in self._arcs}
-        components = {component[a] for a, _ in arcs.values()}
-        part = Formula(conditions, arcs, [arc for number in sorted(components) for arc in known.get(number, ())])
+    def _search(self, part: tuple[int, ...], components: _Components, holds: Callable[[int], bool]) -> set[int]:
+        """Solve a part that the current order does not satisfy, and return the statements that are true."""
+        conditions = [
+            [literal for literal in self._conditions[index] if abs(literal) not in components.free_arcs]
+            for index in part
+        ]
+        numbers = {abs(literal) for condition in conditions for literal in condition}
+        open_arcs = {number: self._arcs[number] for number in numbers if number in self._arcs}
+        known_arcs: list[Arc] = []
+        for component in sorted({components.of_node[source] for source, _ in open_arcs.values()}):
+            known_arcs += components.known_arcs.get(component, ())
         try:
-            true = self._solve_part(part, holds)
+            true = self._solve_formula(Formula(conditions, open_arcs, known_arcs), holds)
         except (OutOfTimeError, OutOfStepsError):
-            raise OpenConditionsError(self.describe_open(numbers)) from None
+            raise OpenConditionsError(self.describe_open(part)) from None
         if true is None:
-            raise UnsolvableError(numbers)
+            raise UnsolvableError(part)
         return true
 
-    def _solve_part(self, part: Formula, holds: Callable[[int], bool]) -> set[int] | None:
+    def _solve_formula(self, formula: Formula, holds: Callable[[int], bool]) -> set[int] | None:
         """Run our own search, and hand over to clingo if that takes many steps."""
         if self.is_exhausted():  # an easy part never looks at the clock, but there can be thousands
             raise OutOfTimeError
-        search = ClauseSearch(part, holds)
+        search = ClauseSearch(formula, holds)
         try:
-            return search.solve(self.seconds_left, min(OWN_SEARCH_STEPS, self.steps_left))
+            return search.solve(self._seconds_left, min(OWN_SEARCH_STEPS, self._steps_left))
         except OutOfStepsError:
             from splitbrain.checkers.transactions.clingo_search import is_installed, solve_with_clingo
 
-            if is_installed() and search.steps < self.steps_left:
-                conflicts_max = (self.steps_left - search.steps) / STEPS_PER_CLINGO_CONFLICT
-                return solve_with_clingo(part, self.seconds_left(), conflicts_max)
-            return search.solve(self.seconds_left, self.steps_left)
+            if is_installed() and search.steps < self._steps_left:
+                conflicts_max = (self._steps_left - search.steps) / STEPS_PER_CLINGO_CONFLICT
+                return solve_with_clingo(formula, self._seconds_left(), conflicts_max)
+            return search.solve(self._seconds_left, self._steps_left)
         finally:
-            self.steps_left -= search.steps
+            self._steps_left -= search.steps
 
 
 def _try_current_order(conditions: Sequence[Sequence[int]], holds: Callable[[int], bool]) -> set[int] | None:
     """Return the statements by which the current order satisfies all conditions, or None if it doesn't."""
     true = set()
     for condition in conditions:
-        literal = next((literal for literal in condition if holds(abs(literal)) == (literal > 0)), None)
-        if literal is None:
+        for literal in condition:
+            if holds(abs(literal)) == (literal > 0):
+                break
+        else:
             return None
         if literal > 0:
             true.add(literal)
@@ -236,33 +266,34 @@ def _try_current_order(conditions: Sequence[Sequence[int]], holds: Callable[[int
 
 
 def _find_known_arcs(precedence: Precedence, nodes: Ints) -> tuple[Ints, Ints]:
-    """Return arcs among `nodes` whose transitive closure is their known order."""
-    chain = precedence.chain[nodes]
-    own = precedence.own[nodes]
-    on_chain = np.flatnonzero(chain >= 0)
-    unchained = np.flatnonzero(chain < 0)
-    line = on_chain[np.lexsort((own[on_chain], chain[on_chain]))]
-    length = int(precedence.own.max(initial=0)) + 2
-    codes = chain[line] * length + own[line]
+    """Return the sources and targets of arcs among `nodes` whose transitive closure is their known order."""
+    chain_of = precedence.node_chain[nodes]
+    place = precedence.node_place[nodes]
+    unchained = nodes[chain_of < 0]  # those of indeterminate transactions
     sources = []
     targets = []
-    for number in range(precedence.width):
-        # Link each node to its first successor among the nodes of this chain.
-        after = precedence.first_after(nodes, number)
-        after = np.where(chain == number, own + 1, after)
-        at = np.searchsorted(codes, number * length + np.minimum(after, length - 1))
-        exists = at < len(line)
-        exists[exists] = chain[line[at[exists]]] == number
-        sources.append(nodes[exists])
-        targets.append(nodes[line[at[exists]]])
-        # Indeterminate nodes are in no chain, so look up their last predecessor instead.
-        at = np.searchsorted(codes, number * length + precedence.past[nodes[unchained], number]) - 1
-        exists = at >= 0
-        exists[exists] = chain[line[at[exists]]] == number
-        sources.append(nodes[line[at[exists]]])
-        targets.append(nodes[unchained[exists]])
-    for node in nodes[unchained].tolist():  # the path between two indeterminate nodes may touch none of `nodes`
-        later = nodes[unchained][precedence.precedes(np.full(len(unchained), node), nodes[unchained])]
+    for chain in range(precedence.chain_count):
+        is_member = chain_of == chain
+        by_place = np.argsort(place[is_member])
+        members = nodes[is_member][by_place]
+        member_places = place[is_member][by_place]
+
+        # Link each node to the first member that follows it.
+        first_after = np.where(is_member, place + 1, precedence.find_first_after(nodes, chain))
+        successor = np.searchsorted(member_places, first_after)
+        has_successor = successor < len(members)
+        sources.append(nodes[has_successor])
+        targets.append(members[successor[has_successor]])
+
+        # That leads into no unchained node. So link each of these from the last member that precedes it.
+        predecessor = np.searchsorted(member_places, precedence.past[unchained, chain]) - 1
+        has_predecessor = predecessor >= 0
+        sources.append(members[predecessor[has_predecessor]])
+        targets.append(unchained[has_predecessor])
+
+    # The path between two unchained nodes may touch none of `nodes`.
+    for node in unchained.tolist():
+        later = unchained[precedence.precedes(np.full(len(unchained), node), unchained)]
         sources.append(np.full(len(later), node))
         targets.append(later)
     return np.concatenate(sources), np.concatenate(targets)

@@ -8,23 +8,27 @@
     G2-item         any                                  serializable
 
 A cycle with edges of session order ("-process") or real time ("-realtime") breaks only levels that keep that order. The
-search tries the kinds in order: first without such edges, then with sessions, then with real time (Adya, 2000; Elle,
-VLDB 2020). Reachability decides whether a kind exists, and breadth-first search then finds a short cycle.
+search tries the kinds in order: first without such edges, then with sessions, then with real time. Reachability decides
+whether a kind exists, and breadth-first searches from a sample of starts then find a short cycle.
 
-Limits: in a component of more than EXACT_MAX transactions, weaker kinds may be missed.
+Cost: each search takes O(edges). Deciding G-single takes one union of bit sets per edge, and nodes² bits of memory. So
+in a component of more than EXACT_MAX nodes, G-single and G-nonadjacent are not searched for by themselves.
+Source: Adya, Liskov and O'Neil, "Generalized Isolation Level Definitions", ICDE 2000; "Elle", VLDB 2020.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache
+from typing import Final, NamedTuple
 
 import numpy as np
 
-from splitbrain.checkers.transactions.dependencies import RW, THROUGH, UP, WR, WW, Edges
-from splitbrain.checkers.transactions.graph import barriers, sessions
+from splitbrain.checkers.graphs import find_shortest_path, walk_topologically
+from splitbrain.checkers.transactions.dependencies import RT, RW, SO, THROUGH, WR, WW, WW_UNLESS_LOST, Edges
+from splitbrain.checkers.transactions.graph_arrays import list_real_time_edges, list_session_edges
 from splitbrain.checkers.transactions.table import Ints, TransactionTable
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, overtime
 from splitbrain.harness.history.levels import (
@@ -38,14 +42,11 @@ from splitbrain.harness.history.levels import (
     UNCOMMITTED,
 )
 
-if TYPE_CHECKING:
-    import networkx as nx  # slow to import, and only needed after a violation
-
-SO = 4
-RT = 5
 EXACT_MAX: Final = 12_000
 STARTS_MAX: Final = 64
-PRODUCT_MAX: Final = 100_000
+"""From how many nodes or edges a cycle is searched for. More could only shorten the explanation."""
+HUB_EDGES_MAX: Final = 100_000
+"""A hub that stands for more edges than this is replaced by only some of them."""
 NAMES: Final = {
     UNCOMMITTED: "G0",
     COMMITTED: "G1c",
@@ -54,22 +55,30 @@ NAMES: Final = {
     SERIAL: "G2-item",
 }
 SUFFIXES: Final = {NO_ORDER: "", SESSION: "-process", REAL_TIME: "-realtime"}
-WORDS: Final = {WW: "ww", UP: "ww", WR: "wr", RW: "rw", SO: "so", RT: "rt"}
+
+_G0_KINDS: Final = frozenset({WW, SO, RT, THROUGH})
+_G1C_KINDS: Final = _G0_KINDS | {WR}
+_KINDS_BUT_RW: Final = _G1C_KINDS | {WW_UNLESS_LOST}
+_ALL_KINDS: Final = _KINDS_BUT_RW | {RW}
 
 
 class CycleEdge(NamedTuple):
-    """An edge between two rows. `first` and `then` are the steps that cause it, or -1."""
+    """An edge between two transactions. `first` and `then` are the steps that cause it, or -1."""
 
     source: int
     target: int
     kind: int
-    first: int
-    then: int
+    first: int = -1
+    then: int = -1
 
 
 @dataclass(frozen=True)
 class Cycle:
-    """A closed path of links. `component` is the first row and the size of its strongly connected one, if known."""
+    """A closed path of edges.
+
+    Attributes:
+        component: The first row and the size of the strongly connected component that contains it, if known.
+    """
 
     links: tuple[CycleEdge, ...]
     component: tuple[int, int] | None = None
@@ -77,20 +86,22 @@ class Cycle:
     @property
     def strength(self) -> int:
         """The strength of the weakest level that forbids this cycle."""
-        anti = [link.kind == RW for link in self.links]
-        if not any(anti):
-            if any(link.kind == UP for link in self.links):
-                return PARALLEL
-            return COMMITTED if any(link.kind == WR for link in self.links) else UNCOMMITTED
-        if sum(anti) == 1:
+        kinds = [link.kind for link in self.links]
+        if kinds.count(RW) > 1:
+            # For the first edge, index - 1 wraps around to the last.
+            has_adjacent_rw = any(kinds[index - 1] == kind == RW for index, kind in enumerate(kinds))
+            return SERIAL if has_adjacent_rw else SNAPSHOT
+        if RW in kinds or WW_UNLESS_LOST in kinds:
             return PARALLEL
-        return SERIAL if any(a and b for a, b in zip(anti, anti[1:] + anti[:1], strict=True)) else SNAPSHOT
+        return COMMITTED if WR in kinds else UNCOMMITTED
 
     @property
     def order(self) -> int:
         """The order that a level must keep to forbid this cycle."""
         kinds = {link.kind for link in self.links}
-        return REAL_TIME if RT in kinds else SESSION if SO in kinds else NO_ORDER
+        if RT in kinds:
+            return REAL_TIME
+        return SESSION if SO in kinds else NO_ORDER
 
     @property
     def name(self) -> str:
@@ -98,267 +109,272 @@ class Cycle:
         return NAMES[self.strength] + SUFFIXES[self.order]
 
 
-Arc = tuple[int, int, int, int]
-"""Target, kind, and the steps that show it."""
+class Hub(NamedTuple):
+    """Stands for an rw edge from each reader to each writer. Both lists hold (node, step)."""
+
+    readers: list[tuple[int, int]]
+    writers: list[tuple[int, int]]
 
 
-@dataclass
-class Component:
-    """A strongly connected component. Its nodes are transactions, followed by barriers of real time.
-
-    Attributes:
-        rows: The row of each transaction.
-        arcs: The outgoing arcs of each node.
-    """
-
-    rows: list[int]
-    arcs: list[list[Arc]] = field(default_factory=list)
-
-    @classmethod
-    def of(cls, members: Ints, edges: Edges, table: TransactionTable, order: int) -> Component:
-        """Build the graph of a component.
-
-        Args:
-            members: Its rows. Hubs and barriers among them are ignored.
-            edges: Dependencies; those that leave the component are ignored.
-            table: All transactions.
-            order: Which edges to add: NO_ORDER, SESSION or REAL_TIME.
-        """
-        n = len(table)
-        members = np.sort(members[members < n])
-        part = cls(members.tolist(), [[] for _ in members])
-        inside = np.zeros(int(max(edges.source.max(initial=0), edges.target.max(initial=0), n)) + 1, bool)
-        inside[members] = True
-        inside[n:] = True
-        chosen = np.flatnonzero(inside[edges.source] & inside[edges.target])
-        into: dict[int, list[tuple[int, int]]] = {}
-        out: dict[int, list[tuple[int, int]]] = {}
-        node_of = {row: node for node, row in enumerate(part.rows)}
-        for source, target, kind, first, then in zip(*(column[chosen].tolist() for column in edges), strict=True):
-            if kind == THROUGH:
-                out.setdefault(source, []).append((node_of[target], then))
-            elif target >= n:
-                into.setdefault(target, []).append((node_of[source], first))
-            else:
-                part.arcs[node_of[source]].append((node_of[target], kind, first, then))
-        for hub, readers in into.items():
-            checkpoint()
-            part._expand_hub(readers, out.get(hub, []))
-        part._add_order(table, members, order)
-        return part
-
-    def _expand_hub(self, readers: list[tuple[int, int]], writers: list[tuple[int, int]]) -> None:
-        """Replace a hub by direct edges. If there would be too many, add a subset that touches every node."""
-        too_many = len(readers) * len(writers) > PRODUCT_MAX
-        for index, (source, first) in enumerate(readers):
-            for target, then in writers[:1] if too_many and index else writers:
-                self.arcs[source].append((target, RW, first, then))
-
-    def _add_order(self, table: TransactionTable, members: Ints, order: int) -> None:
-        if order == SESSION:
-            for earlier, later in zip(*sessions(table.session[members], table.response[members]), strict=True):
-                self.arcs[int(earlier)].append((int(later), SO, -1, -1))
-        if order == REAL_TIME:
-            sources, targets, moments = barriers(table.invoke[members], table.response[members])
-            self.arcs += [[] for _ in moments]
-            k = len(members)
-            for source, target in zip(sources.tolist(), targets.tolist(), strict=True):
-                self.arcs[source].append((target, RT if source < k else THROUGH, -1, -1))
-
-    # ── does it hold a kind ──────────────────────────────────────────────────────────────────────────────────────────
-
-    def cycle(self, strength: int) -> Cycle | None:
-        """Find a short cycle that this strength forbids and weaker ones allow."""
-        if strength in (UNCOMMITTED, COMMITTED):
-            return self._find_cycle_of({WW, SO, RT, THROUGH} | ({WR} if strength == COMMITTED else set()))
-        if len(self.arcs) > EXACT_MAX and strength < SERIAL:
-            return None
-        if strength == PARALLEL:
-            plain = self._find_cycle_of({WW, WR, UP, SO, RT, THROUGH})
-            if plain is not None:
-                return plain
-            candidates = self._find_single_rw()
-        elif strength == SNAPSHOT:
-            candidates = self._find_nonadjacent_rw()
+def separate_hubs(
+    edges: Edges, txn_count: int, node_of: Mapping[int, int] | Sequence[int]
+) -> tuple[list[CycleEdge], list[Hub]]:
+    """Return the edges that connect two transactions directly, and the hubs. `node_of` renumbers the rows."""
+    direct = []
+    readers: dict[int, list[tuple[int, int]]] = {}
+    writers: dict[int, list[tuple[int, int]]] = {}
+    for source, target, kind, first, then in edges.walk():
+        if kind == THROUGH:
+            writers.setdefault(source, []).append((node_of[target], then))
+        elif target >= txn_count:
+            readers.setdefault(target, []).append((node_of[source], first))
         else:
-            candidates = [(n, arc) for n, arcs in enumerate(self.arcs) for arc in arcs if arc[1] == RW]
-        step = max(1, -(-len(candidates) // STARTS_MAX))
-        shortest = self._pick_shortest(self._search_cycle(node, arc, strength) for node, arc in candidates[::step])
-        return shortest or self._pick_shortest(self._search_cycle(node, arc, strength) for node, arc in candidates)
+            direct.append(CycleEdge(node_of[source], node_of[target], kind, first, then))
+    return direct, [Hub(readers[hub], writers.get(hub, [])) for hub in readers]
 
-    def _find_cycle_of(self, kinds: set[int]) -> Cycle | None:
-        """Find a short cycle that uses only these kinds of edge."""
-        import networkx as nx
 
-        components = [c for c in nx.strongly_connected_components(self._build_graph(kinds)) if len(c) > 1]
-        starts = [node for component in components for node in sorted(component)[:STARTS_MAX] if node < len(self.rows)]
-        return self._pick_shortest(self._search_cycle(node, None, kinds) for node in starts[: 4 * STARTS_MAX])
+def list_order_edges(table: TransactionTable, rows: Ints, order: int) -> tuple[list[CycleEdge], int]:
+    """Return the edges of session order or real time among some rows, and how many barriers they use.
 
-    def _build_graph(self, kinds: Iterable[int]) -> nx.DiGraph[int]:
-        import networkx as nx
-
-        wanted = set(kinds)
-        return nx.DiGraph((n, arc[0]) for n, arcs in enumerate(self.arcs) for arc in arcs if arc[1] in wanted)
-
-    def _find_single_rw(self) -> list[tuple[int, Arc]]:
-        """Find the rw edges that close a cycle without another rw. The other edges must be acyclic."""
-        import networkx as nx
-
-        graph = self._build_graph({WW, WR, UP, SO, RT, THROUGH})
-        reach = [1 << node for node in range(len(self.arcs))]
-        for node in reversed(list(nx.topological_sort(graph))):
-            checkpoint()
-            for other in graph.successors(node):
-                reach[node] |= reach[other]
-        return [
-            (node, arc)
-            for node, arcs in enumerate(self.arcs)
-            for arc in arcs
-            if arc[1] == RW and reach[arc[0]] >> node & 1
-        ]
-
-    def _find_nonadjacent_rw(self) -> list[tuple[int, Arc]]:
-        """Find the rw edges on cycles without two rw in a row.
-
-        Each node is split into a start and a commit. An rw edge leads from a start to a commit, and any other edge from
-        a commit to a start, so no rw edge can follow another.
-        """
-        import networkx as nx
-
-        graph: nx.DiGraph[int] = nx.DiGraph()
-        for node, arcs in enumerate(self.arcs):
-            graph.add_edge(2 * node, 2 * node + 1)
-            graph.add_edges_from(
-                (2 * node, 2 * arc[0] + 1) if arc[1] == RW else (2 * node + 1, 2 * arc[0]) for arc in arcs
-            )
-        label: dict[int, int] = {}
-        for number, component in enumerate(nx.strongly_connected_components(graph)):
-            checkpoint()
-            label.update(dict.fromkeys(component, number))
-        return [
-            (node, arc)
-            for node, arcs in enumerate(self.arcs)
-            for arc in arcs
-            if arc[1] == RW and label[2 * node] == label[2 * arc[0] + 1]
-        ]
-
-    # ── the way ──────────────────────────────────────────────────────────────────────────────────────────────────────
-
-    def _pick_shortest(self, cycles: Iterator[Cycle | None]) -> Cycle | None:
-        best = None
-        try:
-            for cycle in cycles:
-                if cycle is not None and (best is None or len(cycle.links) < len(best.links)):
-                    best = cycle
-                    if len(cycle.links) == 2:
-                        break
-        except TimeIsUp:
-            if best is None:
-                raise
-        return best
-
-    def _search_cycle(self, start: int, arc: Arc | None, kinds: set[int] | int) -> Cycle | None:
-        """Find a shortest path from a node back to itself, beginning with `arc` if it is given.
-
-        Args:
-            kinds: which arcs may be taken; or a strength: PARALLEL no further rw, SNAPSHOT none in a row, SERIAL all.
-        """
-        first = (start if arc is None else arc[0], arc is not None)
-        parents: dict[tuple[int, bool], tuple[tuple[int, bool], Arc]] = {}
-        queue = deque([first])
-        while queue:
-            checkpoint()
-            state = queue.popleft()
-            for other in self.arcs[state[0]]:
-                if not _is_allowed(other[1], state[1], kinds):
-                    continue
-                after = (other[0], kinds == SNAPSHOT and other[1] == RW)
-                if other[0] == start and not after[1]:
-                    parents[after] = (state, other)
-                    return self._rebuild(start, arc, first, after, parents)
-                if after not in parents and after != first:
-                    parents[after] = (state, other)
-                    queue.append(after)
-        return None
-
-    def _rebuild(
-        self,
-        start: int,
-        arc: Arc | None,
-        first: tuple[int, bool],
-        last: tuple[int, bool],
-        parents: dict[tuple[int, bool], tuple[tuple[int, bool], Arc]],
-    ) -> Cycle:
-        path: list[tuple[int, Arc]] = []
-        state = last
-        while not path or state != first:
-            before, step = parents[state]
-            path.append((before[0], step))
-            state = before
-        if arc is not None:
-            path.append((start, arc))
-        return remove_barriers([CycleEdge(node, *step) for node, step in reversed(path)], self.rows)
+    Node i is `rows[i]`, and the barriers are numbered after these nodes.
+    """
+    edges = []
+    if order == SESSION:
+        sources, targets = list_session_edges(table.session[rows], table.response[rows])
+        for source, target in zip(sources.tolist(), targets.tolist(), strict=True):
+            edges.append(CycleEdge(source, target, SO))
+    elif order == REAL_TIME:
+        sources, targets, barrier_events = list_real_time_edges(table.invoke[rows], table.response[rows])
+        for source, target in zip(sources.tolist(), targets.tolist(), strict=True):
+            kind = RT if source < len(rows) else THROUGH
+            edges.append(CycleEdge(source, target, kind))
+        return edges, len(barrier_events)
+    return edges, 0
 
 
 def remove_barriers(links: Sequence[CycleEdge], rows: list[int]) -> Cycle:
-    """Translate a cycle from nodes to rows. Nodes beyond `rows` are barriers; each run of them becomes one RT link."""
-    count = len(rows)
-    turn = next(i for i, link in enumerate(links) if link.source < count)
-    source = -1
+    """Translate a cycle from nodes to rows. Nodes beyond `rows` are barriers; each run of them becomes one RT edge."""
+    start = next(index for index, link in enumerate(links) if link.source < len(rows))
     translated = []
-    for node, target, kind, first, then in (*links[turn:], *links[:turn]):
-        source = node if node < count else source
-        if target < count:
-            translated.append(CycleEdge(rows[source], rows[target], kind if node < count else RT, first, then))
+    source = -1  # the last transaction on the path so far
+    for link in (*links[start:], *links[:start]):
+        kind = RT
+        if link.source < len(rows):
+            source = link.source
+            kind = link.kind
+        if link.target < len(rows):
+            translated.append(CycleEdge(rows[source], rows[link.target], kind, link.first, link.then))
     return Cycle(tuple(translated))
 
 
-def _is_allowed(kind: int, after_rw: bool, kinds: set[int] | int) -> bool:
-    if isinstance(kinds, set):
-        return kind in kinds
-    return kind != RW or kinds == SERIAL or (kinds == SNAPSHOT and not after_rw)
+class _ComponentGraph:
+    """The graph of a strongly connected component. Its nodes are transactions, followed by barriers of real time.
+
+    Args:
+        members: The rows of the component. Hubs and barriers among them are ignored.
+        edges: The dependencies within the component.
+        order: Which edges to add: NO_ORDER, SESSION or REAL_TIME.
+
+    Attributes:
+        rows: The row of each transaction.
+        edges_from: The outgoing edges of each node.
+    """
+
+    def __init__(self, members: Ints, edges: Edges, table: TransactionTable, order: int) -> None:
+        members = np.sort(members[members < len(table)])
+        self.rows: list[int] = members.tolist()
+        node_of = {row: node for node, row in enumerate(self.rows)}
+        direct, hubs = separate_hubs(edges, len(table), node_of)
+        order_edges, barrier_count = list_order_edges(table, members, order)
+
+        self.edges_from: list[list[CycleEdge]] = [[] for _ in range(len(members) + barrier_count)]
+        for edge in direct:
+            self.edges_from[edge.source].append(edge)
+        for hub in hubs:
+            checkpoint()
+            self._expand_hub(hub)
+        for edge in order_edges:
+            self.edges_from[edge.source].append(edge)
+
+    def _expand_hub(self, hub: Hub) -> None:
+        """Replace a hub by direct edges. If there would be too many, add a subset that touches every node."""
+        writers = hub.writers
+        for reader, read in hub.readers:
+            self.edges_from[reader] += [CycleEdge(reader, writer, RW, read, write) for writer, write in writers]
+            if len(hub.readers) * len(hub.writers) > HUB_EDGES_MAX:
+                writers = hub.writers[:1]  # for all readers but the first
+
+    def _list_edges(self, kinds: frozenset[int]) -> list[CycleEdge]:
+        return [edge for edges in self.edges_from for edge in edges if edge.kind in kinds]
+
+    def find_cycle(self, strength: int) -> Cycle | None:
+        """Find a short cycle that this strength forbids. Weaker ones allow it, if they have no cycle of their own."""
+        if strength == UNCOMMITTED:
+            return self._find_cycle_of(_G0_KINDS)
+        if strength == COMMITTED:
+            return self._find_cycle_of(_G1C_KINDS)
+        if len(self.edges_from) > EXACT_MAX and strength < SERIAL:
+            return None
+        if strength == PARALLEL:
+            return self._find_cycle_of(_KINDS_BUT_RW) or self._close_rw_edge(self._find_single_rw(), strength)
+        if strength == SNAPSHOT:
+            return self._close_rw_edge(self._find_nonadjacent_rw(), strength)
+        return self._close_rw_edge(self._list_edges(frozenset({RW})), strength)
+
+    # ── which rw edges lie on a forbidden cycle ──────────────────────────────────────────────────────────────────────
+
+    def _find_single_rw(self) -> list[CycleEdge]:
+        """Find the rw edges that close a cycle without another rw. The other edges must be acyclic."""
+        successors = [[edge.target for edge in edges if edge.kind != RW] for edges in self.edges_from]
+        nodes = range(len(successors))
+        reachable = [1 << node for node in nodes]  # bit sets
+        # Invariant: the sets of all nodes after this one in topological order are complete.
+        for node in reversed(list(walk_topologically(successors, ranks=nodes))):
+            checkpoint()
+            for successor in successors[node]:
+                reachable[node] |= reachable[successor]
+        return [edge for edge in self._list_edges(frozenset({RW})) if (reachable[edge.target] >> edge.source) & 1]
+
+    def _find_nonadjacent_rw(self) -> list[CycleEdge]:
+        """Find the rw edges on cycles without two rw in a row.
+
+        Node i is split into its start 2i and its commit 2i + 1. An rw edge leads from a start to a commit, and any
+        other edge from a commit to a start, so no rw edge can follow another.
+        """
+        arcs = []
+        for node, edges in enumerate(self.edges_from):
+            arcs.append((2 * node, 2 * node + 1))
+            for edge in edges:
+                if edge.kind == RW:
+                    arcs.append((2 * node, 2 * edge.target + 1))
+                else:
+                    arcs.append((2 * node + 1, 2 * edge.target))
+        component_of: dict[int, int] = {}
+        for number, component in enumerate(_find_components(arcs)):
+            checkpoint()
+            component_of.update(dict.fromkeys(component, number))
+        rw_edges = self._list_edges(frozenset({RW}))
+        return [edge for edge in rw_edges if component_of[2 * edge.source] == component_of[2 * edge.target + 1]]
+
+    # ── short cycles ─────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _find_cycle_of(self, kinds: frozenset[int]) -> Cycle | None:
+        """Find a short cycle that uses only these kinds of edge."""
+        starts = []
+        for component in _find_components((edge.source, edge.target) for edge in self._list_edges(kinds)):
+            if len(component) > 1:
+                starts += [node for node in sorted(component)[:STARTS_MAX] if node < len(self.rows)]
+        list_moves = self._make_move_lister(kinds, allows_adjacent_rw=True)
+        paths = (_find_path(list_moves, start, goal=start) for start in starts[: 4 * STARTS_MAX])
+        return self._pick_shortest(paths)
+
+    def _close_rw_edge(self, rw_edges: list[CycleEdge], strength: int) -> Cycle | None:
+        """Find a short cycle that begins with one of these edges, and that the strength forbids."""
+        kinds = _KINDS_BUT_RW if strength == PARALLEL else _ALL_KINDS
+        list_moves = self._make_move_lister(kinds, allows_adjacent_rw=strength != SNAPSHOT)
+
+        def close(edge: CycleEdge) -> list[CycleEdge]:
+            path_back = _find_path(list_moves, edge.target, goal=edge.source, after_rw=True)
+            return [edge, *path_back] if path_back else []
+
+        stride = max(1, math.ceil(len(rw_edges) / STARTS_MAX))
+        return self._pick_shortest(map(close, rw_edges[::stride])) or self._pick_shortest(map(close, rw_edges))
+
+    def _make_move_lister(self, kinds: frozenset[int], allows_adjacent_rw: bool) -> _MoveLister:
+        """Return a function that lists the edges which a search may take from a state, each with the next state.
+
+        The state is 2 * node. It is 2 * node + 1 if an rw edge led to the node, and that may limit the next edge.
+        """
+
+        @cache  # many searches run on the same graph
+        def list_moves(state: int) -> list[tuple[int, CycleEdge]]:
+            node, after_rw = divmod(state, 2)
+            moves = []
+            for edge in self.edges_from[node]:
+                if edge.kind not in kinds:
+                    continue
+                if edge.kind != RW or allows_adjacent_rw:
+                    moves.append((2 * edge.target, edge))
+                elif not after_rw:
+                    moves.append((2 * edge.target + 1, edge))
+            return moves
+
+        return list_moves
+
+    def _pick_shortest(self, paths: Iterable[list[CycleEdge]]) -> Cycle | None:
+        """Return the shortest of some closed paths, skipping empty ones. If time runs out, the shortest so far."""
+        shortest = None
+        try:
+            for path in filter(None, paths):
+                cycle = remove_barriers(path, self.rows)
+                if shortest is None or len(cycle.links) < len(shortest.links):
+                    shortest = cycle
+                    if len(cycle.links) == 2:  # no cycle is shorter
+                        break
+        except TimeIsUp:
+            if shortest is None:
+                raise
+        return shortest
 
 
-def weakest_cycles(members: Ints, edges: Edges, table: TransactionTable, strength: int, order: int) -> list[Cycle]:
+_MoveLister = Callable[[int], list[tuple[int, CycleEdge]]]
+
+
+def _find_path(list_moves: _MoveLister, start: int, goal: int, after_rw: bool = False) -> list[CycleEdge]:
+    """Find a shortest path between two nodes, such that an rw edge may follow it. Return [] if there is none."""
+    goal_state = 2 * goal
+    return find_shortest_path(2 * start + after_rw, list_moves, goal_state.__eq__)
+
+
+def _find_components(arcs: Iterable[tuple[int, int]]) -> Iterable[set[int]]:
+    import networkx as nx  # slow to import, and only needed after a violation
+
+    return nx.strongly_connected_components(nx.DiGraph(arcs))
+
+
+def find_weakest_cycles(members: Ints, edges: Edges, table: TransactionTable, strength: int, order: int) -> list[Cycle]:
     """Find the weakest cycle of a component, and any weaker kinds that appear with session order or real time.
 
     Args:
-        members: The rows of the component.
+        members: The rows of the component, with its hubs and barriers.
         edges: The dependencies among them.
-        table: All transactions.
         strength, order: Those of the requested level. Cycles that it allows are not reported.
+
+    Raises:
+        TimeIsUp: The time ran out before any cycle was found.
     """
     cycles: list[Cycle] = []
     try:
-        for cycle in _find_weakest_cycles(members, edges, table, strength, order):
-            cycles.append(cycle)
+        for cycle in _walk_weakest_cycles(members, edges, table, strength, order):
+            cycles.append(cycle)  # one by one, to keep them if the time runs out
     except TimeIsUp:
         cycles = cycles or _find_any_cycle(members, edges, table, strength, order)
         if not cycles:
             raise
-    rows = members[members < len(table)]  # without hubs and barriers
-    return [Cycle(cycle.links, (int(rows.min()), len(rows))) for cycle in cycles]
+    rows = members[members < len(table)]
+    return [Cycle(cycle.links, component=(int(rows.min()), len(rows))) for cycle in cycles]
 
 
-def _find_weakest_cycles(
+def _walk_weakest_cycles(
     members: Ints, edges: Edges, table: TransactionTable, strength: int, order: int
 ) -> Iterator[Cycle]:
-    bound = strength + 1
+    # A cycle that needs more order is news only if it breaks a lower strength than the cycles before it.
+    strength_max = strength
     for kept_order in range(order + 1):
-        part = Component.of(members, edges, table, kept_order)
-        for kind in NAMES:
-            if kind >= bound:
+        graph = _ComponentGraph(members, edges, table, kept_order)
+        for tried_strength in NAMES:
+            if tried_strength > strength_max:
                 break
-            cycle = part.cycle(kind)
+            cycle = graph.find_cycle(tried_strength)
             if cycle is not None:
                 yield cycle
-                bound = kind
+                strength_max = tried_strength - 1
                 break
 
 
 def _find_any_cycle(members: Ints, edges: Edges, table: TransactionTable, strength: int, order: int) -> list[Cycle]:
     """After the time is up, look briefly for a cycle that the level forbids, since the component may prove one."""
     with overtime():
-        part = Component.of(members, edges, table, order)
-        cycle = part.cycle(strength) or part.cycle(COMMITTED)
+        graph = _ComponentGraph(members, edges, table, order)
+        cycle = graph.find_cycle(strength) or graph.find_cycle(COMMITTED)
     return [cycle] if cycle else []

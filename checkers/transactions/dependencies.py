@@ -8,32 +8,56 @@ Reads of a list reveal the order of its versions. Also, a transaction that reads
 next version, unless an update is lost, which parallel snapshot isolation and stronger levels forbid. So the order of
 a register is known if all its writers, except perhaps the first, read it before they write.
 
-Appends that nobody read come after all other versions, in any order. Where it saves edges, an extra node (a *hub*)
-connects them to the readers of the last version.
+Appends that nobody read come after all other versions, in any order. So each reader of the last version has an rw edge
+to each of them. Where that makes too many edges, they all lead through one extra node, a *hub*.
+
+Cost: O(n log n) for n steps. Source: Adya, "Weak Consistency", MIT 1999; Kingsbury and Alvaro, "Elle", VLDB 2020.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.transactions.facts import UNSEEN, Facts, concat_ranges
-from splitbrain.checkers.transactions.table import Ints
+from splitbrain.checkers.transactions.facts import UNSEEN, Facts
+from splitbrain.checkers.transactions.table import Ints, Mask, concat_ranges, find_offsets
 
-WW = 0
-WR = 1
-RW = 2
-THROUGH = 3
-UP = 7
-"""Kinds of edges. THROUGH leads on from a hub; UP is a ww that only holds where no update is lost."""
-SMALL: Final = 8
+# The kinds of edge.
+WW: Final = 0
+WR: Final = 1
+RW: Final = 2
+THROUGH: Final = 3
+"""Leaves a hub or a barrier. It only continues the edge that led there."""
+SO: Final = 4
+"""Session order."""
+RT: Final = 5
+"""Real time: the first ended before the second began."""
+FORCED: Final = 6
+"""An order of two writers that a weak level demands; see `weak`."""
+WW_UNLESS_LOST: Final = 7
+"""A ww edge that holds only at levels that forbid lost updates."""
+
+EDGES_PER_STEP_MAX: Final = 8
+"""A key gets a hub if direct edges would outnumber its last reads and unread appends by more than this factor."""
+
+# What the writer of a register had read there, if not a version that a step wrote.
+_READ_INITIAL: Final = -1
+_READ_NOTHING: Final = -2
 
 
 class Edges(NamedTuple):
-    """Columns: from, to, kind, and the two steps that show it."""
+    """Edges, as columns of shape (edges,). `kind` is uint8, and the others are int64.
+
+    If row 0 appends in step 1, and row 3 reads that in step 8, the edge is (0, 3, WR, 1, 8).
+
+    Attributes:
+        source, target: Rows of the table, or hubs, which are numbered after the rows.
+        first, then: The steps of the source and of the target that cause the edge; -1 for a hub.
+    """
 
     source: Ints
     target: Ints
@@ -41,9 +65,26 @@ class Edges(NamedTuple):
     first: Ints
     then: Ints
 
-    def select(self, chosen: NDArray[np.bool_]) -> Edges:
-        """Keep the edges for which `chosen` is true."""
-        return Edges._make(column[chosen] for column in self)
+    @staticmethod
+    def between(facts: Facts, kind: int, first: Ints, then: Ints) -> Edges:
+        """Build an edge for each pair of steps, unless both belong to one transaction."""
+        source = facts.table.step_txn[first].astype(np.int64)
+        target = facts.table.step_txn[then].astype(np.int64)
+        edges = Edges(source=source, target=target, kind=np.full(len(first), kind, np.uint8), first=first, then=then)
+        return edges.select(source != target)
+
+    @staticmethod
+    def concatenate(parts: Iterable[Edges]) -> Edges:
+        """Join several sets of edges, in this order."""
+        return Edges._make(np.concatenate(columns) for columns in zip(*parts, strict=True))
+
+    def select(self, is_chosen: Mask) -> Edges:
+        """Keep only the chosen edges."""
+        return Edges._make(column[is_chosen] for column in self)
+
+    def walk(self) -> Iterator[tuple[int, int, int, int, int]]:
+        """Yield the edges one by one, each with the fields of this class."""
+        return zip(*(column.tolist() for column in self), strict=True)
 
 
 @dataclass
@@ -51,210 +92,227 @@ class VersionOrder:
     """The order of the versions of each key, laid out as in `Facts`, but including registers.
 
     Attributes:
-        known: For each key, whether `order` holds all its versions except the unseen ones.
+        order: int64 (versions,), the steps that wrote them, key after key.
+        starts, lengths: int64 (keys,), each key's slice of `order`.
+        is_known: bool (keys,), whether `order` holds all versions of the key except the unseen ones.
         unseen: Appends that nobody read, one for each transaction and key. They follow all of `order`.
     """
 
     order: Ints
     starts: Ints
     lengths: Ints
-    known: NDArray[np.bool_]
+    is_known: Mask
     unseen: Ints
 
 
-def versions_of(facts: Facts, neighbours: bool = True) -> VersionOrder:
-    """Order the versions of each key as far as the reads allow.
+def order_observed_versions(facts: Facts) -> VersionOrder:
+    """Order the versions as the reads of lists show them. This order holds at every level."""
+    return VersionOrder(
+        order=facts.order, starts=facts.starts, lengths=facts.lengths, is_known=facts.is_list, unseen=facts.unseen
+    )
 
-    Args:
-        neighbours: Whether to assume that no update is lost, so that a read and a write give consecutive versions.
-    """
-    if not neighbours:
-        return VersionOrder(facts.order, facts.starts, facts.lengths, facts.is_list, facts.unseen)
+
+def order_versions(facts: Facts) -> VersionOrder:
+    """Order the versions as far as possible, assuming that no update is lost."""
     lists = _extend_lists(facts)
-    known = facts.is_list.copy()
+    is_known = np.ones(facts.key_count, bool)
     chains: dict[int, list[int]] = {}
-    wrote = np.zeros(facts.n_keys, bool)
-    for key, chain in _order_registers(facts):
-        wrote[key] = True
-        if chain is not None:
+    for key, updates in _group_register_writes(facts).items():
+        chain = _chain_versions(updates)
+        if chain is None:
+            is_known[key] = False
+        else:
             chains[key] = chain
-    known |= ~wrote
-    known[list(chains)] = True
     if not chains:
-        return VersionOrder(lists.order, lists.starts, lists.lengths, known, lists.unseen)
+        return replace(lists, is_known=is_known)
+
     lengths = lists.lengths.copy()
     lengths[list(chains)] = [len(chain) for chain in chains.values()]
-    starts = np.cumsum(lengths) - lengths
+    starts = find_offsets(lengths)
     order = np.zeros(int(lengths.sum()), np.int64)
     order[concat_ranges(starts[facts.is_list], lengths[facts.is_list])] = lists.order
     for key, chain in chains.items():
         order[starts[key] : starts[key] + len(chain)] = chain
-    return VersionOrder(order, starts, lengths, known, lists.unseen)
+    return VersionOrder(order=order, starts=starts, lengths=lengths, is_known=is_known, unseen=lists.unseen)
 
 
 def _extend_lists(facts: Facts) -> VersionOrder:
-    """Extend the order of each list by the append of the only transaction that read its last version and appended."""
-    step, _, depth = facts.reads
-    key = facts.table.step_key[step]
-    last = step[facts.is_list[key] & (depth == facts.lengths[key])]
-    groups = np.zeros(len(facts.group_starts), bool)
-    groups[facts.group[last]] = True
-    updates = facts.unseen[groups[facts.group[facts.unseen]]]
-    key = facts.table.step_key[updates]
-    alone = np.bincount(key, minlength=facts.n_keys)[key] == 1
-    updates = updates[alone]
-    key = key[alone]
+    """If exactly one transaction read the last version of a list and appended to it, its append comes next."""
+    key_of = facts.table.step_key
+    reads = facts.reads
+    read_keys = key_of[reads.step]
+    last_reads = reads.step[facts.is_list[read_keys] & (reads.depth == facts.lengths[read_keys])]
+    has_read_last = np.zeros(facts.group_count, bool)
+    has_read_last[facts.group[last_reads]] = True
+    updates = facts.unseen[has_read_last[facts.group[facts.unseen]]]
+    updates_per_key = np.bincount(key_of[updates], minlength=facts.key_count)
+    updates = updates[updates_per_key[key_of[updates]] == 1]
     if not len(updates):
-        return VersionOrder(facts.order, facts.starts, facts.lengths, facts.is_list, facts.unseen)
-    by_key = np.argsort(key, kind="stable")
-    ends = facts.starts[key[by_key]] + facts.lengths[key[by_key]]
-    order = np.insert(facts.order, ends, updates[by_key])
+        return order_observed_versions(facts)
+
+    updates = updates[np.argsort(key_of[updates], kind="stable")]
+    keys = key_of[updates]
     lengths = facts.lengths.copy()
-    lengths[key] += 1
-    unseen = facts.unseen[~np.isin(facts.unseen, updates)]
-    return VersionOrder(order, np.cumsum(lengths) - lengths, lengths, facts.is_list, unseen)
-
-
-def final_writes(facts: Facts) -> Ints:
-    """Return the last write to each register of each transaction that happened."""
-    last: Ints = facts.last_change[facts.has_change]
-    table = facts.table
-    writes: Ints = last[~facts.is_list[table.step_key[last]] & facts.happened[table.step_txn[last]]]
-    return writes
-
-
-def _order_registers(facts: Facts) -> list[tuple[int, list[int] | None]]:
-    """Return each written register with its versions in order, or with None if that order is unknown."""
-    writes = final_writes(facts)
-    version_read = np.full(len(facts.group_starts), -2)
-    step, version, _ = facts.reads
-    version_read[facts.group[step]] = version
-    parents = version_read[facts.group[writes]]
-    real = parents >= 0
-    parents[real] = facts.last_change[facts.group[parents[real]]]
-    by_key: dict[int, list[tuple[int, int]]] = {}
-    for key, write, parent in zip(
-        facts.table.step_key[writes].tolist(), writes.tolist(), parents.tolist(), strict=True
-    ):
-        by_key.setdefault(key, []).append((write, parent))
-    return [(key, _link_versions(pairs)) for key, pairs in by_key.items()]
-
-
-def _link_versions(pairs: list[tuple[int, int]]) -> list[int] | None:
-    """Order versions, given pairs of a version and the one that its writer read (-1: initial, -2: none)."""
-    after = {parent: write for write, parent in pairs if parent != -2}
-    blind = [write for write, parent in pairs if parent == -2]
-    if len(blind) + (-1 in after) != 1 or len(after) + len(blind) < len(pairs):
-        return None
-    chain = blind[:]
-    version = blind[0] if blind else -1
-    while version in after and len(chain) <= len(pairs):
-        version = after[version]
-        chain.append(version)
-    return chain if len(chain) == len(pairs) else None
-
-
-def dependencies(facts: Facts, versions: VersionOrder) -> tuple[Edges, int]:
-    """Return all edges, and the number of hubs. Hubs are numbered after the transactions."""
-    txn = facts.table.step_txn.astype(np.int64)
-    key_of = facts.table.step_key
-    order = versions.order
-    starts = versions.starts
-    lengths = versions.lengths
-    known = versions.known
-    parts = []
-    # ww: consecutive list versions. For registers, a wr edge already connects them.
-    earlier = order[:-1]
-    later = order[1:]
-    adjacent = (key_of[earlier] == key_of[later]) & (txn[earlier] != txn[later]) & facts.is_list[key_of[earlier]]
-    parts.append((txn[earlier[adjacent]], txn[later[adjacent]], WW, earlier[adjacent], later[adjacent]))
-    # wr: also for keys whose order is unknown
-    step, version, _ = facts.reads
-    real = (version >= 0) & (txn[np.maximum(version, 0)] != txn[step])
-    parts.append((txn[version[real]], txn[step[real]], WR, version[real], step[real]))
-    # rw: what follows the version that was read
-    position = np.full(len(key_of) + 1, -1)
-    position[order] = np.arange(len(order)) - starts[key_of[order]]
-    last_version = version.copy()
-    registers = (version >= 0) & ~facts.is_list[key_of[step]]
-    last_version[registers] = facts.last_change[facts.group[version[registers]]]
-    depth = np.where(version >= 0, position[last_version] + 1, 0)
-    usable = known[key_of[step]] & ((version < 0) | (depth > 0))
-    step = step[usable]
-    depth = depth[usable]
-    key = key_of[step]
-    more = depth < lengths[key]
-    follower = order[starts[key[more]] + depth[more]]
-    real = txn[follower] != txn[step[more]]
-    parts.append((txn[step[more]][real], txn[follower][real], RW, step[more][real], follower[real]))
-    unseen, hubs = _link_unseen(facts, versions, step[~more])
-    parts += unseen
-    columns = [np.concatenate([np.asarray(part[i]) for part in parts]) for i in (0, 1, 3, 4)]
-    kind = np.concatenate([np.full(len(part[0]), part[2], np.uint8) for part in parts])
-    return Edges(columns[0], columns[1], kind, columns[2], columns[3]), hubs
-
-
-Part = tuple[Ints, Ints, int, Ints, Ints]
-
-
-def _link_unseen(facts: Facts, versions: VersionOrder, last_reads: Ints) -> tuple[list[Part], int]:
-    """Return the edges to unread appends, from the writer and the readers of the last version."""
-    txn = facts.table.step_txn.astype(np.int64)
-    key_of = facts.table.step_key
-    unseen = versions.unseen
-    key = key_of[unseen]
-    has = versions.lengths[key] > 0
-    last = versions.order[versions.starts[key[has]] + versions.lengths[key[has]] - 1] if has.any() else unseen[:0]
-    after = unseen[has]
-    parts: list[Part] = []
-    for kind, of_kind in ((WW, facts.place[last] < UNSEEN), (UP, facts.place[last] == UNSEEN)):
-        chosen = of_kind & (txn[last] != txn[after])
-        parts.append((txn[last[chosen]], txn[after[chosen]], kind, last[chosen], after[chosen]))
-    if not len(unseen) or not len(last_reads):
-        return parts, 0
-    by_key = unseen[np.argsort(key, kind="stable")]
-    changed = np.zeros(facts.n_keys, bool)
-    changed[key] = True
-    last_reads = last_reads[changed[key_of[last_reads]]]
-    last_reads = last_reads[np.argsort(key_of[last_reads], kind="stable")]
-    all_keys = np.unique(key_of[last_reads])
-    bounds = zip(
-        np.searchsorted(key_of[last_reads], all_keys),
-        np.searchsorted(key_of[last_reads], all_keys, side="right"),
-        np.searchsorted(key_of[by_key], all_keys),
-        np.searchsorted(key_of[by_key], all_keys, side="right"),
-        strict=True,
+    lengths[keys] += 1
+    return VersionOrder(
+        order=np.insert(facts.order, facts.starts[keys] + facts.lengths[keys], updates),
+        starts=find_offsets(lengths),
+        lengths=lengths,
+        is_known=facts.is_list,
+        unseen=facts.unseen[~np.isin(facts.unseen, updates)],
     )
-    rows: list[tuple[int, int, int, int, int]] = []
-    hubs = 0
-    txns = txn.tolist() if len(all_keys) > 1000 else txn
-    for read_from, read_to, write_from, write_to in bounds:
-        readers = last_reads[read_from:read_to].tolist()
-        writers = by_key[write_from:write_to].tolist()
-        hubs += _join(rows, readers, writers, txns, len(facts.table) + hubs)
-    columns = np.array(rows, np.int64).reshape(-1, 5).T
-    for kind in (RW, THROUGH):
-        chosen = columns[2] == kind
-        parts.append((columns[0][chosen], columns[1][chosen], kind, columns[3][chosen], columns[4][chosen]))
-    return parts, hubs
 
 
-def _join(
-    rows: list[tuple[int, int, int, int, int]], readers: list[int], writers: list[int], txn: list[int] | Ints, hub: int
+def list_register_versions(facts: Facts) -> Ints:
+    """Return the last write to each register of each transaction that happened."""
+    table = facts.table
+    writes = facts.list_last_writes()
+    versions: Ints = writes[~facts.is_list[table.step_key[writes]] & facts.happened[table.step_txn[writes]]]
+    return versions
+
+
+def _group_register_writes(facts: Facts) -> dict[int, list[tuple[int, int]]]:
+    """Return the versions of each written register, each with its *parent*: the version that its writer had read."""
+    versions = list_register_versions(facts)
+    version_read = np.full(facts.group_count, _READ_NOTHING)
+    version_read[facts.group[facts.reads.step]] = facts.reads.version
+    parents = version_read[facts.group[versions]]
+    is_written = parents >= 0
+    # A read of an intermediate value counts as a read of its writer's last one.
+    parents[is_written] = facts.last_write[facts.group[parents[is_written]]]
+
+    by_key: dict[int, list[tuple[int, int]]] = {}
+    keys = facts.table.step_key[versions].tolist()
+    for key, version, parent in zip(keys, versions.tolist(), parents.tolist(), strict=True):
+        by_key.setdefault(key, []).append((version, parent))
+    return by_key
+
+
+def _chain_versions(updates: list[tuple[int, int]]) -> list[int] | None:
+    """Order the versions of a register, given each with its parent. Return None unless they form a single chain."""
+    blind = [version for version, parent in updates if parent == _READ_NOTHING]
+    child_of = {parent: version for version, parent in updates if parent != _READ_NOTHING}
+    first_versions = list(blind)
+    if _READ_INITIAL in child_of:
+        first_versions.append(child_of[_READ_INITIAL])
+    has_fork = len(child_of) + len(blind) < len(updates)
+    if len(first_versions) != 1 or has_fork:
+        return None
+    chain = first_versions
+    while chain[-1] in child_of and len(chain) <= len(updates):
+        chain.append(child_of[chain[-1]])
+    return chain if len(chain) == len(updates) else None
+
+
+def find_dependencies(facts: Facts, versions: VersionOrder) -> tuple[Edges, int]:
+    """Return all edges, and the number of hubs. Hubs are numbered after the transactions."""
+    key_of = facts.table.step_key
+
+    # ww: consecutive versions of a list. A wr edge already connects those of a register.
+    earlier = versions.order[:-1]
+    later = versions.order[1:]
+    is_same_list = (key_of[earlier] == key_of[later]) & facts.is_list[key_of[earlier]]
+    ww = Edges.between(facts, WW, earlier[is_same_list], later[is_same_list])
+
+    # wr: these hold even if the order of the key is unknown.
+    is_written = facts.reads.version >= 0
+    wr = Edges.between(facts, WR, facts.reads.version[is_written], facts.reads.step[is_written])
+
+    # rw: from each read to the first version that it did not see.
+    reads, seen_count = _count_versions_seen(facts, versions)
+    keys = key_of[reads]
+    has_next = seen_count < versions.lengths[keys]
+    next_versions = versions.order[versions.starts[keys[has_next]] + seen_count[has_next]]
+    rw = Edges.between(facts, RW, reads[has_next], next_versions)
+
+    ww_to_unseen = _link_last_writers(facts, versions)
+    rw_to_unseen, hub_count = _link_last_readers(facts, versions.unseen, last_reads=reads[~has_next])
+    return Edges.concatenate([ww, wr, rw, *ww_to_unseen, *rw_to_unseen]), hub_count
+
+
+def _count_versions_seen(facts: Facts, versions: VersionOrder) -> tuple[Ints, Ints]:
+    """Return the reads whose version has a known place, and how many versions of the key are at or before it."""
+    key_of = facts.table.step_key
+    reads = facts.reads.step
+    position = np.full(len(key_of) + 1, -1)  # by step; the extra entry is for the initial state, whose version is -1
+    position[versions.order] = np.arange(len(versions.order)) - versions.starts[key_of[versions.order]]
+
+    version = facts.reads.version.copy()
+    is_register = (version >= 0) & ~facts.is_list[key_of[reads]]
+    version[is_register] = facts.last_write[facts.group[version[is_register]]]  # the order has only last writes
+    seen_count = position[version] + 1
+    has_place = versions.is_known[key_of[reads]] & ((version < 0) | (seen_count > 0))
+    return reads[has_place], seen_count[has_place]
+
+
+def _link_last_writers(facts: Facts, versions: VersionOrder) -> list[Edges]:
+    """Return the edges from the writer of the last version of each list to the appends that nobody read."""
+    key_of = facts.table.step_key
+    unseen = versions.unseen[versions.lengths[key_of[versions.unseen]] > 0]
+    keys = key_of[unseen]
+    last = versions.order[versions.starts[keys] + versions.lengths[keys] - 1]
+    was_read = facts.place[last] < UNSEEN  # otherwise `_extend_lists` has put it there
+    return [
+        Edges.between(facts, WW, last[was_read], unseen[was_read]),
+        Edges.between(facts, WW_UNLESS_LOST, last[~was_read], unseen[~was_read]),
+    ]
+
+
+def _link_last_readers(facts: Facts, unseen: Ints, last_reads: Ints) -> tuple[list[Edges], int]:
+    """Return the edges from the readers of each last version to the appends that nobody read, and the hub count."""
+    key_of = facts.table.step_key
+    has_unseen = np.zeros(facts.key_count, bool)
+    has_unseen[key_of[unseen]] = True
+    appends_by_key = _group_by_key(facts, unseen)
+    reads_by_key = _group_by_key(facts, last_reads[has_unseen[key_of[last_reads]]])
+
+    rows: list[tuple[int, int, int, int, int]] = []  # with the fields of `Edges`
+    hub_count = 0
+    for key in sorted(reads_by_key):
+        reads = reads_by_key[key]
+        appends = appends_by_key[key]
+        if len(reads) * len(appends) <= EDGES_PER_STEP_MAX * (len(reads) + len(appends)):
+            for reader, read in reads:
+                rows += [(reader, writer, RW, read, append) for writer, append in appends if writer != reader]
+        elif _link_through_hub(rows, reads, appends, hub=len(facts.table) + hub_count):
+            hub_count += 1
+
+    source, target, kind, first, then = np.array(rows, np.int64).reshape(-1, len(Edges._fields)).T
+    edges = Edges(source=source, target=target, kind=kind.astype(np.uint8), first=first, then=then)
+    return [edges.select(kind == RW), edges.select(kind == THROUGH)], hub_count
+
+
+def _group_by_key(facts: Facts, steps: Ints) -> dict[int, list[tuple[int, int]]]:
+    """Return the steps on each key as (row, step)."""
+    keys = facts.table.step_key[steps].tolist()
+    rows = facts.table.step_txn[steps].tolist()
+    by_key: dict[int, list[tuple[int, int]]] = {}
+    for key, row, step in zip(keys, rows, steps.tolist(), strict=True):
+        by_key.setdefault(key, []).append((row, step))
+    return by_key
+
+
+def _link_through_hub(
+    rows: list[tuple[int, int, int, int, int]], reads: list[tuple[int, int]], appends: list[tuple[int, int]], hub: int
 ) -> bool:
-    """Add rw edges from every reader to every other writer. Return whether the hub was used."""
-    if len(readers) * len(writers) <= SMALL * (len(readers) + len(writers)):
-        for read in readers:
-            rows += [(int(txn[read]), int(txn[write]), RW, read, write) for write in writers if txn[read] != txn[write]]
-        return False
-    write_of = {int(txn[write]): write for write in writers}
-    both = {int(txn[read]): read for read in readers if int(txn[read]) in write_of}
-    pure = [read for read in readers if int(txn[read]) not in write_of]
-    rows += [(int(txn[read]), hub, RW, read, -1) for read in pure]
-    if pure:
-        rows += [(hub, int(txn[write]), THROUGH, -1, write) for write in writers]
-    # Two transactions that both read and wrote are a lost update already, so edges to and from the first suffice.
-    for index, (reader, read) in enumerate(both.items()):
-        others = writers if index == 0 else [write_of[next(iter(both))]]
-        rows += [(reader, int(txn[write]), RW, read, write) for write in others if int(txn[write]) != reader]
-    return bool(pure)
+    """Add a linear number of edges to `rows` that lead from the readers to the writers. Return whether any uses `hub`.
+
+    Args:
+        reads, appends: The steps on one key, as (row, step).
+    """
+    append_of = dict(appends)
+    into_hub = [(reader, hub, RW, read, -1) for reader, read in reads if reader not in append_of]
+    if into_hub:
+        rows += into_hub
+        rows += [(hub, writer, THROUGH, -1, append) for writer, append in appends]
+
+    # Through the hub, a reader that also appended would reach itself. So it gets direct edges. Two such readers are a
+    # lost update already, so the edges to and from the first of them suffice.
+    updaters = {reader: read for reader, read in reads if reader in append_of}
+    first_updater = next(iter(updaters), -1)
+    for reader, read in updaters.items():
+        if reader == first_updater:
+            rows += [(reader, writer, RW, read, append) for writer, append in appends if writer != reader]
+        else:
+            rows.append((reader, first_updater, RW, read, append_of[first_updater]))
+    return bool(into_hub)

@@ -1,4 +1,8 @@
-"""Sorts transactions along their dependencies, or finds the cycles that prevent it."""
+"""Sorts transactions along their dependencies, or finds the cycles that prevent it.
+
+An order that respects all ww, wr and rw edges is a serial order. `graph_arrays` looks for one in whole-array
+operations. Only if there is none does `cycles` take the strongly connected components apart, edge by edge.
+"""
 
 from __future__ import annotations
 
@@ -7,17 +11,22 @@ from functools import cached_property
 from typing import Final
 
 import numpy as np
-from numpy.typing import NDArray
 
-from splitbrain.checkers.transactions.cycles import Cycle, weakest_cycles
+from splitbrain.checkers.transactions.cycles import Cycle, find_weakest_cycles
 from splitbrain.checkers.transactions.dependencies import Edges
-from splitbrain.checkers.transactions.graph import UNIT, barriers, components, converge, sessions
-from splitbrain.checkers.transactions.table import Ints, TransactionTable
+from splitbrain.checkers.transactions.graph_arrays import (
+    TICKS_PER_EVENT,
+    find_earliest_times,
+    list_real_time_edges,
+    list_session_edges,
+    sort_components,
+)
+from splitbrain.checkers.transactions.table import Ints, Mask, TransactionTable
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
 from splitbrain.harness.history.levels import REAL_TIME, SESSION, Level
 from splitbrain.harness.history.operations import NEVER
 
-PARTS_MAX: Final = 100
+COMPONENTS_MAX: Final = 100
 """Cycles are reported for at most this many strongly connected components."""
 
 
@@ -25,71 +34,72 @@ class DependencyGraph:
     """Edges between the transactions of a table.
 
     Args:
-        table: All transactions.
-        edges: Their dependencies.
-        hubs: How many extra nodes the edges use; see `dependencies`.
-        happened: For each transaction, whether it takes part.
+        hub_count: How many extra nodes the edges use; see `dependencies`.
+        happened: bool (transactions,), whether each takes part. `rows` lists those that do.
     """
 
-    def __init__(self, table: TransactionTable, edges: Edges, hubs: int, happened: NDArray[np.bool_]) -> None:
+    def __init__(self, table: TransactionTable, edges: Edges, hub_count: int, happened: Mask) -> None:
         self.table = table
         self.edges = edges
-        self.hubs = hubs
+        self.hub_count = hub_count
+        self.node_count = len(table) + hub_count
         self.happened = happened
         self.rows = np.flatnonzero(happened)
 
-    def serial(self, order: int) -> tuple[Ints | None, list[Ints]]:
-        """Return a serial order that respects the known edges and `order`, or None and the cyclic components."""
-        n = len(self.table)
+    def sort(self, order: int) -> tuple[Ints | None, list[Ints]]:
+        """Return the rows in an order that respects the edges and `order`, or None and the cyclic components."""
         table = self.table
-        start = np.concatenate([table.invoke * UNIT, np.zeros(self.hubs, np.int64)])
         source = self.edges.source
         target = self.edges.target
+        earliest = np.concatenate([table.invoke * TICKS_PER_EVENT, np.zeros(self.hub_count, np.int64)])
         latest = None
         if order == REAL_TIME:
-            latest = np.full(n + self.hubs, NEVER)
+            latest = np.full(self.node_count, NEVER)
             ended = np.flatnonzero(table.response != NEVER)
-            latest[ended] = table.response[ended] * UNIT
+            latest[ended] = table.response[ended] * TICKS_PER_EVENT
         elif order == SESSION:
-            source, target = (np.concatenate(both) for both in zip((source, target), self._sessions, strict=True))
-        times, settled = converge(source, target, start, latest)
-        if settled:
-            rows = np.argsort(times[:n], kind="stable")
+            earlier, later = self._session_edges
+            source = np.concatenate([source, earlier])
+            target = np.concatenate([target, later])
+        times, has_converged = find_earliest_times(source, target, earliest, latest)
+        if has_converged:
+            rows = np.argsort(times[: len(table)], kind="stable")
             return rows[self.happened[rows]], []
+
+        # Probably there is a cycle. To find it, real time has to be spelled out in edges.
         if order == REAL_TIME:
-            earlier, later, moments = barriers(table.invoke[self.rows], table.response[self.rows])
-            numbers = np.concatenate([self.rows, n + self.hubs + np.arange(len(moments))])
-            source = np.concatenate([source, numbers[earlier]])
-            target = np.concatenate([target, numbers[later]])
-            start = np.concatenate([start, moments * UNIT - 1])
-            times = start
-        rows, parts = components(source, target, times)
-        if parts:
-            return None, parts
-        rows = rows[rows < n]
+            earlier, later, barrier_events = list_real_time_edges(table.invoke[self.rows], table.response[self.rows])
+            node_of = np.concatenate([self.rows, self.node_count + np.arange(len(barrier_events))])
+            source = np.concatenate([source, node_of[earlier]])
+            target = np.concatenate([target, node_of[later]])
+            times = np.concatenate([earliest, barrier_events * TICKS_PER_EVENT - 1])
+        nodes, components = sort_components(source, target, times)
+        if components:
+            return None, components
+        rows = nodes[nodes < len(table)]
         return rows[self.happened[rows]], []
 
     @cached_property
-    def _sessions(self) -> tuple[Ints, Ints]:
-        source, target = sessions(self.table.session[self.rows], self.table.response[self.rows])
+    def _session_edges(self) -> tuple[Ints, Ints]:
+        source, target = list_session_edges(self.table.session[self.rows], self.table.response[self.rows])
         return self.rows[source], self.rows[target]
 
-    def find_cycles(self, parts: Sequence[Ints], level: Level) -> list[Cycle]:
-        """The weakest cycles of the components. If time runs out, those that were found until then."""
+    def find_cycles(self, components: Sequence[Ints], level: Level) -> list[Cycle]:
+        """Return the weakest cycles of the components. If time runs out, return those that were found until then."""
         cycles: list[Cycle] = []
         try:
-            for part in parts[:PARTS_MAX]:
+            for members in components[:COMPONENTS_MAX]:
                 if cycles:
                     checkpoint()
-                cycles += weakest_cycles(part, self._select_edges(part), self.table, level.strength, level.order)
+                edges = self._select_edges(members)
+                cycles += find_weakest_cycles(members, edges, self.table, level.strength, level.order)
         except TimeIsUp:
             if not cycles:
                 raise
         return cycles
 
-    def _select_edges(self, part: Ints) -> Edges:
+    def _select_edges(self, members: Ints) -> Edges:
         """Return the edges within a component, including those of hubs."""
-        inside = np.zeros(len(self.table) + self.hubs, bool)
-        inside[part[part < len(inside)]] = True
-        chosen = inside[self.edges.source] & inside[self.edges.target]
-        return self.edges.select(chosen)
+        is_member = np.zeros(self.node_count, bool)
+        is_member[members[members < self.node_count]] = True  # without barriers
+        return self.edges.select(is_member[self.edges.source] & is_member[self.edges.target])

@@ -7,6 +7,8 @@ Most isolation levels say nothing about real time. Even a store that discards ev
 
 A follower may be stale. So an append is lost only if every node that serves final reads has answered for its list.
 
+Cost: one pass over the steps and the elements of the final reads.
+
 Limits: registers are not judged. A system that is still catching up on all nodes looks like one that lost appends.
 """
 
@@ -56,21 +58,21 @@ class DurableAppends:
 
     def check(self, history: History, budget: Budget) -> Verdict:
         start = next((op.index for op in history.fault_events if op.f == FINAL_READS), NEVER)
-        finals = _collect_final_reads(history, start)
-        serving = {node for final in finals.values() for node in final.nodes}
+        final_reads = _collect_final_reads(history, start)
+        serving_nodes = {node for final in final_reads.values() for node in final.nodes}
 
         appends = 0
         undecided = 0
         lost = []
-        for invoke, completion, key, element in _list_steps(history, "append"):
-            final = finals.get(token_of(key))
+        for invoke, completion, key, element in _walk_steps(history, "append"):
+            final = final_reads.get(token_of(key))
             if final is None or completion > start:
                 continue
             appends += 1
             if token_of(element) in final.elements:
                 continue
-            if final.nodes == serving:
-                lost.append(_describe_loss(key, element, invoke, final.reads[-1]))
+            if final.nodes == serving_nodes:
+                lost.append(_describe_loss(key, element, append=invoke, read=final.reads[-1]))
             else:
                 undecided += 1
 
@@ -81,18 +83,18 @@ class DurableAppends:
         counts = {"anomalies": len(lost), "appends": appends}
         if lost:
             summary = f"{len(lost):,} of {appends:,} committed appends are gone."
-            return Verdict(name, "invalid", summary, tuple(lost[:ANOMALIES_MAX]), counts)
+            return Verdict(name, "invalid", summary, anomalies=tuple(lost[:ANOMALIES_MAX]), counts=counts)
         if undecided:
             summary = f"No final read shows {undecided:,} of {appends:,} committed appends."
             reason = "a node that may have them did not answer for their lists."
             return Verdict(name, "unknown", summary, counts=counts, reason=reason)
         summary = f"No loss found; the final reads show {appends:,} appends."
-        certificate = {"keys": [{"key": final.key, "reads": final.reads} for final in finals.values()]}
+        certificate = {"keys": [{"key": final.key, "reads": final.reads} for final in final_reads.values()]}
         return Verdict(name, "valid", summary, counts=counts, certificate=certificate)
 
 
 @dataclass
-class _FinalReads:
+class _FinalListReads:
     """The successful final reads of one list: all that they show, the nodes that were asked, and their invocations."""
 
     key: Any
@@ -101,18 +103,18 @@ class _FinalReads:
     reads: list[int] = field(default_factory=list)
 
 
-def _collect_final_reads(history: History, start: int) -> dict[Token, _FinalReads]:
-    finals: dict[Token, _FinalReads] = {}
-    for invoke, completion, key, elements in _list_steps(history, "r"):
+def _collect_final_reads(history: History, start: int) -> dict[Token, _FinalListReads]:
+    final_reads: dict[Token, _FinalListReads] = {}
+    for invoke, completion, key, elements in _walk_steps(history, "r"):
         if invoke > start and isinstance(elements, list | None):
-            final = finals.setdefault(token_of(key), _FinalReads(key))
+            final = final_reads.setdefault(token_of(key), _FinalListReads(key))
             final.elements.update(map(token_of, elements or ()))
             final.nodes.add(history.events[invoke].node or history.events[completion].node)
             final.reads.append(invoke)
-    return finals
+    return final_reads
 
 
-def _list_steps(history: History, f: str) -> Iterator[tuple[int, int, Any, Any]]:
+def _walk_steps(history: History, f: str) -> Iterator[tuple[int, int, Any, Any]]:
     """For each step `f` of a committed transaction: the indices of its two events, its key, and its value."""
     operations = history.operations
     committed = operations.status == OK

@@ -1,40 +1,53 @@
 """Finds the writer of each read, the reads that are wrong in any order, and the known order of versions.
 
-Everything is a NumPy column, so millions of transactions take seconds. A version is identified by the step that wrote
-it; the version of a list is that of its last element. A transaction's own appends are first stripped from its reads.
-Every read of a list must then be a prefix of the longest read, which gives the order of versions. If several longest
-reads differ, only their common prefix is ordered.
-
     facts.findings           reads that no order of transactions explains
     facts.order, .starts     the known order of the versions of each key
     facts.reads              the version that each read saw
 
-An indeterminate transaction happened, as a whole, if any of its writes was read (Elle, VLDB 2020).
+A version is identified by the step that wrote it, and the version of a list is that of its last element. "Write" means
+an append too, unless the text says otherwise.
+
+A transaction's own appends are first stripped from its reads. Every read of a list must then be a prefix of the longest
+read, which gives the order of versions. If several longest reads differ, only their common prefix is ordered.
+An indeterminate transaction happened, as a whole, if any of its writes was read.
+
+Cost: O(n log n) for n steps and list elements, in whole-array operations. Millions of transactions take seconds.
+Source: Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations", VLDB 2020.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
-from itertools import takewhile
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.transactions.scans import get_initial
-from splitbrain.checkers.transactions.table import APPEND, NO_LIST, NULL, READ, WRITE, Ints, TransactionTable
+from splitbrain.checkers.transactions.table import (
+    APPEND,
+    HUGE,
+    NO_LIST,
+    NULL,
+    READ,
+    WRITE,
+    Ints,
+    Mask,
+    TransactionTable,
+    concat_ranges,
+    find_offsets,
+    mark_run_starts,
+)
 from splitbrain.harness.history.levels import ATOMIC, COMMITTED, PARALLEL, UNCOMMITTED
 from splitbrain.harness.history.operations import FAIL, INFO, OK
 from splitbrain.harness.history.scans import select_rows
 
-FOUND_MAX: Final = 100
+FINDINGS_MAX: Final = 100
 """At most this many findings of each rule are kept; `counts` has the totals."""
-BLOCK: Final = 1 << 22
-"""Elements compared at a time."""
+ELEMENTS_AT_ONCE: Final = 1 << 22
+"""How many list elements are compared at a time. It bounds the memory."""
 UNSEEN: Final = 1 << 60
-"""The position of a version that was never read."""
-_TWICE: Final = "{value!r} was written to key {key} more than once"
+"""The position of a version that was never read: after all others."""
 STRENGTHS: Final = {
     "garbage-read": UNCOMMITTED,
     "stray-row": UNCOMMITTED,
@@ -66,7 +79,9 @@ class StepAnomaly(NamedTuple):
 
 
 class ExternalReads(NamedTuple):
-    """The reads of what other transactions wrote, as columns.
+    """The reads of what other transactions wrote, as int64 columns of shape (reads,).
+
+    If step 9 read the list [4, 5], and step 2 appended the 5, its row is (9, 2, 2).
 
     Attributes:
         step: The step that read.
@@ -79,523 +94,630 @@ class ExternalReads(NamedTuple):
     depth: Ints
 
 
-def concat_ranges(starts: Ints, lengths: Ints) -> Ints:
-    """Concatenate ranges: starts [10, 20] with lengths [2, 3] give [10, 11, 20, 21, 22]."""
-    ends = np.cumsum(lengths)
-    return np.repeat(starts - (ends - lengths), lengths) + np.arange(ends[-1] if len(ends) else 0)
+class _LongestLists(NamedTuple):
+    """The longest list that was read from each key, without the reader's own appends.
+
+    If step 7 read x = [4, 5], nobody read y, and step 3 read z = [6]:
+
+        read     [7, -1, 3]      elements  [4, 5, 6]
+        lengths  [2, 0, 1]       keys      [0, 0, 2]
+        starts   [0, 2, 2]
+    """
+
+    read: Ints
+    lengths: Ints
+    starts: Ints
+    elements: Ints
+    keys: NDArray[np.int32]
 
 
-@dataclass
+class WriteIndex:
+    """All writes, sorted by key and value, to look up who wrote what.
+
+    Args:
+        is_failed: bool (steps,), whether the step's transaction failed. Among equal writes, failed ones come last.
+    """
+
+    def __init__(self, table: TransactionTable, is_failed: Mask) -> None:
+        self._table = table
+        self._is_failed = is_failed
+        writes = np.flatnonzero(table.step_f != READ)
+        values = table.step_value[writes]
+
+        # A key and a value become one number: key * span + (value - lowest). If that could overflow, the rank of the
+        # value among all written ones takes the place of the difference.
+        self._lowest = 0
+        self._span = 1
+        if len(values):
+            self._lowest = int(values.min())
+            self._span = int(values.max()) - self._lowest + 1
+        self._distinct_values: Ints | None = None
+        if self._span * max(1, len(table.keys)) >= HUGE:
+            self._distinct_values = np.unique(values)
+            self._span = len(self._distinct_values)
+
+        codes, _ = self.encode(table.step_key[writes], values)
+        if is_failed[writes].any():
+            by_code = np.lexsort((is_failed[writes], codes))
+        else:
+            by_code = np.argsort(codes, kind="stable")  # the same, but faster
+        self._codes = codes[by_code]
+        self._writes = writes[by_code]
+
+    def encode(self, keys: NDArray[np.int32], values: Ints) -> tuple[Ints, Mask]:
+        """Combine each key and value into one number. Also return which are valid: nobody wrote the other values."""
+        if self._distinct_values is None:
+            is_valid = (values >= self._lowest) & (values - self._lowest < self._span)
+            offsets = np.where(is_valid, values - self._lowest, 0)
+        else:
+            offsets = np.minimum(np.searchsorted(self._distinct_values, values), self._span - 1)
+            is_valid = self._distinct_values[offsets] == values
+        return keys.astype(np.int64) * self._span + offsets, is_valid
+
+    def find_writes(self, keys: NDArray[np.int32], values: Ints) -> Ints:
+        """Return the step that wrote each value to its key, or -1. Prefer a step that did not fail."""
+        if not len(self._codes) or not len(values):
+            return np.full(len(values), -1)
+        codes, is_valid = self.encode(keys, values)
+        places = np.minimum(np.searchsorted(self._codes, codes), len(self._codes) - 1)
+        return np.where(is_valid & (self._codes[places] == codes), self._writes[places], -1)
+
+    def find_only_writes(self, keys: NDArray[np.int32], values: Ints) -> Ints:
+        """Like `find_writes`, but return -1 if several transactions wrote the value, counting failed ones."""
+        txn = self._table.step_txn
+        first = self.find_writes(keys, values)
+        written = np.flatnonzero(first >= 0)
+        codes, _ = self.encode(keys[written], values[written])
+        last = self._writes[np.searchsorted(self._codes, codes, side="right") - 1]
+        first[written[txn[last] != txn[first[written]]]] = -1
+        return first
+
+    def find_repeats(self) -> tuple[Ints, Ints]:
+        """Return pairs of steps that wrote the same value to the same key, and did not fail, as two columns."""
+        same = np.flatnonzero(self._codes[1:] == self._codes[:-1])
+        same = same[~self._is_failed[self._writes[same + 1]]]
+        return self._writes[same], self._writes[same + 1]
+
+
 class Facts:
-    """The analysis of one table.
+    """The analysis of one table. Arrays without a stated dtype are int64.
 
     Attributes:
         table: The steps, without the initial elements of lists. `as_read` still has them.
-        initial: The initial state, as in the header. `state` has the code of each key's initial value.
-        happened: For each transaction, whether it was acknowledged, or is indeterminate and was read from.
-        order: The steps that wrote list versions, key after key. `starts` and `lengths` give each key's slice.
-        unseen: One step for each transaction and key with appends that nobody read.
-        whole_list_reads: The reads of lists that begin with the initial elements and end with the reader's own appends.
-        counts: The number of findings of each rule.
+        initial: The initial state, as in the header.
+        findings: Up to FINDINGS_MAX anomalies of each rule. `counts` has the number for each rule.
         why_not: Why the history cannot be judged, or "".
         repeats: Whether some read of a register may have several possible writers.
+        has_invalid_initial: Whether a key that is appended to starts as neither a list nor null.
+        initial_code: (keys,), the code of each key's initial value.
+        is_list: bool (keys,). All other keys are registers.
+        step_status: uint8 (steps,), the outcome of each step's transaction.
+        was_read: bool (steps,), whether some read shows what the step wrote.
+        happened: bool (transactions,), whether it was acknowledged, or is indeterminate and was read from.
+        reads: The reads whose version is known.
+        whole_list_reads: The reads of lists that begin with the initial elements and end with the reader's own appends.
+        order: (versions,), the steps that wrote the known versions of lists, key after key.
+        starts, lengths: (keys,), each key's slice of `order`.
+        place: (steps,), the position of each write in its key's slice; UNSEEN for all other steps.
+        unseen: One step for each transaction and key with appends that nobody read.
+
+    The steps of one transaction on one key form a *group*. For a history of one transaction:
+
+        step                r x   w y   w x   r x
+        group                0     1     0     0      (steps,)
+        own_writes_before    0     0     0     1      (steps,), the writes of the group before the step
+
+        grouped_writes      [2, 1]                    (writes,), all writing steps, group after group
+        group_starts        [0, 1]                    (groups,), where each group begins in `grouped_writes`
+        has_write           [True, True]              (groups,)
+        last_write          [2, 1]                    (groups,), undefined for a group without a write
     """
 
-    table: TransactionTable
-    initial: Any = None
-    findings: list[StepAnomaly] = field(default_factory=list)
-    counts: dict[str, int] = field(default_factory=dict)
-    why_not: str = ""
-    repeats: bool = False
-
-    def __post_init__(self) -> None:
-        table = self.as_read = self.table
-        self.why_not = self.why_not or table.why_not
-        self.n, self.n_keys = len(table), len(table.keys)
-        self.status = table.status[table.step_txn]
-        # The initial values, and which of them each key has.
-        self._initials, self._initial_of = [self.initial], np.zeros(self.n_keys, np.int64)
-        if isinstance(self.initial, dict):
-            self._initials = [get_initial(self.initial, key) for key in table.keys]
-            self._initial_of = np.arange(self.n_keys)
-        self.state = np.array([table.code(value) for value in self._initials], np.int64)[self._initial_of]
+    def __init__(self, table: TransactionTable, initial: Any = None) -> None:
+        self.table = table
+        self.as_read = table
+        self.initial = initial
+        self.findings: list[StepAnomaly] = []
+        self.counts: dict[str, int] = {}
+        self.why_not = table.why_not
         self.repeats = bool(table.scans)  # an absent key may have been deleted, or never written
+        self.key_count = len(table.keys)
+        self.step_status = table.status[table.step_txn]
+        self.was_read = np.zeros(len(table.step_f), bool)
+
+        self._encode_initial_state()
         self._classify_keys()
         self._strip_initial_elements()
-        table = self.table
         self._group_steps()
-        self._index_writes()
-        self.observed = np.zeros(len(table.step_f), bool)
-        self._check_lists()
-        registers = self._check_registers()
-        seen = self.observed & (self.status == INFO)
+        self.write_index = WriteIndex(table, is_failed=self.step_status == FAIL)
+        self._detect_ambiguous_reads()
+
+        list_reads = self._check_lists()
+        register_reads = self._check_registers()
+        self.reads = ExternalReads._make(map(np.concatenate, zip(list_reads, register_reads, strict=True)))
         self.happened = table.status == OK
-        self.happened[table.step_txn[seen]] = True
-        self._find_unseen()
-        self.reads = ExternalReads(*(np.concatenate(both) for both in zip(self.list_reads, registers, strict=True)))
+        self.happened[table.step_txn[self.was_read & (self.step_status == INFO)]] = True
+        self.unseen = self._find_unseen()
         self._check_lost_updates()
-        self._check_rows()
+        self._check_scanned_rows()
+
+    def list_last_writes(self) -> Ints:
+        """Return the last write of each transaction to each key."""
+        return self.last_write[self.has_write]
+
+    def list_register_reads(self) -> Ints:
+        """Return the reads of registers that the reader had not written before."""
+        table = self.table
+        return np.flatnonzero((table.step_f == READ) & ~self.is_list[table.step_key] & (self.own_writes_before == 0))
+
+    def _report(self, rule: str, *step_columns: Ints, values: Ints | None = None) -> None:
+        """Report one finding for each row of the columns. `values` has the code of the value that each is about."""
+        for row in range(self._count_findings(rule, len(step_columns[0]))):
+            steps = tuple(int(column[row]) for column in step_columns)
+            value = None if values is None else self.table.decode(int(values[row]))
+            self.findings.append(StepAnomaly(rule, steps, value))
+
+    def _count_findings(self, rule: str, count: int) -> int:
+        """Count new findings of a rule, and return how many of them are to be kept."""
+        if not count:
+            return 0
+        earlier_count = self.counts.get(rule, 0)
+        self.counts[rule] = earlier_count + count
+        return min(count, max(0, FINDINGS_MAX - earlier_count))
+
+    def _is_aborted(self, writes: Ints) -> Mask:
+        """Whether each write belongs to a failed transaction. -1 stands for no write."""
+        is_aborted: Mask = (writes >= 0) & (self.step_status[writes] == FAIL)
+        return is_aborted
 
     # ── keys and writes ──────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _encode_initial_state(self) -> None:
+        """Key k starts as `_initials[_initial_of[k]]`. A value that all keys share is stored, and encoded, once."""
+        if isinstance(self.initial, dict):
+            self._initials = [get_initial(self.initial, key) for key in self.table.keys]
+            self._initial_of = np.arange(self.key_count)
+        else:
+            self._initials = [self.initial]
+            self._initial_of = np.zeros(self.key_count, np.int64)
+        codes = np.array([self.table.encode(value) for value in self._initials], np.int64)
+        self.initial_code = codes[self._initial_of]
 
     def _classify_keys(self) -> None:
         """Find out which keys hold lists."""
         table = self.table
-        appended = np.zeros(self.n_keys, bool)
-        appended[table.step_key[(table.step_f == APPEND)]] = True
-        written = np.zeros(self.n_keys, bool)
-        written[table.step_key[(table.step_f == WRITE)]] = True
-        shows_list = (table.step_f == READ) & (table.step_len > 0)
-        shown = np.zeros(self.n_keys, bool)
-        shown[table.step_key[shows_list]] = True
-        both = np.flatnonzero((appended & written) | (shown & written))
-        if len(both) and not self.why_not:
-            self.why_not = f"key {self._format_key(int(both[0]))} is both written and appended to"
+        is_appended = self._mark_keys(table.step_f == APPEND)
+        is_written = self._mark_keys(table.step_f == WRITE)
+        shows_list = self._mark_keys((table.step_f == READ) & (table.step_len > 0))
         starts_as_list = np.array([isinstance(value, list) for value in self._initials], bool)[self._initial_of]
-        self.is_list = (starts_as_list | appended | shown) & ~written
-        odd = np.flatnonzero(appended & ~starts_as_list & (self.state != NULL))
-        self.has_invalid_initial = bool(len(odd))
-        if self.has_invalid_initial:
-            self.why_not = self.why_not or f"a list cannot start as {get_initial(self.initial, table.keys[odd[0]])!r}"
+        self.is_list = (starts_as_list | is_appended | shows_list) & ~is_written
 
-    def _strip_initial_elements(self) -> None:
-        """Strip the initial elements from all reads of lists, and report the reads that lack them."""
-        starts = [value if isinstance(value, list) else [] for value in self._initials]
-        table = self.table
-        if not any(starts):
-            return
-        codes = np.array([table.code(element, in_list=True) for start in starts for element in start], np.int64)
-        sizes = np.array([len(start) for start in starts])
-        steps = np.flatnonzero((table.step_f == READ) & self.is_list[table.step_key] & (table.step_len >= 0))
-        initial = self._initial_of[table.step_key]
-        size, offset = sizes[initial], (np.cumsum(sizes) - sizes)[initial]  # for each step, its slice of `codes`
-        long = steps[table.step_len[steps] >= size[steps]]
-        begins = table.elements[concat_ranges(table.step_from[long], size[long])]
-        differs = begins != codes[concat_ranges(offset[long], size[long])]
-        whole = np.setdiff1d(long, np.repeat(long, size[long])[differs])
-        short = np.setdiff1d(steps, whole)
-        self._report("lost-start", len(short), (StepAnomaly("lost-start", (int(step),)) for step in short))
-        since = table.step_from.copy()
-        length = table.step_len.copy()
-        since[whole] += size[whole]
-        length[whole] -= size[whole]
-        length[short] = NO_LIST  # all later checks skip these reads
-        self.table = replace(table, step_from=since, step_len=length)
+        mixed = np.flatnonzero((is_appended | shows_list) & is_written)
+        if len(mixed) and not self.why_not:
+            self.why_not = f"key {self._format_key(int(mixed[0]))} is both written and appended to"
+        invalid = np.flatnonzero(is_appended & ~starts_as_list & (self.initial_code != NULL))
+        self.has_invalid_initial = bool(len(invalid))
+        if self.has_invalid_initial and not self.why_not:
+            self.why_not = f"a list cannot start as {get_initial(self.initial, table.keys[invalid[0]])!r}"
+
+    def _mark_keys(self, is_chosen: Mask) -> Mask:
+        """Return, for each key, whether any of the chosen steps uses it."""
+        is_used = np.zeros(self.key_count, bool)
+        is_used[self.table.step_key[is_chosen]] = True
+        return is_used
 
     def _format_key(self, key: int) -> str:
         name = self.table.keys[key]
         return name if isinstance(name, str) else repr(name)
 
+    def _strip_initial_elements(self) -> None:
+        """Strip the initial elements from all reads of lists, and report the reads that lack them."""
+        table = self.table
+        initial_lists = [value if isinstance(value, list) else [] for value in self._initials]
+        if not any(initial_lists):
+            return
+        codes = np.array([table.encode(item, in_list=True) for items in initial_lists for item in items], np.int64)
+        sizes = np.array([len(items) for items in initial_lists])
+        # For each step, the slice of `codes` with which its list must begin.
+        initial_of_step = self._initial_of[table.step_key]
+        offset = find_offsets(sizes)[initial_of_step]
+        size = sizes[initial_of_step]
+
+        reads = np.flatnonzero((table.step_f == READ) & self.is_list[table.step_key] & (table.step_len >= 0))
+        long_enough = reads[table.step_len[reads] >= size[reads]]
+        actual = table.elements[concat_ranges(table.step_from[long_enough], size[long_enough])]
+        expected = codes[concat_ranges(offset[long_enough], size[long_enough])]
+        different = np.repeat(long_enough, size[long_enough])[actual != expected]
+        intact = np.setdiff1d(long_enough, different)
+        damaged = np.setdiff1d(reads, intact)
+        self._report("lost-start", damaged)
+
+        step_from = table.step_from.copy()
+        step_len = table.step_len.copy()
+        step_from[intact] += size[intact]
+        step_len[intact] -= size[intact]
+        step_len[damaged] = NO_LIST  # all later checks skip these reads
+        self.table = replace(table, step_from=step_from, step_len=step_len)
+
     def _group_steps(self) -> None:
-        """Group the steps by transaction and key.
-
-        For one transaction:
-
-            step          r x   w y   w x   r x
-            group          0     1     0     0
-            own_before     0     0     0     1      writes of the group before the step
-
-        `grouped_changes` is [2, 1], the writes by group, and `own_from` is [0, 1], where each group begins in it.
-        """
+        """Group the steps by transaction and key. The class has an example."""
         table = self.table
-        code = table.step_txn.astype(np.int64) * max(1, self.n_keys) + table.step_key
-        grouped = np.argsort(code, kind="stable")
-        code = code[grouped]
-        first = np.ones(len(code), bool)
-        first[1:] = code[1:] != code[:-1]
-        number = np.cumsum(first) - 1
-        changes = (table.step_f != READ)[grouped]
-        before = np.cumsum(changes) - changes
-        self.group_starts = np.flatnonzero(first)
-        self.group = np.empty(len(code), np.int64)
-        self.group[grouped] = number
-        # changes of the same group before a step, and where those of the group begin among all grouped changes
-        self.own_before = np.empty(len(code), np.int64)
-        self.own_before[grouped] = before - before[self.group_starts][number] if len(code) else before
-        self.own_from = before[self.group_starts] if len(code) else before
-        self.grouped_changes = grouped[changes]
-        last_of_group = np.empty(len(self.group_starts), np.int64)
-        last_of_group[self.group[self.grouped_changes]] = self.grouped_changes
-        self.last_change = last_of_group
-        self.has_change = np.zeros(len(self.group_starts), bool)
-        self.has_change[self.group[self.grouped_changes]] = True
+        txn_and_key = table.step_txn.astype(np.int64) * max(1, self.key_count) + table.step_key
+        by_group = np.argsort(txn_and_key, kind="stable")
+        # These four are in the order of `by_group`.
+        is_first = mark_run_starts(txn_and_key[by_group])
+        group = np.cumsum(is_first) - 1
+        is_write = (table.step_f != READ)[by_group]
+        writes_before = np.cumsum(is_write) - is_write
 
-    def _index_writes(self) -> None:
-        """Sort all writes by key and value, to look up who wrote what."""
-        table = self.table
-        steps = np.flatnonzero(table.step_f != READ)
-        values = table.step_value[steps]
-        self._low = int(values.min()) if len(values) else 0
-        self._span = (int(values.max()) if len(values) else 0) - self._low + 1
-        self._compress: Ints | None = None
-        if self._span * max(1, self.n_keys) >= 1 << 62:
-            self._compress = np.unique(values)
-            self._low, self._span = 0, len(self._compress)
-        codes, _ = self._encode(table.step_key[steps], values)
-        failed = self.status[steps] == FAIL
-        order = np.lexsort((failed, codes)) if failed.any() else np.argsort(codes, kind="stable")
-        self._sorted_codes = codes[order]
-        self._sorted_steps = steps[order]
-        same = np.flatnonzero(self._sorted_codes[1:] == self._sorted_codes[:-1])
-        same = same[self.status[self._sorted_steps[same + 1]] != FAIL]
-        one = self._sorted_steps[same]
-        other = self._sorted_steps[same + 1]
-        repeated = same[(table.step_txn[one] != table.step_txn[other]) | self.is_list[table.step_key[one]]]
-        again = steps[(values == self.state[table.step_key[steps]]) & ~failed]
-        if (len(repeated) or len(again)) and (self.is_list.any() or not self.repeats):
-            self._detect_ambiguous_reads(self._sorted_steps[repeated], again)
+        self.grouped_writes = by_group[is_write]
+        self.group_starts = writes_before[is_first]
+        self.group_count = len(self.group_starts)
+        self.group = np.empty(len(by_group), np.int64)
+        self.group[by_group] = group
+        self.own_writes_before = np.empty(len(by_group), np.int64)
+        self.own_writes_before[by_group] = writes_before - self.group_starts[group]
+        self.has_write = np.zeros(self.group_count, bool)
+        self.has_write[group[is_write]] = True
+        self.last_write = np.empty(self.group_count, np.int64)
+        self.last_write[group[is_write]] = self.grouped_writes  # of several assignments to one place, the last stays
 
-    def _detect_ambiguous_reads(self, repeated: Ints, rewritten: Ints) -> None:
+    def _detect_ambiguous_reads(self) -> None:
         """Set `repeats` if a read returned a value that was written twice, or an initial value that was written again.
 
         `possible_writers` handles that for registers. A history with lists cannot be judged then.
         """
         table = self.table
-        reads = np.flatnonzero((table.step_f == READ) & ~self.is_list[table.step_key] & (self.own_before == 0))
-        lists = np.flatnonzero((table.step_f == READ) & self.is_list[table.step_key] & (table.step_len > 0))
-        lengths = table.step_len[lists].astype(np.int64)
-        shown = table.elements[concat_ranges(table.step_from[lists], lengths)]
-        keys = np.concatenate([table.step_key[reads], np.repeat(table.step_key[lists], lengths)])
-        read, known = self._encode(keys, np.concatenate([table.step_value[reads], shown]))
-        for steps, reason in ((rewritten, "key {key} was set to its initial value"), (repeated, _TWICE)):
-            codes, _ = self._encode(table.step_key[steps], table.step_value[steps])
-            ambiguous = steps[np.isin(codes, read[known], kind="sort")]
-            self.repeats |= bool(len(ambiguous))
-            # Lists and registers together are judged only where every value is written once.
-            for step in ambiguous[self.is_list[table.step_key[ambiguous]] | self.is_list.any()].tolist()[:1]:
-                key = self._format_key(int(table.step_key[step]))
-                repeat = reason.format(value=self._get_value(step), key=key)
-                self.why_not = self.why_not or f"{repeat}; values may repeat only in a history without lists"
+        has_lists = self.is_list.any()
+        if self.repeats and not has_lists:
+            return
+        first, second = self.write_index.find_repeats()
+        # It does no harm if one transaction writes the same value to a register twice.
+        repeated = first[(table.step_txn[first] != table.step_txn[second]) | self.is_list[table.step_key[first]]]
+        is_initial = table.step_value == self.initial_code[table.step_key]
+        rewritten = np.flatnonzero(is_initial & (table.step_f != READ) & (self.step_status != FAIL))
+        if not len(repeated) and not len(rewritten):
+            return
 
-    def _encode(self, keys: NDArray[np.int32], values: Ints) -> tuple[Ints, NDArray[np.bool_]]:
-        """Combine key and value into one number. Also return whether the value is in the range of written ones."""
-        if self._compress is not None:
-            places = np.searchsorted(self._compress, values)
-            places = np.minimum(places, len(self._compress) - 1)
-            known = self._compress[places] == values
-        else:
-            known = (values >= self._low) & (values - self._low < self._span)
-            places = np.where(known, values - self._low, 0)
-        return keys.astype(np.int64) * self._span + places, known
+        read_codes = self._encode_values_read()
+        for writes, template in (
+            (rewritten, "key {key} was set to its initial value"),
+            (repeated, "{value!r} was written to key {key} more than once"),
+        ):
+            codes, _ = self.write_index.encode(table.step_key[writes], table.step_value[writes])
+            ambiguous = writes[np.isin(codes, read_codes, kind="sort")]
+            if not len(ambiguous):
+                continue
+            self.repeats = True
+            if has_lists and not self.why_not:
+                key = self._format_key(int(table.step_key[ambiguous[0]]))
+                value = table.decode(int(table.step_value[ambiguous[0]]))
+                reason = template.format(value=value, key=key)
+                self.why_not = f"{reason}; values may repeat only in a history without lists"
 
-    def writers(self, keys: NDArray[np.int32], values: Ints) -> Ints:
-        """Return the step that wrote each value, or -1. Prefer a step that did not fail."""
-        if not len(self._sorted_codes) or not len(values):
-            return np.full(len(values), -1)
-        codes, known = self._encode(keys, values)
-        places = np.minimum(np.searchsorted(self._sorted_codes, codes), len(self._sorted_codes) - 1)
-        return np.where(known & (self._sorted_codes[places] == codes), self._sorted_steps[places], -1)
-
-    def only_writers(self, keys: NDArray[np.int32], values: Ints) -> Ints:
-        """Return the step that wrote each value; -1 unless exactly one transaction did, counting failed ones."""
-        first = self.writers(keys, values)
-        found = np.flatnonzero(first >= 0)
-        codes, _ = self._encode(keys[found], values[found])
-        last = self._sorted_steps[np.searchsorted(self._sorted_codes, codes, side="right") - 1]
-        first[found[self.table.step_txn[last] != self.table.step_txn[first[found]]]] = -1
-        return first
-
-    def _report(self, rule: str, number: int, findings: Iterator[StepAnomaly]) -> None:
-        """Count the findings of a rule, and keep up to FOUND_MAX."""
-        if number:
-            self.counts[rule] = self.counts.get(rule, 0) + number
-            room = FOUND_MAX - sum(finding.rule == rule for finding in self.findings)
-            self.findings += [finding for _, finding in zip(range(room), findings, strict=False)]
+    def _encode_values_read(self) -> Ints:
+        """Return the register values and list elements that were read, each with its key, as codes of `write_index`."""
+        table = self.table
+        register_reads = self.list_register_reads()
+        list_reads = np.flatnonzero((table.step_f == READ) & self.is_list[table.step_key] & (table.step_len > 0))
+        element_reads, elements = table.list_elements(list_reads)
+        keys = table.step_key[np.concatenate([register_reads, element_reads])]
+        values = np.concatenate([table.step_value[register_reads], elements])
+        codes, is_valid = self.write_index.encode(keys, values)
+        return codes[is_valid]
 
     # ── lists ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _check_lists(self) -> None:
-        """Check all reads of lists, and order the versions of each list by its longest read."""
+    def _check_lists(self) -> ExternalReads:
+        """Check all reads of lists, and order the versions of each list. Return the reads whose version is known."""
         table = self.table
         if not self.is_list.any():
-            none = np.zeros(0, np.int64)
-            self._order_versions(none, table.step_key[:0])
-            self.list_reads = ExternalReads(none, none, none)
-            self.whole_list_reads = none
-            return
-        of_list = self.is_list[table.step_key]
-        steps = np.flatnonzero((table.step_f == READ) & of_list)
-        odd = steps[(table.step_len[steps] < 0) & (table.step_value[steps] != NULL)]
-        self._report(
-            "garbage-read", len(odd), (StepAnomaly("garbage-read", (int(s),), self._get_value(int(s))) for s in odd)
-        )
-        steps = steps[table.step_len[steps] >= 0]
-        steps, base, torn = self._strip_own_appends(steps)
-        self.whole_list_reads = steps
-        keys = table.step_key[steps]
-        longest_len = np.zeros(self.n_keys, np.int64)
-        np.maximum.at(longest_len, keys, base)
-        longest = np.full(self.n_keys, -1)
-        longest[keys[base == longest_len[keys]][::-1]] = steps[base == longest_len[keys]][::-1]
-        has = np.flatnonzero(longest >= 0)
-        lengths = np.zeros(self.n_keys, np.int64)
-        lengths[has] = longest_len[has]
-        starts = np.cumsum(lengths) - lengths
-        flat = table.elements[concat_ranges(table.step_from[longest[has]], lengths[has])]
-        flat_keys = np.repeat(np.arange(self.n_keys, dtype=np.int32), lengths)
-        diverges = self._find_diverging(steps, base, starts, flat)
-        wrong = steps[diverges]
-        self._report("incompatible-order", len(wrong), self._pair_with_longest(wrong, longest))
-        self._check_diverging(wrong)
-        kept, twice = self._find_versions(self.writers(flat_keys, flat), flat_keys, flat, longest)
-        self._cut_to_common_prefix(kept, starts, lengths, steps[diverges & (base == longest_len[keys])])
-        self._order_versions(kept, flat_keys)
-        depth = np.concatenate([np.zeros(1, np.int64), np.cumsum(kept >= 0)])
-        is_prefix = ~diverges
-        steps = steps[is_prefix]
-        keys = keys[is_prefix]
-        base = base[is_prefix]
-        read_depth = depth[starts[keys] + base] - depth[starts[keys]]
-        # Skip reads that contain a garbage, aborted or duplicate element: their version is unknown.
-        whole = read_depth == base
-        future = self._check_list_reads(steps[whole], keys[whole], read_depth[whole])
-        own = steps[~whole & (self.own_before[steps] > 0)]
-        self._check_duplicates(np.unique(np.concatenate([longest[flat_keys[twice]], wrong, torn, future, own])))
+            nothing = np.zeros(0, np.int64)
+            self._order_versions(nothing, table.step_key[:0])
+            self.whole_list_reads = nothing
+            return ExternalReads(nothing, nothing, nothing)
 
-    def _check_duplicates(self, steps: Ints) -> None:
-        """Report the elements that occur twice in one of these reads."""
-        table = self.table
-        length = table.step_len[steps].astype(np.int64)
-        values = table.elements[concat_ranges(table.step_from[steps], length)]
-        readers = np.repeat(steps, length)
-        writes = self.writers(table.step_key[readers], values)
-        together = np.lexsort((writes, readers))
-        left = together[:-1]
-        right = together[1:]
-        again = right[(writes[right] >= 0) & (writes[left] == writes[right]) & (readers[left] == readers[right])]
-        shown = ((int(readers[i]), table.value(int(values[i]))) for i in again.tolist())
-        self._report(
-            "duplicate-elements", len(again), (StepAnomaly("duplicate-elements", (step,), v) for step, v in shown)
-        )
+        reads = np.flatnonzero((table.step_f == READ) & self.is_list[table.step_key])
+        not_lists = reads[(table.step_len[reads] < 0) & (table.step_value[reads] != NULL)]
+        self._report("garbage-read", not_lists, values=table.step_value[not_lists])
+        # From here on, `depth` is the number of elements of a read that precede the reader's own appends.
+        reads, depth, missing_own = self._strip_own_appends(reads[table.step_len[reads] >= 0])
+        self.whole_list_reads = reads
+        keys = table.step_key[reads]
 
-    def _get_value(self, step: int) -> Any:
-        return self.table.value(int(self.table.step_value[step]))
+        # Every read must be a prefix of the longest one.
+        longest = self._find_longest_lists(reads, depth)
+        diverges = self._find_diverging(reads, depth, longest)
+        diverging = reads[diverges]
+        self._report("incompatible-order", longest.read[keys[diverges]], diverging)
+        self._find_element_writes(*table.list_elements(diverging))
 
-    def _strip_own_appends(self, steps: Ints) -> tuple[Ints, Ints, Ints]:
+        # The longest reads give the order of versions.
+        versions, with_duplicates = self._find_versions(longest)
+        self._cut_to_common_prefix(versions, longest, rivals=reads[diverges & (depth == longest.lengths[keys])])
+        self._order_versions(versions, longest.keys)
+
+        # The version of a read is known if it is a prefix, and each of its elements has a place in that order.
+        ordered_before = np.concatenate([np.zeros(1, np.int64), np.cumsum(versions >= 0)])
+        start = longest.starts[keys]
+        is_known = ~diverges & (ordered_before[start + depth] - ordered_before[start] == depth)
+        external = self._look_up_versions(reads[is_known], depth[is_known])
+        future = self._check_future_reads(external)
+        self._check_intermediate(external.step, external.version)
+        self._check_repeatable(external.step, external.depth)
+
+        # A prefix repeats an element only if the longest read does. So only the other reads need a closer look, and
+        # those whose own appends may also be among the elements before them.
+        unknown_with_own = reads[~diverges & ~is_known & (self.own_writes_before[reads] > 0)]
+        suspects = np.concatenate([with_duplicates, diverging, missing_own, future, unknown_with_own])
+        self._check_duplicates(np.unique(suspects))
+        return external
+
+    def _strip_own_appends(self, reads: Ints) -> tuple[Ints, Ints, Ints]:
         """Return the reads that end with their own appends, their lengths without these, and the other reads."""
         table = self.table
-        own = self.own_before[steps]
-        base = table.step_len[steps].astype(np.int64) - own
-        good = base >= 0
-        mixed = np.flatnonzero(good & (own > 0))
-        count = own[mixed]
-        shown = table.elements[concat_ranges(table.step_from[steps[mixed]] + base[mixed], count)]
-        writes = table.step_value[self.grouped_changes[concat_ranges(self.own_from[self.group[steps[mixed]]], count)]]
-        differs = np.repeat(mixed, count)[shown != writes]
-        good[differs] = False
-        bad = steps[~good]
-        self._report("internal", len(bad), (StepAnomaly("internal", (int(step),)) for step in bad))
-        return steps[good], base[good], bad
+        own_count = self.own_writes_before[reads]
+        depth = table.step_len[reads].astype(np.int64) - own_count
+        is_correct = depth >= 0
 
-    def _find_diverging(self, steps: Ints, base: Ints, starts: Ints, flat: Ints) -> NDArray[np.bool_]:
+        with_own = np.flatnonzero(is_correct & (own_count > 0))  # indices into `reads`
+        counts = own_count[with_own]
+        tails = table.elements[concat_ranges(table.step_from[reads[with_own]] + depth[with_own], counts)]
+        own_appends = self.grouped_writes[concat_ranges(self.group_starts[self.group[reads[with_own]]], counts)]
+        is_correct[np.repeat(with_own, counts)[tails != table.step_value[own_appends]]] = False
+
+        self._report("internal", reads[~is_correct])
+        return reads[is_correct], depth[is_correct], reads[~is_correct]
+
+    def _find_longest_lists(self, reads: Ints, depth: Ints) -> _LongestLists:
+        """Find the longest read of each key. Among equally long ones, the first wins."""
+        table = self.table
+        keys = table.step_key[reads]
+        lengths = np.zeros(self.key_count, np.int64)
+        np.maximum.at(lengths, keys, depth)
+        is_longest = depth == lengths[keys]
+        read = np.full(self.key_count, -1)
+        read[keys[is_longest][::-1]] = reads[is_longest][::-1]  # backwards, because the last assignment stays
+        was_read = read >= 0
+        return _LongestLists(
+            read=read,
+            lengths=lengths,
+            starts=find_offsets(lengths),
+            elements=table.elements[concat_ranges(table.step_from[read[was_read]], lengths[was_read])],
+            keys=np.repeat(np.arange(self.key_count, dtype=np.int32), lengths),
+        )
+
+    def _find_diverging(self, reads: Ints, depth: Ints, longest: _LongestLists) -> Mask:
         """Return which reads are not a prefix of the longest read of their key."""
         table = self.table
-        diverges = np.zeros(len(steps), bool)
-        ends = np.cumsum(base)
+        diverges = np.zeros(len(reads), bool)
+        ends = np.cumsum(depth)  # where each read ends, if all are laid end to end
         first = 0
-        while first < len(steps):
-            done = ends[first - 1] if first else 0
-            last = max(first + 1, int(np.searchsorted(ends, done + BLOCK, side="right")))
-            part = slice(first, last)
-            shown = table.elements[concat_ranges(table.step_from[steps[part]], base[part])]
-            wanted = flat[concat_ranges(starts[table.step_key[steps[part]]], base[part])]
-            differs = np.flatnonzero(shown != wanted)
-            if len(differs):
-                diverges[first + np.searchsorted(ends[part] - done, differs, side="right")] = True
-            first = last
+        # Invariant: the reads before `first` are compared. A batch has at least one read, however long that is.
+        while first < len(reads):
+            compared = ends[first - 1] if first else 0
+            stop = max(first + 1, int(np.searchsorted(ends, compared + ELEMENTS_AT_ONCE, side="right")))
+            batch = slice(first, stop)
+            actual = table.elements[concat_ranges(table.step_from[reads[batch]], depth[batch])]
+            expected = longest.elements[concat_ranges(longest.starts[table.step_key[reads[batch]]], depth[batch])]
+            differences = compared + np.flatnonzero(actual != expected)
+            diverges[np.searchsorted(ends, differences, side="right")] = True
+            first = stop
         return diverges
 
-    def _pair_with_longest(self, wrong: Ints, longest: Ints) -> Iterator[StepAnomaly]:
-        for step in wrong.tolist():
-            yield StepAnomaly("incompatible-order", (int(longest[self.table.step_key[step]]), step))
+    def _find_element_writes(self, reads: Ints, values: Ints) -> Ints:
+        """Return the step that wrote each value, or -1. Report those that nobody wrote, or only a failed transaction.
 
-    def _check_diverging(self, wrong: Ints) -> None:
-        """Check the elements of diverging reads, and mark their writers as observed."""
-        table = self.table
-        length = table.step_len[wrong].astype(np.int64)
-        keys = np.repeat(table.step_key[wrong], length)
-        values = table.elements[concat_ranges(table.step_from[wrong], length)]
-        writes = self.writers(keys, values)
-        readers = np.repeat(wrong, length)
-        self.observed[writes[writes >= 0]] = True
-        self._check_writers(writes, readers, values)
+        Args:
+            reads, values: For each value, the step that read it, and its code.
+        """
+        writes = self.write_index.find_writes(self.table.step_key[reads], values)
+        self.was_read[writes[writes >= 0]] = True
+        self._report("garbage-read", reads[writes < 0], values=values[writes < 0])
+        is_aborted = self._is_aborted(writes)
+        self._report("G1a", writes[is_aborted], reads[is_aborted])
+        return writes
 
-    def _check_writers(self, writes: Ints, readers: Ints, values: Ints) -> None:
-        """Report the values that nobody wrote, or only a failed transaction."""
-        none = np.flatnonzero(writes < 0)
-        shown = ((int(readers[i]), self.table.value(int(values[i]))) for i in none.tolist())
-        self._report("garbage-read", len(none), (StepAnomaly("garbage-read", (step,), value) for step, value in shown))
-        failed = np.flatnonzero((writes >= 0) & (self.status[writes] == FAIL))
-        pairs = ((int(writes[i]), int(readers[i])) for i in failed.tolist())
-        self._report("G1a", len(failed), (StepAnomaly("G1a", pair) for pair in pairs))
-
-    def _find_versions(self, writes: Ints, keys: NDArray[np.int32], flat: Ints, longest: Ints) -> tuple[Ints, Ints]:
-        """Return the step that appended each element of the longest lists, and the positions of duplicates.
+    def _find_versions(self, longest: _LongestLists) -> tuple[Ints, Ints]:
+        """Return the step that appended each element of the longest lists, and those reads that repeat an element.
 
         The step is -1 for duplicate, garbage and aborted elements.
         """
-        self.observed[writes[writes >= 0]] = True
-        self._check_writers(writes, longest[keys], flat)
-        failed = (writes >= 0) & (self.status[writes] == FAIL)
-        if failed.any():
-            at = np.flatnonzero(failed[:-1] & (writes[1:] >= 0) & ~failed[1:] & (keys[1:] == keys[:-1]))
-            findings = (
-                StepAnomaly("dirty-update", (int(writes[i]), int(writes[i + 1]), int(longest[keys[i]]))) for i in at
-            )
-            self._report("dirty-update", len(at), findings)
-        places = np.full(len(self.status) + 1, -1)
-        places[writes[::-1]] = np.arange(len(writes))[::-1]
-        twice = (writes >= 0) & (places[writes] != np.arange(len(writes)))
-        return np.where(failed | twice, -1, writes), np.flatnonzero(twice)
+        reads = longest.read[longest.keys]
+        writes = self._find_element_writes(reads, longest.elements)
+        is_aborted = self._is_aborted(writes)
+        is_committed = (writes >= 0) & ~is_aborted
+        dirty = np.flatnonzero(is_aborted[:-1] & is_committed[1:] & (longest.keys[1:] == longest.keys[:-1]))
+        self._report("dirty-update", writes[dirty], writes[dirty + 1], reads[dirty])
 
-    def _cut_to_common_prefix(self, kept: Ints, starts: Ints, lengths: Ints, rivals: Ints) -> None:
-        """Cut each longest list to the prefix that it shares with equally long reads, ignoring aborted elements."""
+        positions = np.arange(len(writes))
+        first_position = np.full(len(self.step_status) + 1, -1)  # by step; the extra entry takes the index -1
+        first_position[writes[::-1]] = positions[::-1]
+        is_duplicate = (writes >= 0) & (first_position[writes] != positions)
+        return np.where(is_aborted | is_duplicate, -1, writes), reads[is_duplicate]
+
+    def _cut_to_common_prefix(self, versions: Ints, longest: _LongestLists, rivals: Ints) -> None:
+        """Cut each longest list to the prefix that it shares with equally long reads, ignoring aborted elements.
+
+        It sets the rest of `versions` to -1, in place.
+        """
         table = self.table
-        for step in rivals.tolist():
-            key = int(table.step_key[step])
-            positions = starts[key] + np.flatnonzero(kept[starts[key] : starts[key] + lengths[key]] >= 0)
-            begin = int(table.step_from[step])
-            shown = table.elements[begin : begin + int(lengths[key])]
-            writes = self.writers(np.full(len(shown), key, np.int32), shown)
-            committed = writes[(writes >= 0) & (self.status[writes] != FAIL)].tolist()
-            pairs = zip(kept[positions].tolist(), dict.fromkeys(committed), strict=False)
-            same = sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
-            kept[positions[same:]] = -1
+        for rival in rivals.tolist():
+            key = int(table.step_key[rival])
+            start = longest.starts[key]
+            length = int(longest.lengths[key])
+            positions = start + np.flatnonzero(versions[start : start + length] >= 0)
 
-    def _order_versions(self, kept: Ints, keys: NDArray[np.int32]) -> None:
-        """Store the order of versions, and the position of each."""
-        good = kept >= 0
-        self.order = kept[good]
-        self.lengths = np.bincount(keys[good], minlength=self.n_keys).astype(np.int64)
-        self.starts = np.cumsum(self.lengths) - self.lengths
-        self.place = np.full(len(self.status), UNSEEN)
-        self.place[self.order] = np.arange(len(self.order)) - self.starts[self.table.step_key[self.order]]
-        writes = self.grouped_changes[self.is_list[self.table.step_key[self.grouped_changes]]]
-        writes = writes[self.status[writes] != FAIL]
-        earlier = writes[:-1]
-        later = writes[1:]
+            elements = table.elements[table.step_from[rival] :][:length]
+            writes = self.write_index.find_writes(np.full(len(elements), key, np.int32), elements)
+            rival_versions = dict.fromkeys(writes[(writes >= 0) & ~self._is_aborted(writes)].tolist())
+            common = 0
+            for version, rival_version in zip(versions[positions].tolist(), rival_versions, strict=False):
+                if version != rival_version:
+                    break
+                common += 1
+            versions[positions[common:]] = -1
+
+    def _order_versions(self, versions: Ints, keys: NDArray[np.int32]) -> None:
+        """Store the order of versions, and the position of each. Entries of -1 are skipped."""
+        step_key = self.table.step_key
+        self.order = versions[versions >= 0]
+        self.lengths = np.bincount(keys[versions >= 0], minlength=self.key_count).astype(np.int64)
+        self.starts = find_offsets(self.lengths)
+        self.place = np.full(len(step_key), UNSEEN)
+        self.place[self.order] = np.arange(len(self.order)) - self.starts[step_key[self.order]]
+
         # The appends of one transaction must keep their order. Unread ones count as last.
-        back = np.flatnonzero(
+        appends = self.grouped_writes[self.is_list[step_key[self.grouped_writes]]]
+        appends = appends[self.step_status[appends] != FAIL]
+        earlier = appends[:-1]
+        later = appends[1:]
+        is_reordered = (
             (self.group[earlier] == self.group[later])
             & (self.place[earlier] >= self.place[later])
             & (self.place[later] < UNSEEN)
         )
-        pairs = ((int(earlier[i]), int(later[i])) for i in back.tolist())
-        self._report("write-order", len(back), (StepAnomaly("write-order", pair) for pair in pairs))
+        self._report("write-order", earlier[is_reordered], later[is_reordered])
 
-    def _check_list_reads(self, steps: Ints, keys: NDArray[np.int32], depth: Ints) -> Ints:
-        """Report future, intermediate and non-repeatable reads of lists. Return the future reads."""
-        group = self.group[steps]
-        first_own = np.full(len(self.group_starts), UNSEEN)
-        np.minimum.at(first_own, self.group[self.grouped_changes], self.place[self.grouped_changes])
-        future = first_own[group] < depth
-        self._report("future-read", int(future.sum()), (StepAnomaly("future-read", (int(s),)) for s in steps[future]))
-        version = np.where(depth > 0, self.order[self.starts[keys] + depth - 1] if len(self.order) else -1, -1)
-        self._check_intermediate(steps, version)
-        self._check_repeatable(steps, depth)
-        self.list_reads = ExternalReads(steps, version, depth)
-        return steps[future]
+    def _look_up_versions(self, reads: Ints, depth: Ints) -> ExternalReads:
+        """Find the version of each read: that of its last element, or the initial state if it has none."""
+        version = np.full(len(reads), -1)
+        has_elements = depth > 0
+        starts = self.starts[self.table.step_key[reads[has_elements]]]
+        version[has_elements] = self.order[starts + depth[has_elements] - 1]
+        return ExternalReads(step=reads, version=version, depth=depth)
 
-    def _check_intermediate(self, steps: Ints, version: Ints) -> None:
-        """Report reads of a version that its own transaction overwrote (G1b)."""
-        real = version >= 0
-        halfway = np.zeros(len(steps), bool)
-        last = self.last_change[self.group[version[real]]]
-        halfway[real] = self.table.step_value[last] != self.table.step_value[version[real]]
-        halfway[real] &= self.table.step_txn[version[real]] != self.table.step_txn[steps[real]]
-        halfway[real] &= self.status[version[real]] != FAIL
-        at = np.flatnonzero(halfway)
-        self._report("G1b", len(at), (StepAnomaly("G1b", (int(version[i]), int(steps[i]))) for i in at.tolist()))
+    def _check_future_reads(self, reads: ExternalReads) -> Ints:
+        """Report and return the reads that show an append of their own transaction among those of others."""
+        first_own_place = np.full(self.group_count, UNSEEN)
+        np.minimum.at(first_own_place, self.group[self.grouped_writes], self.place[self.grouped_writes])
+        future: Ints = reads.step[first_own_place[self.group[reads.step]] < reads.depth]
+        self._report("future-read", future)
+        return future
 
-    def _check_repeatable(self, steps: Ints, versions: Ints) -> None:
-        """Report transactions that read two versions of a key."""
-        group = self.group[steps]
-        in_group = np.argsort(group, kind="stable")
-        earlier = in_group[:-1]
-        later = in_group[1:]
-        at = np.flatnonzero((group[earlier] == group[later]) & (versions[earlier] != versions[later]))
-        if self.table.scans:  # keys that come and go within one transaction are one phantom
-            is_phantom = np.array([any(map(self.table.is_absence, steps[in_group[i : i + 2]])) for i in at], bool)
-            _, first = np.unique(self.table.step_txn[steps[later[at[is_phantom]]]], return_index=True)
-            at = np.concatenate([at[is_phantom][first], at[~is_phantom]])
-        pairs = ((int(steps[earlier[i]]), int(steps[later[i]])) for i in at.tolist())
-        self._report("non-repeatable-read", len(at), (StepAnomaly("non-repeatable-read", pair) for pair in pairs))
+    def _check_duplicates(self, reads: Ints) -> None:
+        """Report the elements that occur twice in one of these reads."""
+        element_reads, elements = self.table.list_elements(reads)
+        writes = self.write_index.find_writes(self.table.step_key[element_reads], elements)
+        by_read = np.lexsort((writes, element_reads))  # equal elements of one read become neighbours
+        left = by_read[:-1]
+        right = by_read[1:]
+        is_same = (writes[right] >= 0) & (writes[left] == writes[right]) & (element_reads[left] == element_reads[right])
+        duplicates = right[is_same]
+        self._report("duplicate-elements", element_reads[duplicates], values=elements[duplicates])
+
+    def _find_unseen(self) -> Ints:
+        """Return the first append that nobody read, for each key of each transaction that happened."""
+        table = self.table
+        writes = self.grouped_writes
+        appends = writes[self.is_list[table.step_key[writes]] & (self.place[writes] == UNSEEN)]
+        appends = appends[self.happened[table.step_txn[appends]]]
+        return appends[mark_run_starts(self.group[appends])]
 
     # ── registers ────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _check_registers(self) -> ExternalReads:
         """Check all reads of registers, and return those that saw another transaction or the initial state."""
         table = self.table
-        steps = np.flatnonzero((table.step_f == READ) & ~self.is_list[table.step_key])
-        own = self.own_before[steps] > 0
-        internal = steps[own]
-        last = self.grouped_changes[self.own_from[self.group[internal]] + self.own_before[internal] - 1]
-        bad = internal[table.step_value[last] != table.step_value[internal]]
-        self._report("internal", len(bad), (StepAnomaly("internal", (int(step),)) for step in bad))
-        steps = steps[~own]
-        values = table.step_value[steps]
-        writes = self.writers(table.step_key[steps], values)
-        is_initial = values == self.state[table.step_key[steps]]
-        # Reading the initial value is no aborted read, even if a failed transaction wrote the same value.
-        writes[is_initial & (writes >= 0) & (self.status[writes] == FAIL)] = -1
-        start = is_initial & (writes < 0)
-        self._check_repeatable(steps, values)
-        bad = np.flatnonzero(~start & (writes < 0))
-        shown = ((int(steps[i]), table.value(int(values[i]))) for i in bad.tolist())
-        self._report("garbage-read", len(bad), (StepAnomaly("garbage-read", (step,), value) for step, value in shown))
-        good = start | (writes >= 0)
-        steps = steps[good]
-        writes = writes[good]
-        self.observed[writes[writes >= 0]] = True
-        failed = np.flatnonzero((writes >= 0) & (self.status[writes] == FAIL))
-        pairs = ((int(writes[i]), int(steps[i])) for i in failed.tolist())
-        self._report("G1a", len(failed), (StepAnomaly("G1a", pair) for pair in pairs))
-        future = np.flatnonzero((writes >= 0) & (table.step_txn[writes] == table.step_txn[steps]))
-        self._report("future-read", len(future), (StepAnomaly("future-read", (int(steps[i]),)) for i in future))
-        self._check_intermediate(steps, writes)
-        fine = np.ones(len(steps), bool)
-        fine[failed] = False
-        fine[future] = False
-        return ExternalReads(steps[fine], writes[fine], np.full(int(fine.sum()), -1))
+        reads = np.flatnonzero((table.step_f == READ) & ~self.is_list[table.step_key])
+        is_internal = self.own_writes_before[reads] > 0
+        self._check_internal_reads(reads[is_internal])
 
-    def _check_rows(self) -> None:
+        reads = reads[~is_internal]
+        keys = table.step_key[reads]
+        values = table.step_value[reads]
+        self._check_repeatable(reads, values)
+        writes = self.write_index.find_writes(keys, values)
+        is_initial = values == self.initial_code[keys]
+        # Reading the initial value is no aborted read, even if a failed transaction wrote the same value.
+        writes[is_initial & self._is_aborted(writes)] = -1
+        is_garbage = (writes < 0) & ~is_initial
+        self._report("garbage-read", reads[is_garbage], values=values[is_garbage])
+
+        # From here on, a write of -1 is the initial state.
+        reads = reads[~is_garbage]
+        writes = writes[~is_garbage]
+        self.was_read[writes[writes >= 0]] = True
+        is_aborted = self._is_aborted(writes)
+        self._report("G1a", writes[is_aborted], reads[is_aborted])
+        is_future = (writes >= 0) & (table.step_txn[writes] == table.step_txn[reads])
+        self._report("future-read", reads[is_future])
+        self._check_intermediate(reads, writes)
+
+        is_external = ~is_aborted & ~is_future
+        no_depth = np.full(np.count_nonzero(is_external), -1)
+        return ExternalReads(step=reads[is_external], version=writes[is_external], depth=no_depth)
+
+    def _check_internal_reads(self, reads: Ints) -> None:
+        """Report the reads that follow a write of their own transaction, and don't return the latest one."""
+        values = self.table.step_value
+        latest = self.grouped_writes[self.group_starts[self.group[reads]] + self.own_writes_before[reads] - 1]
+        self._report("internal", reads[values[latest] != values[reads]])
+
+    def _check_scanned_rows(self) -> None:
         """Report the scans that returned a row outside their range, or one that fails their predicate."""
         table = self.table
         findings = []
         for (txn, place), scan in table.scans.items():
-            rows = scan[2] if table.status[txn] == OK and scan[2] else {}
-            if strays := {key for key in rows if rows[key] is not None} - select_rows(scan, rows).keys():
-                steps = np.arange(*np.searchsorted(table.step_txn, np.array([txn, txn + 1], np.int32)))
-                steps = steps[table.places(steps) == place]
-                key = min(strays, key=str)
-                step = next(step for step in steps.tolist() if table.keys[table.step_key[step]] == key)
-                findings.append(StepAnomaly("stray-row", (step,), rows[key]))
-        self._report("stray-row", len(findings), iter(findings))
+            _, _, rows = scan
+            if table.status[txn] != OK or not rows:
+                continue
+            strays = {key for key in rows if rows[key] is not None} - select_rows(scan, rows).keys()
+            if not strays:
+                continue
+            key = min(strays, key=str)
+            first, stop = np.searchsorted(table.step_txn, np.array([txn, txn + 1], np.int32))
+            txn_steps = np.arange(first, stop)
+            scan_steps = txn_steps[table.places(txn_steps) == place].tolist()
+            step = next(step for step in scan_steps if table.keys[table.step_key[step]] == key)
+            findings.append(StepAnomaly("stray-row", (step,), rows[key]))
+        self.findings += findings[: self._count_findings("stray-row", len(findings))]
 
-    # ── updates that were lost ───────────────────────────────────────────────────────────────────────────────────────
+    # ── rules for both lists and registers ───────────────────────────────────────────────────────────────────────────
+
+    def _check_intermediate(self, reads: Ints, versions: Ints) -> None:
+        """Report reads of a version that its own transaction overwrote (G1b)."""
+        table = self.table
+        writes = versions[versions >= 0]
+        reads = reads[versions >= 0]
+        is_intermediate = (
+            (table.step_value[self.last_write[self.group[writes]]] != table.step_value[writes])
+            & (table.step_txn[writes] != table.step_txn[reads])
+            & (self.step_status[writes] != FAIL)
+        )
+        self._report("G1b", writes[is_intermediate], reads[is_intermediate])
+
+    def _check_repeatable(self, reads: Ints, versions: Ints) -> None:
+        """Report transactions that read two versions of a key. `versions` has any numbers that tell them apart."""
+        table = self.table
+        group = self.group[reads]
+        by_group = np.argsort(group, kind="stable")
+        left = by_group[:-1]
+        right = by_group[1:]
+        differs = (group[left] == group[right]) & (versions[left] != versions[right])
+        earlier = reads[left[differs]]
+        later = reads[right[differs]]
+        if table.scans:
+            # All keys that come and go within one transaction are one phantom, so keep its first such pair only.
+            pairs = zip(earlier.tolist(), later.tolist(), strict=True)
+            is_phantom = np.array([any(map(table.is_absence, pair)) for pair in pairs], bool)
+            phantoms = np.flatnonzero(is_phantom)
+            _, first_of_txn = np.unique(table.step_txn[later[phantoms]], return_index=True)
+            kept = np.concatenate([phantoms[first_of_txn], np.flatnonzero(~is_phantom)])
+            earlier = earlier[kept]
+            later = later[kept]
+        self._report("non-repeatable-read", earlier, later)
 
     def _check_lost_updates(self) -> None:
         """Report pairs of transactions that read the same version of a key and both changed it."""
-        step, version, _ = self.reads
-        group = self.group[step]
-        changes = self.has_change[group]
-        step = step[changes]
-        version = version[changes]
-        group = group[changes]
-        code = self.table.step_key[step].astype(np.int64) * (len(self.status) + 1) + version + 1
-        order = np.lexsort((step, code))
-        left = order[:-1]
-        right = order[1:]
-        at = np.flatnonzero((code[left] == code[right]) & (group[left] != group[right]))
-        pairs = ((int(step[left[i]]), int(step[right[i]])) for i in at.tolist())
-        self._report("lost-update", len(at), (StepAnomaly("lost-update", pair) for pair in pairs))
-
-    def _find_unseen(self) -> None:
-        """Keep one step for each transaction and key with appends that nobody read."""
-        table = self.table
-        steps = self.grouped_changes
-        steps = steps[self.is_list[table.step_key[steps]] & (self.place[steps] == UNSEEN)]
-        steps = steps[self.happened[table.step_txn[steps]]]
-        first = np.ones(len(steps), bool)
-        first[1:] = self.group[steps[1:]] != self.group[steps[:-1]]
-        self.unseen = steps[first]
+        is_update = self.has_write[self.group[self.reads.step]]
+        reads = self.reads.step[is_update]
+        # One number for each key and version. The initial state is -1 for every key, so the version would not do.
+        span = len(self.step_status) + 1
+        key_and_version = self.table.step_key[reads].astype(np.int64) * span + self.reads.version[is_update] + 1
+        by_version = np.lexsort((reads, key_and_version))
+        reads = reads[by_version]
+        key_and_version = key_and_version[by_version]
+        group = self.group[reads]
+        is_lost = (key_and_version[:-1] == key_and_version[1:]) & (group[:-1] != group[1:])
+        self._report("lost-update", reads[:-1][is_lost], reads[1:][is_lost])

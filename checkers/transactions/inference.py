@@ -10,24 +10,30 @@ A read r sees the last write of its key before it. Let c be a possible writer of
     5  snapshot isolation: writer a starts before w commits        a commits before w starts
 
 A read without a possible writer is a violation, and so is a cycle. Only one w per chain matters: the last before r, or
-the first after c. (The pruning of PolySI, VLDB 2023, with the clocks of AWDIT, PLDI 2025.)
+the first after c.
 
 At the weak levels only writers that are *visible* to r must precede c. A second set of clocks tracks visibility.
+
+Cost: a pass takes a binary search for each read and chain, and a comparison for each possible writer and chain.
+Source: the pruning of PolySI, VLDB 2023, with the clocks of AWDIT, PLDI 2025.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, Literal
 
 import numpy as np
 
 from splitbrain.checkers.transactions.possible_writers import INITIAL, RegisterProblem
-from splitbrain.checkers.transactions.precedence import ContradictionError, Mask, Precedence
+from splitbrain.checkers.transactions.precedence import ContradictionError, Precedence
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.harness.base.deadline import checkpoint
 
 PASSES_MAX: Final = 60
+"""Stopping before the fixpoint is safe. It only leaves more to the search."""
+
+Sight = Literal["nothing", "session", "everything"]
+"""Which of its predecessors a read certainly sees."""
 
 
 class ImpossibleError(Exception):
@@ -43,225 +49,238 @@ class ImpossibleError(Exception):
 
 
 class WritersByChain:
-    """The acknowledged writers of each key in each chain, in order."""
+    """The acknowledged writers of each key in each chain, in order.
+
+    The arguments of a query are int64 arrays of equal length, and the result has a transaction, or -1, for each entry.
+    """
 
     def __init__(self, problem: RegisterProblem, precedence: Precedence) -> None:
         chains = precedence.chains
         writes = np.flatnonzero(problem.ok[problem.write_txn])
-        txn = problem.write_txn[writes]
-        key = problem.write_key[writes]
-        self._width = precedence.width
-        self._length = int(chains.place.max(initial=0)) + 2
-        code = (key * self._width + chains.of[txn]) * self._length + chains.place[txn]
-        order = np.argsort(code)
-        self._codes = code[order]
-        self.txn = txn[order]
-        self._groups = self._codes // self._length
+        txns = problem.write_txn[writes]
+        self._chain_count = precedence.chain_count
+        self._place_count = int(chains.place.max(initial=0)) + 2  # with one place beyond the end of every chain
+        codes = self._encode(problem.write_key[writes], chains.of[txns], chains.place[txns])
+        by_code = np.argsort(codes)
+        self._codes = codes[by_code]
+        self._txns = txns[by_code]
+        self._key_and_chain = self._codes // self._place_count
 
-    def last_before(self, key: Ints, chain: Ints, place: Ints) -> Ints:
-        """Find the last writer of a key in a chain before a position, or -1.
-
-        Args:
-            key, chain, place: Arrays of equal length, with one entry per query.
-        """
+    def find_last_before(self, key: Ints, chain: Ints, place: Ints) -> Ints:
+        """Find the last writer of a key in a chain before a position."""
         return self._get_writer(key, chain, np.searchsorted(self._codes, self._encode(key, chain, place)) - 1)
 
-    def first_from(self, key: Ints, chain: Ints, place: Ints) -> Ints:
-        """Find the first writer of a key in a chain at or after a position, or -1.
-
-        Args:
-            key, chain, place: Arrays of equal length, with one entry per query.
-        """
+    def find_first_from(self, key: Ints, chain: Ints, place: Ints) -> Ints:
+        """Find the first writer of a key in a chain at or after a position."""
         return self._get_writer(key, chain, np.searchsorted(self._codes, self._encode(key, chain, place)))
 
     def _encode(self, key: Ints, chain: Ints, place: Ints) -> Ints:
-        code: Ints = (key * self._width + chain) * self._length + np.minimum(place, self._length - 1)
+        """Combine the three into one number that sorts by key, then by chain, then by place."""
+        code: Ints = (key * self._chain_count + chain) * self._place_count + np.minimum(place, self._place_count - 1)
         return code
 
-    def _get_writer(self, key: Ints, chain: Ints, at: Ints) -> Ints:
-        if not len(self.txn):
-            return np.full(len(at), -1)
-        inside = (at >= 0) & (at < len(self.txn))
-        at = np.where(inside, at, 0)
-        return np.where(inside & (self._groups[at] == key * self._width + chain), self.txn[at], -1)
+    def _get_writer(self, key: Ints, chain: Ints, index: Ints) -> Ints:
+        """Return the writer at each index, or -1 if the index is out of range or belongs to another key or chain."""
+        if not len(self._txns):
+            return np.full(len(index), -1)
+        is_in_range = (index >= 0) & (index < len(self._txns))
+        index = np.where(is_in_range, index, 0)
+        is_match = is_in_range & (self._key_and_chain[index] == key * self._chain_count + chain)
+        return np.where(is_match, self._txns[index], -1)
 
 
-@dataclass(eq=False)
 class Inference:
     """Applies the rules. It adds arcs to `precedence`, and removes possible writers from `problem`.
 
+    Args:
+        visibility: What each transaction sees, for causal consistency and parallel snapshot isolation. Without it, a
+            read that sees "everything" sees all that precedes it.
+
     Attributes:
-        visible: What each transaction sees, for causal consistency and parallel snapshot isolation.
-        sees: What a read certainly sees: "nothing", its "session", or "everything" that precedes it.
-        single: Whether each read has only one possible writer left. `writer` then names it.
+        is_settled: bool (reads,), whether each read has only one possible writer left.
+        writer: int64 (reads,), that writer, for the reads that are settled.
     """
 
-    problem: RegisterProblem
-    precedence: Precedence
-    visible: Precedence | None = None
-    sees: str = "everything"
-    single: Mask = field(init=False)
+    def __init__(
+        self, problem: RegisterProblem, precedence: Precedence, visibility: Precedence | None, sight: Sight
+    ) -> None:
+        self.problem = problem
+        self.precedence = precedence
+        self._visibility = visibility
+        self._sight = sight
+        self._writers = WritersByChain(problem, precedence)
+        self._new_arc_count = 0
+        read_count = len(problem.read_txn)
+        self.is_settled = np.zeros(read_count, bool)
+        self.writer = np.full(read_count, INITIAL)
 
-    def __post_init__(self) -> None:
-        problem = self.problem
-        self.single = np.zeros(len(problem.read_txn), bool)
-        self.writer = np.full(len(problem.read_txn), INITIAL)
-        self.writers = WritersByChain(problem, self.precedence)
-        self._bounds = np.zeros((len(problem.read_txn), self.precedence.width), np.int32)
-        self._last = np.full(self._bounds.shape, -1, np.int32)
-        self._since = np.full(self._bounds.shape, -1, np.int32)
-        self._added = 0
+        # These are int32 (reads, chains). They are kept between passes, so that a pass looks up only what has changed.
+        shape = (read_count, precedence.chain_count)
+        self._seen_count = np.zeros(shape, np.int32)  # how many transactions of the chain the read sees
+        self._last_seen_writer = np.full(shape, -1, np.int32)  # the last of them that wrote its key, or -1
+        self._first_after_writer = np.full(shape, -1, np.int32)  # the first place in the chain after the read's writer
 
     def run(self) -> None:
         """Apply all rules until nothing changes.
 
         Raises:
-            ImpossibleError: the history breaks the level.
+            ImpossibleError: The history breaks the level.
         """
         try:
+            # Invariant: every valid order has all arcs so far, and takes each read's writer from its remaining options.
             for _ in range(PASSES_MAX):
                 checkpoint()
-                self._added = 0
-                fresh = self._settle_single()
-                self.precedence.settle()
-                if self.visible is not None:
-                    self.visible.settle()
-                changed = self._update_last_writers()
-                self._order_writers(fresh, changed)
-                if self.precedence.split:
-                    self._keep_apart()
-                if not self._drop_options() and not self._added:
+                self._new_arc_count = 0
+                newly_settled = self._settle_reads()
+                self.precedence.propagate()
+                if self._visibility is not None:
+                    self._visibility.propagate()
+                self._order_earlier_writers(newly_settled)
+                if self._visibility is None and self._sight == "everything":
+                    self._order_later_writers()
+                if self.precedence.is_split:
+                    self._separate_writers()
+                has_dropped = self._drop_options()
+                if not has_dropped and not self._new_arc_count:
                     return
-            self.precedence.settle()
+            self.precedence.propagate()
         except ContradictionError as error:
-            raise ImpossibleError(np.unique(error.nodes % max(1, len(self.problem)))) from error
+            txns = error.nodes % max(1, len(self.problem))
+            raise ImpossibleError(np.unique(txns)) from error
 
-    def _add(self, sources: Ints, targets: Ints) -> None:
-        """Add the arcs that are not known yet."""
+    def _add_arcs(self, sources: Ints, targets: Ints) -> None:
+        """Add the arcs that are not known yet, each once."""
         if not len(sources):
             return
-        new = ~self.precedence.precedes(sources, targets)
-        if new.any():
-            nodes = len(self.precedence.chain)
-            arcs = np.unique(sources[new] * nodes + targets[new])
-            self.precedence.add(arcs // nodes, arcs % nodes)
-            self._added += len(arcs)
+        is_new = ~self.precedence.precedes(sources, targets)
+        if is_new.any():
+            node_count = len(self.precedence.node_chain)
+            arcs = np.unique(sources[is_new] * node_count + targets[is_new])
+            self.precedence.add_arcs(arcs // node_count, arcs % node_count)
+            self._new_arc_count += len(arcs)
 
-    def _settle_single(self) -> Ints:
+    def _settle_reads(self) -> Ints:
         """Apply rule 1. Return the reads that have just come down to one possible writer."""
-        p = self.problem
-        count = np.bincount(p.option_read, minlength=len(p.read_txn))
-        if (count == 0).any():
-            raise ImpossibleError(np.unique(p.read_txn[count == 0]))
-        fresh = np.flatnonzero((count == 1) & ~self.single)
-        self.single[fresh] = True
-        only = np.flatnonzero(count[p.option_read] == 1)
-        self.writer[p.option_read[only]] = p.option_writer[only]
-        real = fresh[self.writer[fresh] != INITIAL]
-        sources = self.precedence.commit(self.writer[real])
-        targets = p.read_txn[real]
-        self._add(sources, targets)
-        if self.visible is not None and self.sees == "everything":
-            self.visible.add(sources, targets)
-        return fresh
+        problem = self.problem
+        option_count = np.bincount(problem.option_read, minlength=len(problem.read_txn))
+        if (option_count == 0).any():
+            raise ImpossibleError(np.unique(problem.read_txn[option_count == 0]))
+        newly_settled = np.flatnonzero((option_count == 1) & ~self.is_settled)
+        self.is_settled[newly_settled] = True
+        only_options = np.flatnonzero(option_count[problem.option_read] == 1)
+        self.writer[problem.option_read[only_options]] = problem.option_writer[only_options]
 
-    def _update_last_writers(self) -> tuple[Ints, Ints]:
+        reads = newly_settled[self.writer[newly_settled] != INITIAL]
+        sources = self.precedence.commits(self.writer[reads])
+        targets = problem.read_txn[reads]
+        self._add_arcs(sources, targets)
+        if self._visibility is not None:
+            self._visibility.add_arcs(sources, targets)
+        return newly_settled
+
+    def _update_last_seen_writers(self) -> tuple[Ints, Ints]:
         """Find the last visible writer for each read and chain. Return the reads and chains where it changed."""
-        p = self.problem
-        precedence = self.precedence
-        steps = precedence.steps
-        chains = precedence.chains
-        if self.sees == "nothing":
-            return p.read_txn[:0], p.read_txn[:0]
-        own = np.flatnonzero(chains.of[p.read_txn] >= 0)
-        if self.sees == "session":
-            bounds = np.zeros_like(self._bounds)
+        problem = self.problem
+        chains = self.precedence.chains
+        if self._sight == "nothing":
+            nothing = np.zeros(0, np.int64)
+            return nothing, nothing
+        if self._sight == "session":
+            seen_count = np.zeros_like(self._seen_count)
         else:
-            bounds = (precedence if self.visible is None else self.visible).past[p.read_txn] // steps
-        bounds[own, chains.of[p.read_txn[own]]] = chains.place[p.read_txn[own]]
-        reads, chain = np.nonzero(bounds != self._bounds)
-        self._bounds = bounds
-        last = self.writers.last_before(p.read_key[reads], chain, bounds[reads, chain].astype(np.int64))
-        moved = last != self._last[reads, chain]
-        self._last[reads, chain] = last
-        return reads[moved], chain[moved]
+            clocks = self._visibility or self.precedence
+            seen_count = clocks.past[problem.read_txn] // self.precedence.nodes_per_txn
+        # In its own chain, a reader sees exactly the transactions before it.
+        chained = np.flatnonzero(chains.of[problem.read_txn] >= 0)
+        readers = problem.read_txn[chained]
+        seen_count[chained, chains.of[readers]] = chains.place[readers]
 
-    def _order_writers(self, fresh: Ints, changed: tuple[Ints, Ints]) -> None:
-        """Apply rules 2 and 3."""
-        p = self.problem
-        precedence = self.precedence
-        width = self.precedence.width
-        reads = np.concatenate([changed[0], np.repeat(fresh, width)])
-        chain = np.concatenate([changed[1], np.tile(np.arange(width), len(fresh))])
-        other = self._last[reads, chain].astype(np.int64)
+        reads, chain = np.nonzero(seen_count != self._seen_count)
+        self._seen_count = seen_count
+        last = self._writers.find_last_before(problem.read_key[reads], chain, seen_count[reads, chain].astype(np.int64))
+        has_changed = last != self._last_seen_writer[reads, chain]
+        self._last_seen_writer[reads, chain] = last
+        return reads[has_changed], chain[has_changed]
+
+    def _order_earlier_writers(self, newly_settled: Ints) -> None:
+        """Apply rule 2 wherever the last visible writer has changed, and to all chains of newly settled reads."""
+        chain_count = self.precedence.chain_count
+        changed_reads, changed_chains = self._update_last_seen_writers()
+        reads = np.concatenate([changed_reads, np.repeat(newly_settled, chain_count)])
+        chain = np.concatenate([changed_chains, np.tile(np.arange(chain_count), len(newly_settled))])
+        other = self._last_seen_writer[reads, chain].astype(np.int64)
         writer = self.writer[reads]
-        applies = self.single[reads] & (other >= 0) & (other != writer)
-        if (applies & (writer == INITIAL)).any():
-            raise ImpossibleError(np.unique(p.read_txn[reads[applies & (writer == INITIAL)]]))
-        self._add(precedence.commit(other[applies]), precedence.commit(writer[applies]))
-        if self.visible is not None or self.sees != "everything":
-            return
-        self._order_later_writers()
+        applies = self.is_settled[reads] & (other >= 0) & (other != writer)
+        precedes_initial = applies & (writer == INITIAL)
+        if precedes_initial.any():
+            raise ImpossibleError(np.unique(self.problem.read_txn[reads[precedes_initial]]))
+        self._add_arcs(self.precedence.commits(other[applies]), self.precedence.commits(writer[applies]))
 
     def _order_later_writers(self) -> None:
         """Apply rule 3 to the first writer in each chain after the one that was read."""
-        p = self.problem
+        problem = self.problem
         precedence = self.precedence
-        single = np.flatnonzero(self.single)
-        writer = self.writer[single]
-        known = writer != INITIAL
-        node = precedence.commit(np.maximum(writer, 0))
-        for chain in range(precedence.width):
-            since = np.where(known, precedence.first_after(node, chain) // precedence.steps, 0)
-            same = known & (precedence.chains.of[writer] == chain)
-            since[same] = precedence.chains.place[writer[same]] + 1
-            changed = np.flatnonzero(since != self._since[single, chain])
+        settled = np.flatnonzero(self.is_settled)
+        writer = self.writer[settled]
+        has_writer = writer != INITIAL
+        commit = precedence.commits(np.maximum(writer, 0))  # meaningless for the initial state, and masked below
+        for chain in range(precedence.chain_count):
+            # The whole chain follows the initial state.
+            first_after = precedence.find_first_after(commit, chain) // precedence.nodes_per_txn
+            first_after = np.where(has_writer, first_after, 0)
+            is_writers_chain = has_writer & (precedence.chains.of[writer] == chain)
+            first_after[is_writers_chain] = precedence.chains.place[writer[is_writers_chain]] + 1
+
+            changed = np.flatnonzero(first_after != self._first_after_writer[settled, chain])
             if not len(changed):
                 continue
-            reads = single[changed]
-            self._since[reads, chain] = since[changed]
-            other = self.writers.first_from(p.read_key[reads], np.full(len(reads), chain), since[changed])
-            applies = (other >= 0) & (other != p.read_txn[reads])
-            self._add(p.read_txn[reads[applies]], precedence.commit(other[applies]))
+            reads = settled[changed]
+            places = first_after[changed]
+            self._first_after_writer[reads, chain] = places
+            other = self._writers.find_first_from(problem.read_key[reads], np.full(len(reads), chain), places)
+            applies = (other >= 0) & (other != problem.read_txn[reads])
+            self._add_arcs(problem.read_txn[reads[applies]], precedence.commits(other[applies]))
 
     def _drop_options(self) -> bool:
         """Apply rule 4. Return whether it ruled out a writer."""
-        p = self.problem
+        problem = self.problem
         precedence = self.precedence
-        ambiguous = np.flatnonzero(~self.single[p.option_read])
-        if not len(ambiguous):
+        options = np.flatnonzero(~self.is_settled[problem.option_read])
+        if not len(options):
             return False
-        reads = p.option_read[ambiguous]
-        writer = p.option_writer[ambiguous]
-        real = writer != INITIAL
-        node = precedence.commit(np.maximum(writer, 0))
-        ruled_out = real & precedence.precedes(p.read_txn[reads], node)
-        for chain in range(precedence.width):
-            last = self._last[reads, chain]
-            has_other = (last >= 0) & (last != writer)
-            ruled_out |= has_other & ~real
-            at = np.flatnonzero(has_other & real & ~ruled_out)
-            ruled_out[at] = precedence.precedes(node[at], precedence.commit(last[at].astype(np.int64)))
-        if not ruled_out.any():
+        reads = problem.option_read[options]
+        writer = problem.option_writer[options]
+        is_initial = writer == INITIAL
+        commit = precedence.commits(np.maximum(writer, 0))  # meaningless for the initial state, and masked below
+        is_ruled_out = ~is_initial & precedence.precedes(problem.read_txn[reads], commit)
+        for chain in range(precedence.chain_count):
+            other = self._last_seen_writer[reads, chain]
+            sees_other = (other >= 0) & (other != writer)
+            is_ruled_out |= sees_other & is_initial
+            undecided = np.flatnonzero(sees_other & ~is_ruled_out)
+            other_commit = precedence.commits(other[undecided].astype(np.int64))
+            is_ruled_out[undecided] = precedence.precedes(commit[undecided], other_commit)
+        if not is_ruled_out.any():
             return False
-        kept = np.ones(len(p.option_read), bool)
-        kept[ambiguous[ruled_out]] = False
-        p.option_read, p.option_writer = p.option_read[kept], p.option_writer[kept]
+
+        is_kept = np.ones(len(problem.option_read), bool)
+        is_kept[options[is_ruled_out]] = False
+        problem.option_read = problem.option_read[is_kept]
+        problem.option_writer = problem.option_writer[is_kept]
         return True
 
-    def _keep_apart(self) -> None:
-        """Apply rule 5."""
-        p = self.problem
+    def _separate_writers(self) -> None:
+        """Apply rule 5 to each writer, and to the last writer of its key in each chain that starts before its commit."""
+        problem = self.problem
         precedence = self.precedence
-        writes = np.flatnonzero(p.ok[p.write_txn])
-        txn = p.write_txn[writes]
-        key = p.write_key[writes]
-        place = precedence.chains.place
-        of = precedence.chains.of
-        for chain in range(precedence.width):
-            started = (precedence.past[txn + len(p), chain].astype(np.int64) + 1) // 2
-            own = of[txn] == chain
-            started[own] = place[txn[own]]
-            other = self.writers.last_before(key, np.full(len(txn), chain), started)
-            applies = other >= 0
-            self._add(precedence.commit(other[applies]), txn[applies])
+        writes = np.flatnonzero(problem.ok[problem.write_txn])
+        txn = problem.write_txn[writes]
+        key = problem.write_key[writes]
+        for chain in range(precedence.chain_count):
+            # The nodes of a chain alternate between starts and commits, so 3 nodes include 2 starts.
+            nodes_before = precedence.past[precedence.commits(txn), chain].astype(np.int64)
+            started_count = (nodes_before + 1) // 2
+            is_own_chain = precedence.chains.of[txn] == chain
+            started_count[is_own_chain] = precedence.chains.place[txn[is_own_chain]]
+            other = self._writers.find_last_before(key, np.full(len(txn), chain), started_count)
+            self._add_arcs(precedence.commits(other[other >= 0]), txn[other >= 0])

@@ -1,4 +1,4 @@
-"""How reports speak of the anomalies of transactions."""
+"""The headline, the singular and plural phrase, and the severity with which reports show each anomaly."""
 
 from __future__ import annotations
 

@@ -6,7 +6,9 @@ Every key is written once. A read sees a key written, or not yet (null).
     read → x: null, y: 1         and the other way round
 
 For each pair of keys, the checker keeps the first read that saw one without the other, and looks for a read that saw
-the opposite. Takes O(n k²) for reads of k keys.
+the opposite.
+
+Cost: O(n k²) for n reads of k keys. Source: the long fork test of Jepsen.
 
 Limits: a key that is written twice, or shown with two values, makes the answer "unknown". The other rules of
 snapshot isolation are not checked.
@@ -14,8 +16,10 @@ snapshot isolation are not checked.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import product
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.invariants import verify_long_fork
@@ -55,56 +59,61 @@ class LongFork:
     verify = staticmethod(verify_long_fork)
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        reads: list[tuple[Call, list[Step]]] = []
-        values: dict[Hashable, set[Hashable]] = {}
-        writers: dict[Hashable, int] = {}
+        reads: list[tuple[Call, list[Step]]] = []  # acknowledged transactions, each with its reading steps
+        write_counts = Counter[Hashable]()
+        values_shown: dict[Hashable, set[Hashable]] = {}
         for call in calls_of(history):
-            for step in _list_steps(call):
-                key = token_of(step[1])
-                if step[0] in ("w", "append"):
-                    writers[key] = writers.get(key, 0) + 1
-                elif step[2] is not None:
-                    values.setdefault(key, set()).add(token_of(step[2]))
-            if call.ok and (steps := [step for step in _list_steps(call) if step[0] == "r"]):
-                reads.append((call, steps))
-        several = [key for key, number in writers.items() if number > 1]
-        several += [key for key, shown in values.items() if len(shown) > 1]
-        if several:
-            reason = (
-                f"key {format_value(several[0])} has more than one value, so its order doesn't follow from null alone"
-            )
-            return verdict_of(self.info.name, [], {"reads": len(reads)}, "", reason)
-        anomalies = list(_find_forks(reads))
+            steps = _list_steps(call)
+            for f, key, value in steps:
+                if f in ("w", "append"):
+                    write_counts[token_of(key)] += 1
+                elif value is not None:
+                    values_shown.setdefault(token_of(key), set()).add(token_of(value))
+            read_steps = [step for step in steps if step[0] == "r"]
+            if call.ok and read_steps:
+                reads.append((call, read_steps))
+        counts = {"reads": len(reads)}
+
+        rewritten = [key for key, count in write_counts.items() if count > 1]
+        rewritten += [key for key, values in values_shown.items() if len(values) > 1]
+        if rewritten:
+            key = format_value(rewritten[0])
+            undecided = f"key {key} has more than one value, so its order doesn't follow from null alone"
+            return verdict_of(self.info.name, [], counts, "", undecided)
+        undecided = "" if reads else "there are no reads"
         summary = f"All of {len(reads):,} reads see the writes in one order."
-        return verdict_of(
-            self.info.name, anomalies, {"reads": len(reads)}, summary, "" if reads else "there are no reads"
-        )
+        return verdict_of(self.info.name, list(_find_forks(reads)), counts, summary, undecided)
 
 
 def _list_steps(call: Call) -> list[Step]:
-    """Return the steps [function, key, value] of a transaction that did not fail."""
-    value = call.result if call.ok else call.argument if call.indeterminate else ()
-    parts = value if isinstance(value, list | tuple) else ()
-    return [part for part in parts if isinstance(part, list | tuple) and len(part) == 3]
+    """Return the steps [function, key, value] of a transaction that did not fail. Skip malformed ones."""
+    if not call.ok and not call.indeterminate:
+        return []
+    steps = call.result if call.ok else call.argument
+    if not isinstance(steps, list | tuple):
+        return []
+    return [step for step in steps if isinstance(step, list | tuple) and len(step) == 3]
 
 
 def _find_forks(reads: Sequence[tuple[Call, list[Step]]]) -> Iterator[Anomaly]:
-    first: dict[tuple[Hashable, Hashable], Call] = {}
+    """Yield at most one anomaly for each pair of keys."""
+    first_reads: dict[tuple[Hashable, Hashable], Call] = {}  # by (key seen written, key seen not yet written)
     reported: set[tuple[Hashable, Hashable]] = set()
-    for call, steps in reads:
+    for read, steps in reads:
         checkpoint()
-        seen = [step[1] for step in steps if step[2] is not None]
-        unseen = [step[1] for step in steps if step[2] is None]
-        for present in seen:
-            for missing in unseen:
-                pair = token_of(present), token_of(missing)
-                other = first.get(pair[::-1])
-                first.setdefault(pair, call)
-                if other is not None and pair not in reported:
-                    reported |= {pair, pair[::-1]}
-                    sentence = (
-                        f"Process {other.process} saw {format_value(missing)} written and {format_value(present)} not "
-                        "yet, process "
-                        f"{call.process} saw {format_value(present)} written and {format_value(missing)} not yet."
-                    )
-                    yield finding("long-fork", "long-fork", [other], call, sentence, keys=[present, missing])
+        written_keys = [key for _, key, value in steps if value is not None]
+        unwritten_keys = [key for _, key, value in steps if value is None]
+        for written, unwritten in product(written_keys, unwritten_keys):
+            pair = (token_of(written), token_of(unwritten))
+            opposite_pair = pair[::-1]
+            opposite = first_reads.get(opposite_pair)
+            first_reads.setdefault(pair, read)
+            if opposite is not None and pair not in reported:
+                reported |= {pair, opposite_pair}
+                one = format_value(written)
+                other = format_value(unwritten)
+                sentence = (
+                    f"Process {opposite.process} saw {other} written and {one} not yet, "
+                    f"process {read.process} saw {one} written and {other} not yet."
+                )
+                yield finding("long-fork", "long-fork", [opposite], read, sentence, keys=[written, unwritten])

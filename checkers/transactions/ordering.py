@@ -1,17 +1,19 @@
-"""Searches for an order of all transactions in which every read sees the value that it returned.
+"""Decides serializability and snapshot isolation where reads have several possible writers.
+
+It searches for an order of all transactions in which every read sees the value that it returned:
 
 1. Sort the nodes topologically by what `inference` knows.
 2. Replay the history in that order. If every read sees its value, the order is the proof.
 3. Add clauses for each read that sees another value, solve them (`conditions`), adjust the order, and go to 2.
 
-Few reads ever need clauses, because the first order is nearly right.
-(Lazy clause generation: Ohrimenko, Stuckey, Codish, 2009; the choice of writers: VeriStrong, VLDB 2026.)
+Cost: a replay takes O(n log n) for n reads and writes. The problem is NP-complete, but few reads ever need clauses,
+because the first order is nearly right.
+Source: lazy clause generation is from Ohrimenko, Stuckey and Codish, 2009; the choice of writers from VeriStrong, 2026.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from typing import Final
 
 import numpy as np
@@ -20,247 +22,290 @@ from splitbrain.checkers.transactions.clause_learning import Arc
 from splitbrain.checkers.transactions.conditions import Conditions, OpenConditionsError, Statement
 from splitbrain.checkers.transactions.inference import Inference
 from splitbrain.checkers.transactions.possible_writers import INITIAL
-from splitbrain.checkers.transactions.precedence import Mask, Precedence
+from splitbrain.checkers.transactions.precedence import Precedence
 from splitbrain.checkers.transactions.table import Ints
 
 WRITTEN_OUT_MAX: Final = 2_000
 """A read with at most this many clauses gets them all at once; others get only those that an order violates."""
 BETWEEN_MAX: Final = 6
+"""Of the writes that lie between such a read and its writer, only this many get a clause in one round."""
 ROUNDS_MAX: Final = 500
+NO_WRITER: Final = INITIAL - 1
+"""Stands for the writer of a read that none of its possible writers precedes."""
 
 
-class Order:
-    """A topological order that can be adjusted. `nodes` lists it, and `place` is the position of each node."""
+class AdjustableOrder:
+    """A topological order of the nodes of `precedence` that can be adjusted to further arcs.
 
-    def __init__(self, precedence: Precedence, hint: Ints) -> None:
-        self.precedence = precedence
-        self.nodes = np.lexsort((hint, precedence.heights()))
+    Args:
+        tie_breaks: int64 (nodes,). Of two nodes with the same height, the one with the lower number here comes first.
+
+    Attributes:
+        nodes, place: int64 (nodes,), the nodes in order, and the position of each: [2, 0, 1] and [1, 2, 0].
+    """
+
+    def __init__(self, precedence: Precedence, tie_breaks: Ints) -> None:
+        self._precedence = precedence
+        self.nodes = np.lexsort((tie_breaks, precedence.compute_heights()))
         self.place = np.empty(len(self.nodes), np.int64)
         self.place[self.nodes] = np.arange(len(self.nodes))
 
     def respect(self, arcs: list[Arc]) -> None:
         """Adjust the order to these arcs. They must not form a cycle with the known ones."""
-        after: dict[int, list[int]] = {}
+        successors: dict[int, list[int]] = {}
         for source, target in arcs:
-            after.setdefault(source, []).append(target)
+            successors.setdefault(source, []).append(target)
         for source, target in arcs:
             if self.place[source] > self.place[target]:
-                self._move_behind(source, target, after)
+                self._move_behind(source, target, successors)
 
-    def _move_behind(self, source: int, target: int, after: dict[int, list[int]]) -> None:
+    def _move_behind(self, source: int, target: int, successors: dict[int, list[int]]) -> None:
         """Move `target` behind `source`, along with the nodes between them that must follow `target`."""
         low = self.place[target]
         high = self.place[source]
         region = self.nodes[low : high + 1]
-        moved = np.zeros(len(region), bool)
+        is_moved = np.zeros(len(region), bool)
         waiting = [target]
+        # Invariant: if a node is moved, so is all that is known to follow it in the region. Its successors by the new
+        # arcs are moved or waiting.
         while waiting:
             node = waiting.pop()
-            at = int(self.place[node] - low)
-            if moved[at]:
+            if not low <= self.place[node] <= high or is_moved[self.place[node] - low]:
                 continue
-            moved[at] = True
-            follows = self.precedence.precedes(np.full(len(region), node), region) & ~moved
-            for at in np.flatnonzero(follows).tolist():
-                waiting += after.get(int(region[at]), ())
-            moved |= follows
-            waiting += after.get(node, ())
-            waiting = [node for node in waiting if low <= self.place[node] <= high]
-        region = np.concatenate([region[~moved], region[moved]])
+            is_moved[self.place[node] - low] = True
+            is_follower = self._precedence.precedes(np.full(len(region), node), region) & ~is_moved
+            is_moved |= is_follower
+            for follower in region[is_follower].tolist():
+                waiting += successors.get(follower, ())
+            waiting += successors.get(node, ())
+        region = np.concatenate([region[~is_moved], region[is_moved]])
         self.nodes[low : high + 1] = region
         self.place[region] = np.arange(low, high + 1)
 
 
-@dataclass(eq=False)
-class Ordering:
-    """The search for serializability and snapshot isolation.
+class LazyClauseSearch:
+    """The search for serializability and snapshot isolation. `visibility` extends it to the weak levels.
+
+    Args:
+        inference: It must have run.
+        steps_max: The work that the search may do; see `clause_learning`.
 
     Attributes:
-        seconds_left: Returns the remaining time.
-        steps_max: The work that the search may do; see `clause_learning`.
-        happened: Which transactions take part: the acknowledged ones, and those that a read has as its writer.
+        order: The current order. After `run`, it is the proof.
+        happened: bool (transactions,), which take part: the acknowledged ones, and those that a read has as its writer.
     """
 
-    inference: Inference
-    seconds_left: Callable[[], float]
-    steps_max: float
-    conditions: Conditions = field(init=False)
-    order: Order = field(init=False)
-    happened: Mask = field(init=False)
+    def __init__(self, inference: Inference, seconds_left: Callable[[], float], steps_max: float) -> None:
+        problem = inference.problem
+        self.problem = problem
+        self._inference = inference
+        self._precedence = inference.precedence
+        self.conditions = Conditions(self._precedence, seconds_left, steps_max)
+        self.order = AdjustableOrder(self._precedence, np.tile(problem.invoke, self._precedence.nodes_per_txn))
 
-    def __post_init__(self) -> None:
-        self.problem, self.precedence = self.inference.problem, self.inference.precedence
-        self.conditions = Conditions(self.precedence, self.seconds_left, self.steps_max)
-        p = self.problem
-        self._first_option = np.searchsorted(p.option_read, np.arange(len(p.read_txn) + 1))
-        by_key = np.argsort(p.write_key, kind="stable")
-        self._writes, self._write_keys = by_key, p.write_key[by_key]
-        self._constrained: dict[int, bool] = {}
-        self._chosen: set[tuple[int, int]] = set()
-        settled = self.inference.writer[self.inference.single]
-        self._certain = p.ok.copy()
-        self._certain[settled[settled != INITIAL]] = True
+        # The options of read r are those from `_first_option[r]` up to `_first_option[r + 1]`.
+        self._first_option = np.searchsorted(problem.option_read, np.arange(len(problem.read_txn) + 1))
+        self._writes_by_key = np.argsort(problem.write_key, kind="stable")
+        self._sorted_keys = problem.write_key[self._writes_by_key]
+        self._declared_reads: list[int] = []  # those whose choice of a writer is among the conditions
+        self._is_declared = np.zeros(len(problem.read_txn), bool)
+        self._chosen: set[tuple[int, int]] = set()  # the pairs of read and writer in the last solution
 
-    def find(self) -> Order:
-        """Return an order in which every read sees the value that it returned.
+        settled_writers = inference.writer[inference.is_settled]
+        self._certainly_happened = problem.ok.copy()
+        self._certainly_happened[settled_writers[settled_writers != INITIAL]] = True
+        self.happened = self._certainly_happened
+
+    def run(self) -> None:
+        """Adjust `order` until every read sees the value that it returned.
 
         Raises:
             UnsolvableError: No such order exists.
             OpenConditionsError: The search ran out of time, steps or rounds.
         """
-        self.order = Order(self.precedence, np.tile(self.problem.invoke, self.precedence.steps))
+        # Invariant: every valid order satisfies all conditions so far. So if they have no solution, there is none.
         for _ in range(ROUNDS_MAX):
-            self.happened = self._certain.copy()
+            self.happened = self._certainly_happened.copy()
             self.happened[[writer for _, writer in self._chosen if writer != INITIAL]] = True
-            before = len(self.conditions.conditions)
+            condition_count = len(self.conditions)
             self._replay()
-            if len(self.conditions.conditions) == before:
-                return self.order
+            if len(self.conditions) == condition_count:
+                return
             if self.conditions.is_exhausted():
                 break
             self.conditions.solve(self._holds)
-            self.order.respect(self.conditions.arcs())
-            self._chosen = {
-                (read, writer)
-                for read in self._constrained
-                for writer in self._list_options(read)
-                if self.conditions.is_true(("from", read, writer))
-            }
-        raise self._give_up()
+            self.order.respect(self.conditions.list_true_arcs())
+            self._chosen = set()
+            for read in self._declared_reads:
+                for writer in self._list_options(read):
+                    if self.conditions.is_true(("from", read, writer)):
+                        self._chosen.add((read, writer))
+        raise self._make_open_error()
 
-    def _give_up(self) -> OpenConditionsError:
-        return OpenConditionsError(self.conditions.describe_open(range(len(self.conditions.conditions))))
+    def _make_open_error(self) -> OpenConditionsError:
+        return OpenConditionsError(self.conditions.describe_open(range(len(self.conditions))))
 
-    # ── a run on an empty store ──────────────────────────────────────────────────────────────────────────────────────
+    # ── the replay ───────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _replay(self) -> None:
         """Replay the history in the current order, and add clauses for everything that goes wrong."""
-        p = self.problem
+        problem = self.problem
         place = self.order.place
-        writes = self._writes[self.happened[p.write_txn[self._writes]]]
-        length = len(place) + 1
-        code = p.write_key[writes] * length + place[self.precedence.commit(p.write_txn[writes])]
-        order = np.argsort(code)
-        writes = writes[order]
-        code = code[order]
-        at = np.searchsorted(code, p.read_key * length + place[p.read_txn]) - 1
-        has = at >= 0
-        has[has] = p.write_key[writes[at[has]]] == p.read_key[has]
-        value = p.initial[p.read_key]
-        value[has] = p.write_value[writes[at[has]]]
-        for read in np.flatnonzero(value != p.read_value).tolist():
+        # Sort the writes by key, and then by the place of their commit.
+        writes = self._writes_by_key[self.happened[problem.write_txn[self._writes_by_key]]]
+        span = len(place) + 1
+        codes = problem.write_key[writes] * span + place[self._precedence.commits(problem.write_txn[writes])]
+        by_code = np.argsort(codes)
+        writes = writes[by_code]
+
+        # Each read sees the last write of its key before it, or else the initial value.
+        last = np.searchsorted(codes[by_code], problem.read_key * span + place[problem.read_txn]) - 1
+        sees_write = last >= 0
+        sees_write[sees_write] = problem.write_key[writes[last[sees_write]]] == problem.read_key[sees_write]
+        seen_value = problem.initial[problem.read_key]
+        seen_value[sees_write] = problem.write_value[writes[last[sees_write]]]
+        for read in np.flatnonzero(seen_value != problem.read_value).tolist():
             self._constrain_read(read)
             if self.conditions.is_exhausted():  # without real time, each read can add thousands of clauses
-                raise self._give_up()
-        if self.precedence.split:
-            earlier = p.write_txn[writes[:-1]]
-            later = p.write_txn[writes[1:]]
-            same = p.write_key[writes[:-1]] == p.write_key[writes[1:]]
-            overlap = np.flatnonzero(same & (place[earlier + len(p)] > place[later]))
-            for pair in overlap.tolist():
-                self._keep_apart(int(earlier[pair]), int(later[pair]))
+                raise self._make_open_error()
+
+        if self._precedence.is_split:
+            # Under snapshot isolation, each writer of a key must start after the one before it has committed.
+            earlier = problem.write_txn[writes[:-1]]
+            later = problem.write_txn[writes[1:]]
+            is_same_key = problem.write_key[writes[:-1]] == problem.write_key[writes[1:]]
+            overlaps = is_same_key & (place[self._precedence.commits(earlier)] > place[later])
+            for first, second in zip(earlier[overlaps].tolist(), later[overlaps].tolist(), strict=True):
+                self._forbid_overlap(first, second)
 
     def _list_options(self, read: int) -> list[int]:
-        options: list[int] = self.problem.option_writer[
-            self._first_option[read] : self._first_option[read + 1]
-        ].tolist()
-        return options
+        """Return the possible writers of a read."""
+        start = self._first_option[read]
+        stop = self._first_option[read + 1]
+        writers: list[int] = self.problem.option_writer[start:stop].tolist()
+        return writers
+
+    def _list_rivals(self, read: int) -> Ints:
+        """Return the other transactions that left another value at the key of a read."""
+        problem = self.problem
+        key = problem.read_key[read]
+        start, stop = np.searchsorted(self._sorted_keys, [key, key + 1])
+        writes = self._writes_by_key[start:stop]
+        writers = problem.write_txn[writes[problem.write_value[writes] != problem.read_value[read]]]
+        rivals: Ints = writers[writers != problem.read_txn[read]]
+        return rivals
+
+    # ── clauses ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _constrain_read(self, read: int) -> None:
         """Add the clauses of a read: it has a writer, and no write of another value lies between them."""
-        p = self.problem
-        reader = int(p.read_txn[read])
         options = self._list_options(read)
-        low, high = np.searchsorted(self._write_keys, [p.read_key[read], p.read_key[read] + 1])
-        writes = self._writes[low:high]
-        others = p.write_txn[writes[(p.write_value[writes] != p.read_value[read]) & (p.write_txn[writes] != reader)]]
-        if read not in self._constrained:
-            self._constrained[read] = len(options) * len(others) <= WRITTEN_OUT_MAX
-            self._require_writer(read)
-            if self._constrained[read]:
-                for writer in options:
-                    self._forbid_between(read, writer, others)
-                return
-        place = self.order.place
-        commits = place[self.precedence.commit(others)]
-        for writer in options:
-            if (read, writer) in self._chosen or len(self._chosen) == 0:
-                since = -1 if writer == INITIAL else place[self.precedence.commit_of(writer)]
-                between = others[(commits > since) & (commits < place[reader]) & self.happened[others]]
-                if len(between) > BETWEEN_MAX:
-                    between = np.concatenate([between[: BETWEEN_MAX // 2], between[-BETWEEN_MAX // 2 :]])
-                self._forbid_between(read, writer, between)
+        rivals = self._list_rivals(read)
+        is_new = not self._is_declared[read]
+        self._declare_read(read)
+        if is_new and len(options) * len(rivals) <= WRITTEN_OUT_MAX:
+            for writer in options:
+                self._forbid_between(read, writer, rivals)
+            return
 
-    def _require_writer(self, read: int) -> None:
-        """Require that one possible writer is the source of the read, precedes it, and happened."""
+        place = self.order.place
+        rival_places = place[self._precedence.commits(rivals)]
+        precedes_read = (rival_places < place[self.problem.read_txn[read]]) & self.happened[rivals]
+        for writer in options:
+            if self._chosen and (read, writer) not in self._chosen:
+                continue
+            between = rivals[precedes_read & (rival_places > self._get_commit_place(writer))]
+            if len(between) > BETWEEN_MAX:
+                half = BETWEEN_MAX // 2
+                between = np.concatenate([between[:half], between[-half:]])
+            self._forbid_between(read, writer, between)
+
+    def _declare_read(self, read: int) -> None:
+        """Require, once, that a read chooses one of its possible writers, and that this one happened before it."""
+        if self._is_declared[read]:
+            return
+        self._is_declared[read] = True
+        self._declared_reads.append(read)
         options = self._list_options(read)
         reader = int(self.problem.read_txn[read])
-        self.conditions.add([self._number("from", read, writer) for writer in options], read)
+        self.conditions.add([self._reads_from(read, writer) for writer in options], read)
         for writer in options:
-            if writer != INITIAL:
-                self._require(read, writer, [self._arc(self.precedence.commit_of(writer), reader)])
-                if not self._certain[writer]:
-                    self._require(read, writer, [self._number("happened", writer, 0)])
+            if writer == INITIAL:
+                continue
+            self._require(read, writer, [self._precedes(self._precedence.commit_of(writer), reader)])
+            if not self._certainly_happened[writer]:
+                self._require(read, writer, [self._has_happened(writer)])
 
-    def _forbid_between(self, read: int, writer: int, others: Ints) -> None:
-        """Require that none of `others` lies between `writer` and the read, if the read chooses that writer."""
-        p = self.problem
-        precedence = self.precedence
-        reader = int(p.read_txn[read])
-        commits = precedence.commit(others)
-        readers = np.full(len(others), reader)
-        outside = precedence.precedes(readers, commits)
+    def _forbid_between(self, read: int, writer: int, rivals: Ints) -> None:
+        """Require that none of `rivals` lies between `writer` and the read, if the read chooses that writer."""
+        precedence = self._precedence
+        reader = int(self.problem.read_txn[read])
+        writer_commit = precedence.commit_of(writer)  # unused for the initial state
+        rival_commits = precedence.commits(rivals)
+        is_outside = precedence.precedes(np.full(len(rivals), reader), rival_commits)
         if writer != INITIAL:
-            commit = precedence.commit_of(writer)
-            outside |= precedence.precedes(commits, np.full(len(others), commit))
-        for other, node in zip(others[~outside].tolist(), commits[~outside].tolist(), strict=True):
-            literals = [self._arc(reader, node)]
+            is_outside |= precedence.precedes(rival_commits, np.full(len(rivals), writer_commit))
+        for rival in rivals[~is_outside].tolist():
+            rival_commit = precedence.commit_of(rival)
+            literals = [self._precedes(reader, rival_commit)]
             if writer != INITIAL:
-                literals.append(self._arc(node, commit))
-            if not self._certain[other]:
-                literals.append(-self._number("happened", other, 0))
+                literals.append(self._precedes(rival_commit, writer_commit))
+            literals += self._list_not_happened(rival)
             self._require(read, writer, literals)
+
+    def _forbid_overlap(self, first: int, second: int) -> None:
+        """Require that one of two writers of a key commits before the other starts."""
+        commit_of = self._precedence.commit_of
+        literals = [self._precedes(commit_of(first), second), self._precedes(commit_of(second), first)]
+        literals += self._list_not_happened(first, second)
+        self.conditions.add([literal for literal in literals if literal is not None], read=-1)
 
     def _require(self, read: int, writer: int, literals: list[int | None]) -> None:
         """Require one of the literals if the read chooses this writer. None is a literal known to be false."""
-        self.conditions.add([-self._number("from", read, writer), *(lit for lit in literals if lit is not None)], read)
+        possible = [literal for literal in literals if literal is not None]
+        self.conditions.add([-self._reads_from(read, writer), *possible], read)
 
-    def _keep_apart(self, first: int, second: int) -> None:
-        """Require that two writers of a key do not overlap, as snapshot isolation demands."""
-        literals = [self._arc(first + len(self.problem), second), self._arc(second + len(self.problem), first)]
-        literals += [-self._number("happened", txn, 0) for txn in (first, second) if not self._certain[txn]]
-        self.conditions.add([literal for literal in literals if literal is not None], -1)
+    # ── literals ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    # ── statements ───────────────────────────────────────────────────────────────────────────────────────────────────
+    def _reads_from(self, read: int, writer: int) -> int:
+        return self.conditions.number(("from", read, writer))
 
-    def _number(self, kind: str, first: int, second: int) -> int:
-        return self.conditions.number((kind, first, second))
+    def _has_happened(self, txn: int) -> int:
+        return self.conditions.number(("happened", txn, 0))
 
-    def _arc(self, source: int, target: int) -> int | None:
-        """Return the variable for "source precedes target", or None if the opposite is known."""
-        if self.precedence.precedes(np.array([target]), np.array([source]))[0]:
+    def _list_not_happened(self, *txns: int) -> list[int]:
+        """Return the literal "it did not happen" for each of these transactions for which that is possible."""
+        return [-self._has_happened(txn) for txn in txns if not self._certainly_happened[txn]]
+
+    def _precedes(self, source: int, target: int) -> int | None:
+        """Return the literal "source precedes target", or None if the opposite is known."""
+        if self._precedence.precedes(np.array([target]), np.array([source]))[0]:
             return None
-        return self._number("arc", source, target)
+        return self.conditions.number(("arc", source, target))
+
+    # ── what is true in the current order ────────────────────────────────────────────────────────────────────────────
 
     def _holds(self, statement: Statement) -> bool:
-        """Whether a statement is true in the current order."""
         kind, first, second = statement
-        place = self.order.place
         if kind == "arc":
-            return bool(place[first] < place[second])
+            return bool(self.order.place[first] < self.order.place[second])
         if kind == "happened":
             return bool(self.happened[first])
-        return second == self._find_nearest(first)
+        return self._find_nearest_writer(first) == second
 
-    def _find_nearest(self, read: int) -> int:
-        """Return the last possible writer that precedes a read, or INITIAL - 1 if none does."""
-        place = self.order.place
-        reader = self.problem.read_txn[read]
-        best = INITIAL - 1
-        latest = -2
+    def _get_commit_place(self, writer: int) -> int:
+        if writer == INITIAL:
+            return -1
+        return int(self.order.place[self._precedence.commit_of(writer)])
+
+    def _find_nearest_writer(self, read: int) -> int:
+        """Return the last possible writer that precedes a read, or NO_WRITER."""
+        reader_place = int(self.order.place[self.problem.read_txn[read]])
+        nearest = NO_WRITER
+        nearest_place = -2  # even before the initial state
         for writer in self._list_options(read):
-            at = -1 if writer == INITIAL else int(place[self.precedence.commit_of(writer)])
-            if latest < at < place[reader] and (writer == INITIAL or self.happened[writer]):
-                best = writer
-                latest = at
-        return best
+            place = self._get_commit_place(writer)
+            if nearest_place < place < reader_place and (writer == INITIAL or self.happened[writer]):
+                nearest = writer
+                nearest_place = place
+        return nearest

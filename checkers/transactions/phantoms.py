@@ -23,12 +23,17 @@ def allow_phantoms(facts: Facts) -> TransactionTable:
     txns = table.step_txn.tolist()
     keys = table.step_key.tolist()
     values = table.step_value.tolist()
-    writers = defaultdict[tuple[int, int], list[int]](list)
-    for step in facts.last_change[facts.has_change].tolist():
-        if facts.status[step] != FAIL:
+    writers = defaultdict[tuple[int, int], list[int]](list)  # by key and value
+    for step in facts.list_last_writes().tolist():
+        if facts.step_status[step] != FAIL:
             writers[keys[step], values[step]].append(txns[step])
-    kept = np.ones(len(txns), bool)
-    for step in filter(table.is_absence, np.flatnonzero((table.step_f == READ) & (facts.own_before == 0)).tolist()):
-        is_written = any(txn != txns[step] for txn in writers[keys[step], values[step]])
-        kept[step] = not is_written and values[step] != facts.state[keys[step]]
-    return replace(table, **{name: column[kept] for name, column in vars(table).items() if name.startswith("step_")})
+
+    is_kept = np.ones(len(txns), bool)
+    external_reads = np.flatnonzero((table.step_f == READ) & (facts.own_writes_before == 0))
+    for step in filter(table.is_absence, external_reads.tolist()):
+        is_initial = values[step] == facts.initial_code[keys[step]]
+        is_left_by_another = any(txn != txns[step] for txn in writers[keys[step], values[step]])
+        if is_initial or is_left_by_another:
+            is_kept[step] = False
+    step_columns = {name: column[is_kept] for name, column in vars(table).items() if name.startswith("step_")}
+    return replace(table, **step_columns)

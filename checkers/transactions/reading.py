@@ -24,17 +24,19 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.transactions.facts import concat_ranges
 from splitbrain.checkers.transactions.table import (
+    HUGE,
     NULL,
     READ,
     WRITE,
-    Columns,
-    Heads,
     Ints,
     Numbering,
+    StepColumns,
+    TransactionColumns,
     TransactionTable,
     build_table,
+    concat_ranges,
+    find_offsets,
 )
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused, keep_pages
@@ -50,9 +52,9 @@ from splitbrain.harness.history.repeated_names import may_repeat_names
 from splitbrain.harness.history.validate import MODELS, MalformedError
 
 BLOCK_BYTES: Final = 1 << 22
-INVOKE = 3
-SKIPPED = 4
-HUGE: Final = 1 << 62
+# The kinds of event, besides the outcomes OK, FAIL and INFO.
+INVOKE: Final = 3
+FAULT: Final = 4
 _STEP = tuple[Literal["r", "append", "w"], int | str, list[int] | int | None]
 
 
@@ -76,12 +78,14 @@ class _ClientEvent(msgspec.Struct, gc=False):
 _EVENTS: Final = msgspec.json.Decoder(_ClientEvent)
 _STEPS: Final = msgspec.json.Decoder(list[list[_STEP]])
 _OP: Final = msgspec.json.Decoder(Op)
-_KINDS: Final[dict[str, int]] = {"invoke": INVOKE, "ok": OK, "fail": FAIL, "info": INFO, "fault": SKIPPED}
-_TYPE, _PROCESS, _VALUE = (attrgetter(name) for name in ("type", "process", "value"))
+_KINDS: Final[dict[str, int]] = {"invoke": INVOKE, "ok": OK, "fail": FAIL, "info": INFO, "fault": FAULT}
+# With `map`, these fetch a field of every event without a loop in the interpreter.
+_TYPE = attrgetter("type")
+_PROCESS = attrgetter("process")
+_VALUE = attrgetter("value")
 _TIME = attrgetter("time")
 _INDEX = attrgetter("index")
-_DIGITS_TO_ONE: Final = bytes(ord("1") if chr(byte).isdecimal() and byte < 128 else byte for byte in range(256))
-"""Translation that makes every digit a 1."""
+_DIGITS_TO_ONE: Final = bytes.maketrans(b"0123456789", b"1111111111")
 
 
 class _NemesisEvent(msgspec.Struct):
@@ -127,203 +131,228 @@ def read_transactions(path: Path, changes: Mapping[str, Any] | None = None) -> L
         top = read_header(path)
         if top is None:
             return None
-        header = override_header(path, top[0] or Header(), changes or {})
+        file_header, events_start = top
+        header = override_header(path, file_header or Header(), changes or {})
         header = msgspec.structs.replace(header, model=header.model or "transactions")
         if MODELS.get(header.model) is not MODELS["transactions"]:
             return None
         keep_pages()
         with gc_paused(), ExitStack() as opened:
             file = opened.enter_context(open_for_jumps(path))
-            history = _TransactionReader(path, file, top[1]).history(header)
-            opened.pop_all()  # its events close the file
+            history = _TransactionReader(path, file, events_start).read(header)
+            opened.pop_all()  # the history's events close the file
             return history
     except (NotPlainError, MalformedError, OSError, KeyError, ValueError, OverflowError, RecursionError):
         return None
 
 
-@dataclass
 class _TransactionReader:
     """Reads the events of one file, from byte `start` on."""
 
-    path: Path
-    file: BinaryIO
-    start: int
-    keys: Numbering = field(default_factory=Numbering)
-    kinds: list[NDArray[np.uint8]] = field(default_factory=list)
-    processes: list[Ints] = field(default_factory=list)
-    times: list[Ints] = field(default_factory=list)
-    indices: list[Ints] = field(default_factory=list)
-    shapes: set[bytes] = field(default_factory=set)
-    parts: list[Columns] = field(default_factory=list)
-    starts: list[int] = field(default_factory=list)
-    firsts: list[int] = field(default_factory=lambda: [0])
-    cut: bool = False
-    line: int = 1
+    def __init__(self, path: Path, file: BinaryIO, start: int) -> None:
+        self._path = path
+        self._file = file
+        self._start = start
+        self._key_codes = Numbering()
+        self._valid_shapes: set[bytes] = set()
+        self._line_number = 1
+        self._is_truncated = False
+        # Where each block begins, in bytes and in events. The last entry is where the last block ends.
+        self._block_offsets: list[int] = []
+        self._block_first_events = [0]
+        # One array for each block, with an entry for each event.
+        self._kinds: list[NDArray[np.uint8]] = []
+        self._processes: list[Ints] = []
+        self._times: list[Ints] = []
+        self._indices: list[Ints] = []
+        # For each block, the steps of the transactions that were acknowledged in it.
+        self._batches: list[StepColumns] = []
 
-    def history(self, header: Header) -> LongHistory:
+    def read(self, header: Header) -> LongHistory:
         """Read the whole file."""
         for block in self._read_blocks():
             self._decode_block(block)
-        if not self.kinds:
+        if not self._kinds:
             raise NotPlainError
-        kinds = np.concatenate(self.kinds)
-        processes = np.concatenate(self.processes)
-        times = np.concatenate(self.times)
-        if not is_in_order(np.concatenate(self.indices), times, kinds == INVOKE):
+        kinds = _drain(self._kinds)
+        processes = _drain(self._processes)
+        times = _drain(self._times)
+        if not is_in_order(_drain(self._indices), times, kinds == INVOKE):
             raise NotPlainError
-        self.kinds = []
-        self.processes = []
-        self.times = []
-        self.indices = []
-        heads, end = _pair_events(kinds, processes)
-        table = self._build_table(heads, end)
+        transactions, completion = _pair_events(kinds, processes)
+        table = self._build_table(transactions, completion)
         _require_plain_values(table)
+
         history = LongHistory(header, self._open_events(), self._describe_truncation(), table=table)
-        faults = np.flatnonzero(kinds == SKIPPED).tolist()
-        history.__dict__["operations"] = _build_operations(heads, end, times, history.events)
-        history.__dict__["fault_events"] = [history.events[index] for index in faults]
+        # Fill two cached properties, which would otherwise decode every event.
+        history.__dict__["operations"] = _build_operations(transactions, completion, times, history.events)
+        history.__dict__["fault_events"] = [history.events[index] for index in np.flatnonzero(kinds == FAULT).tolist()]
         return history
 
-    def _build_table(self, heads: Heads, end: Ints) -> TransactionTable:
+    def _build_table(self, transactions: TransactionColumns, completion: Ints) -> TransactionTable:
         """Sort the steps by invocation, and number the keys in order of appearance."""
-        answered = np.flatnonzero(heads.status == OK)
-        order = answered[np.argsort(end[answered])]
-        unacknowledged = np.flatnonzero(heads.status != OK)
-        parts = self.parts
-        self.parts = []
+        batches = self._batches
+        self._batches = []  # so that they are freed on return
+        acknowledged = np.flatnonzero(transactions.status == OK)
+        rows = acknowledged[np.argsort(completion[acknowledged])]  # in the order of the batches
+        unacknowledged = np.flatnonzero(transactions.status != OK)
         if len(unacknowledged):
-            parts = [*parts, self._read_invocations(heads.invoke[unacknowledged])]
-            order = np.concatenate([order, unacknowledged])
-        steps = _merge_by_row(parts, order)
+            batches.append(self._read_invocations(transactions.invoke[unacknowledged]))
+            rows = np.concatenate([rows, unacknowledged])
+        steps = _merge_by_row(batches, rows)
+
         registers = set(steps.key[steps.f == WRITE].tolist())
-        if any(part.list_keys & registers for part in parts):  # a list in a register is one value
+        if any(batch.list_keys & registers for batch in batches):  # a list in a register is one value
             raise NotPlainError
-        names = list(self.keys)
-        numbers, by_appearance = _renumber(steps.key, len(names))
-        return build_table(heads, replace(steps, key=numbers), [names[code] for code in by_appearance.tolist()])
+        keys = list(self._key_codes)
+        new_codes, old_codes = _renumber(steps.key, len(keys))
+        return build_table(transactions, replace(steps, key=new_codes), [keys[code] for code in old_codes.tolist()])
 
     def _describe_truncation(self) -> str:
-        return describe_truncation(self.path, self.line, self.firsts[-1]) if self.cut else ""
+        if not self._is_truncated:
+            return ""
+        return describe_truncation(self._path, self._line_number, self._block_first_events[-1])
 
     def _open_events(self) -> Events:
         """Return all events as a lazy sequence."""
-        return Events(self.path, self.file, self.starts[:-1], self.starts[1:], self.firsts[:-1], self.firsts[-1])
+        offsets = self._block_offsets
+        *first_events, event_count = self._block_first_events
+        return Events(self._path, self._file, offsets[:-1], offsets[1:], first_events, event_count)
 
     def _read_blocks(self) -> Iterator[bytes]:
         """Yield blocks of whole lines, without the header and without a truncated last line."""
-        offset = self.start
-        self.starts = [offset]
-        self.line = 2 if offset else 1
-        self.file.seek(offset)
-        while block := self.file.read(BLOCK_BYTES):
+        offset = self._start
+        self._block_offsets = [offset]
+        self._line_number = 2 if offset else 1  # a header takes the first line
+        self._file.seek(offset)
+        while block := self._file.read(BLOCK_BYTES):
             checkpoint()
-            block += self.file.readline()
+            block += self._file.readline()
             if not block.endswith(b"\n"):
-                block, self.cut = drop_cut_line(block)
+                block, self._is_truncated = drop_cut_line(block)
             offset += len(block)
-            self.line += block.count(b"\n")
+            self._line_number += block.count(b"\n")
             if block.strip():
-                self.starts.append(offset)
+                self._block_offsets.append(offset)
                 yield block
 
     def _decode_block(self, block: bytes) -> None:
-        if (b"." in block and _may_hold_a_fraction(block)) or may_repeat_names(block):
+        if _may_hold_a_fraction(block) or may_repeat_names(block):
             raise NotPlainError
         try:
             events: Sequence[Any] = _EVENTS.decode_lines(block)
-        except (msgspec.DecodeError, RecursionError):
+        except (msgspec.DecodeError, RecursionError):  # usually, the block has an event of the nemesis
             events = [_decode_event(line) for line in block.split(b"\n") if line.strip()]
         count = len(events)
         kinds = np.fromiter(map(_KINDS.__getitem__, map(_TYPE, events)), np.uint8, count)
-        self.kinds.append(kinds)
-        self.processes.append(np.fromiter(map(_PROCESS, events), np.int64, count))
-        self.times.append(np.fromiter(map(_TIME, events), np.int64, count))
-        self.indices.append(np.fromiter(map(_INDEX, events), np.int64, count))
-        self._validate_invocations(map(_VALUE, compress(events, (kinds == INVOKE).tolist())))
-        answered = compress(events, (kinds == OK).tolist())
-        self.parts.append(self._decode_steps(map(_VALUE, answered)))
-        self.firsts.append(self.firsts[-1] + count)
+        self._kinds.append(kinds)
+        self._processes.append(np.fromiter(map(_PROCESS, events), np.int64, count))
+        self._times.append(np.fromiter(map(_TIME, events), np.int64, count))
+        self._indices.append(np.fromiter(map(_INDEX, events), np.int64, count))
+        self._block_first_events.append(self._block_first_events[-1] + count)
+
+        invocations = compress(events, (kinds == INVOKE).tolist())
+        self._validate_invocations(map(_VALUE, invocations))
+        acknowledgements = compress(events, (kinds == OK).tolist())
+        self._batches.append(self._decode_steps(map(_VALUE, acknowledgements)))
 
     def _validate_invocations(self, values: Iterable[msgspec.Raw]) -> None:
         """Check that invocations hold steps. Most differ only in their digits, so each shape is decoded once."""
-        shapes = {bytes(value).translate(_DIGITS_TO_ONE) for value in values} - self.shapes
-        _STEPS.decode(b"[%b]" % b",".join(shapes))
-        self.shapes |= shapes
+        new_shapes = {bytes(value).translate(_DIGITS_TO_ONE) for value in values} - self._valid_shapes
+        _STEPS.decode(b"[%b]" % b",".join(new_shapes))
+        self._valid_shapes |= new_shapes
 
-    def _read_invocations(self, indices: Ints) -> Columns:
-        """Read the steps of these invocations in a second pass."""
+    def _read_invocations(self, indices: Ints) -> StepColumns:
+        """Read the steps of these invocations in a second pass. The indices must be ascending."""
         values: list[msgspec.Raw] = []
-        first = 0
-        wanted = indices.tolist()
+        first_event = 0
         for block in self._read_blocks():
             lines = [line for line in block.split(b"\n") if line.strip()]
-            while len(values) < len(wanted) and wanted[len(values)] < first + len(lines):
-                values.append(_EVENTS.decode(lines[wanted[len(values)] - first]).value)
-            first += len(lines)
+            start, stop = np.searchsorted(indices, [first_event, first_event + len(lines)])
+            for index in indices[start:stop].tolist():
+                values.append(_EVENTS.decode(lines[index - first_event]).value)
+            first_event += len(lines)
         return self._decode_steps(values)
 
-    def _decode_steps(self, values: Iterable[msgspec.Raw]) -> Columns:
+    def _decode_steps(self, values: Iterable[msgspec.Raw]) -> StepColumns:
         """Decode many values in one call, which is faster than one by one."""
-        return Columns.of(_STEPS.decode(b"[%b]" % b",".join(values)), self.keys)
+        return StepColumns.of(_STEPS.decode(b"[%b]" % b",".join(values)), self._key_codes)
+
+
+def _drain(blocks: list[NDArray[Any]]) -> NDArray[Any]:
+    """Concatenate arrays, and empty their list to free the memory."""
+    joined = np.concatenate(blocks)
+    blocks.clear()
+    return joined
 
 
 def _may_hold_a_fraction(block: bytes) -> bool:
     """Whether a number may be written with a point; then 1 and 1.0 would be mixed up."""
-    at = block.find(b".")
-    while at >= 0:
-        if block[at - 1 : at].isdigit() and block[at + 1 : at + 2].isdigit():
+    point = block.find(b".")
+    while point >= 0:
+        if block[point - 1 : point].isdigit() and block[point + 1 : point + 2].isdigit():
             return True
-        at = block.find(b".", at + 1)
+        point = block.find(b".", point + 1)
     return False
 
 
-def _decode_event(line: bytes) -> Any:
+def _decode_event(line: bytes) -> _ClientEvent | _NemesisEvent:
     try:
         return _EVENTS.decode(line)
     except (msgspec.DecodeError, RecursionError):
         op = _OP.decode(line)
         if op.process != NEMESIS:
             raise
-        return _NemesisEvent(-1 if op.time is None else op.time, op.index)
+        time = -1 if op.time is None else op.time
+        return _NemesisEvent(time=time, index=op.index)
 
 
-def _pair_events(kinds: NDArray[np.uint8], processes: Ints) -> tuple[Heads, Ints]:
+def _pair_events(kinds: NDArray[np.uint8], processes: Ints) -> tuple[TransactionColumns, Ints]:
     """Return the transactions in order of invocation, and the event that completes each, or -1."""
-    ends = find_completions(processes, kinds == INVOKE, kinds == SKIPPED, 1)
-    if ends is None:
+    completion_of_event = find_completions(processes, kinds == INVOKE, kinds == FAULT, 1)
+    if completion_of_event is None:
         raise NotPlainError
     invoke = np.flatnonzero(kinds == INVOKE)
-    end = ends[invoke]
-    status = np.where(end >= 0, kinds[end], INFO).astype(np.uint8)
-    response = np.where(status == INFO, NEVER, end)
-    names, codes = np.unique(processes[invoke], return_inverse=True)
-    numbers, by_appearance = _renumber(codes, len(names))
-    return Heads(invoke, response, status, numbers, numbers, names[by_appearance].tolist()), end
+    completion = completion_of_event[invoke]
+    status = np.where(completion >= 0, kinds[completion], INFO).astype(np.uint8)
+    names, sorted_codes = np.unique(processes[invoke], return_inverse=True)
+    process, old_codes = _renumber(sorted_codes, len(names))
+    transactions = TransactionColumns(
+        invoke=invoke,
+        response=np.where(status == INFO, NEVER, completion),
+        status=status,
+        process=process,
+        session=process,
+        names=names[old_codes].tolist(),
+    )
+    return transactions, completion
 
 
 def _renumber(codes: NDArray[Any], count: int) -> tuple[NDArray[np.int32], Ints]:
     """Renumber codes in order of appearance: [2, 0, 2, 1] gives [0, 1, 0, 2], and the old codes [2, 0, 1]."""
-    first = np.full(count, len(codes))
-    first[codes[::-1]] = np.arange(len(codes))[::-1]
-    by_appearance = np.argsort(first, kind="stable")
-    number = np.empty(count, np.int32)
-    number[by_appearance] = np.arange(count, dtype=np.int32)
-    return number[codes], by_appearance
+    first_position = np.full(count, len(codes))
+    first_position[codes[::-1]] = np.arange(len(codes))[::-1]  # backwards, because the last assignment stays
+    old_codes = np.argsort(first_position, kind="stable")
+    new_code_of = np.empty(count, np.int32)
+    new_code_of[old_codes] = np.arange(count, dtype=np.int32)
+    return new_code_of[codes], old_codes
 
 
-def _merge_by_row(parts: Sequence[Columns], rows: Ints) -> Columns:
+def _merge_by_row(batches: Sequence[StepColumns], rows: Ints) -> StepColumns:
     """Concatenate batches and sort them by row. `rows` has the row of each transaction in the batches."""
-    counts = np.concatenate([part.counts for part in parts])
+    counts = np.concatenate([batch.counts for batch in batches])
+    lengths = np.concatenate([batch.length for batch in batches])
     by_row = np.argsort(rows, kind="stable")
-    starts = np.cumsum(counts, dtype=np.int64) - counts
-    taken = counts[by_row]
-    steps = concat_ranges(starts[by_row], taken.astype(np.int64))
-    f, key, value, length, elements = (
-        np.concatenate([getattr(part, name) for part in parts]) for name in ("f", "key", "value", "length", "elements")
-    )
-    sizes = np.maximum(length, 0).astype(np.int64)
-    return Columns(
-        taken, f[steps], key[steps], value[steps], length[steps], elements, (np.cumsum(sizes) - sizes)[steps]
+    steps = concat_ranges(find_offsets(counts)[by_row], counts[by_row].astype(np.int64))
+    return StepColumns(
+        counts=counts[by_row],
+        f=np.concatenate([batch.f for batch in batches])[steps],
+        key=np.concatenate([batch.key for batch in batches])[steps],
+        value=np.concatenate([batch.value for batch in batches])[steps],
+        length=lengths[steps],
+        # The elements stay where they are, since they are the bulk of the data.
+        elements=np.concatenate([batch.elements for batch in batches]),
+        start=find_offsets(np.maximum(lengths, 0))[steps],
     )
 
 
@@ -333,8 +362,7 @@ def _require_plain_values(table: TransactionTable) -> None:
     Raises:
         NotPlainError: A number is huge, or a written value is not a number.
     """
-    changes = table.step_f != READ
-    if (table.step_value[changes] == NULL).any():
+    if (table.step_value[table.step_f != READ] == NULL).any():
         raise NotPlainError
     values = table.step_value[table.step_value != NULL]
     for numbers in (values, table.elements):
@@ -342,32 +370,35 @@ def _require_plain_values(table: TransactionTable) -> None:
             raise NotPlainError
 
 
-def _build_operations(heads: Heads, completion: Ints, times: Ints, events: Sequence[Op]) -> Operations:
+def _build_operations(
+    transactions: TransactionColumns, completion: Ints, times: Ints, events: Sequence[Op]
+) -> Operations:
     """Build the columns of `History.operations`. Arguments and results are codes into `_EventValues`."""
-    count = len(heads.invoke)
+    count = len(transactions.invoke)
     is_complete = completion >= 0
-    last = np.where(is_complete, completion, heads.invoke)
-    nothing = np.zeros(count, np.int32)
-    none: Any = np.broadcast_to(np.int64(-1), count)
+    last_event = np.where(is_complete, completion, transactions.invoke)
+    # The code 0 means "none" in `Operations`, so all other codes are one higher than here.
+    no_code = np.zeros(count, np.int32)
+    no_version: Any = np.broadcast_to(np.int64(-1), count)
     return Operations(
-        invoke=heads.invoke,
-        response=heads.response,
+        invoke=transactions.invoke,
+        response=transactions.response,
         completion=completion,
-        status=heads.status,
-        process=heads.process + 1,
-        session=heads.session + 1,
-        node=nothing,
+        status=transactions.status,
+        process=transactions.process + 1,
+        session=transactions.session + 1,
+        node=no_code,
         f=np.ones(count, np.int16),
-        key=nothing,
-        argument=(heads.invoke + 1).astype(np.int32),
-        result=(last + 1).astype(np.int32),
-        generation=none,
-        log_index=none,
-        invoke_ns=times[heads.invoke],
-        response_ns=np.where(is_complete, times[last], -1),
+        key=no_code,
+        argument=(transactions.invoke + 1).astype(np.int32),
+        result=(last_event + 1).astype(np.int32),
+        generation=no_version,
+        log_index=no_version,
+        invoke_ns=times[transactions.invoke],
+        response_ns=np.where(is_complete, times[last_event], -1),
         fs=["", "txn"],
         keys=[None],
         values=_EventValues(events),
-        names=[None, *heads.names],
+        names=[None, *transactions.names],
         events=events,
     )

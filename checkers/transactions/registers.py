@@ -1,13 +1,19 @@
 """Decides isolation levels for registers whose values repeat, and builds the certificates.
 
-It tries the strongest level first. A serial order that respects real time proves every level at once, and is the
-easiest to find.
+    possible_writers        lists the transactions that may have written each read's value
+    inference               derives what must precede what, and rules out most of them
+    ordering, visibility    search for an order and for the writer of each remaining read
+
+Read committed needs no search; see `committed`. For the other levels, stronger ones are tried first. A serial order
+that respects real time proves every level at once, and is the easiest to find.
+
+Cost: the problem is NP-complete (Papadimitriou, JACM 1979), so a search may end without an answer.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -17,18 +23,23 @@ from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions.committed import order_commits
 from splitbrain.checkers.transactions.conditions import OpenConditionsError, UnsolvableError
 from splitbrain.checkers.transactions.facts import Facts
-from splitbrain.checkers.transactions.graph import sessions
-from splitbrain.checkers.transactions.inference import ImpossibleError, Inference
-from splitbrain.checkers.transactions.ordering import Ordering
-from splitbrain.checkers.transactions.possible_writers import INITIAL, RegisterProblem, TooManyError, problem_of
+from splitbrain.checkers.transactions.graph_arrays import list_session_edges
+from splitbrain.checkers.transactions.inference import ImpossibleError, Inference, Sight
+from splitbrain.checkers.transactions.ordering import LazyClauseSearch
+from splitbrain.checkers.transactions.possible_writers import (
+    INITIAL,
+    RegisterProblem,
+    TooManyWritersError,
+    build_problem,
+)
 from splitbrain.checkers.transactions.precedence import (
     Precedence,
-    chains_by_session,
-    chains_by_time,
-    chains_of_one,
+    build_session_chains,
+    build_single_chains,
+    build_time_chains,
 )
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.checkers.transactions.visibility import Visibility
+from splitbrain.checkers.transactions.visibility import VisibilitySearch
 from splitbrain.harness.history.levels import (
     ATOMIC,
     CAUSAL,
@@ -46,22 +57,23 @@ from splitbrain.harness.history.levels import (
 
 ATTEMPT_STEPS_PER_S: Final = 1_500_000
 """For each second of the budget, the work that a stronger level gets before the requested one is searched."""
-_SEES: Final = {MONOTONIC: "nothing", ATOMIC: "session"}
+_SIGHTS: Final[dict[int, Sight]] = {MONOTONIC: "nothing", ATOMIC: "session"}
+"""What a read certainly sees at a level. At all stronger ones, it is "everything"."""
 
 
 @dataclass
-class RegisterOutcome:
-    """A certificate (without its level), some transactions that break the level, or why neither was found."""
+class RegisterResult:
+    """A certificate (without its level), some transactions of a violation, or why neither was found."""
 
     certificate: dict[str, Any] = field(default_factory=dict)
-    broken_by: Ints | None = None
+    blamed: Ints | None = None
     why_not: str = ""
 
 
 def find_order(
     problem: RegisterProblem, level: Level, seconds_left: Callable[[], float], steps_max: float = math.inf
-) -> Ordering:
-    """Find an order that proves a level.
+) -> LazyClauseSearch:
+    """Find an order that proves a level, and return the search that holds it.
 
     Args:
         problem: The reads and writes. Possible writers that are ruled out are removed from it.
@@ -73,128 +85,140 @@ def find_order(
         ImpossibleError: No such order exists.
         OpenConditionsError: The search reached a limit of time, work or size.
     """
-    p = problem
-    strong = level.strength >= SNAPSHOT
-    times = None
-    arcs = None
-    if level.order == REAL_TIME:
-        chains = chains_by_time(p.invoke, p.response)
-        times = (p.invoke, p.response)
-    elif level.order == SESSION:
-        chains = chains_by_session(p.session.astype(np.int32), p.ok)
-        arcs = _link_indeterminate(p)
-    else:
-        chains = chains_of_one(p.ok)
-    try:
-        precedence = Precedence(chains, level.strength == SNAPSHOT, times, arcs)
-        visible = (
-            Precedence(chains, split=False, times=None, arcs=arcs) if CAUSAL <= level.strength < SNAPSHOT else None
-        )
-    except MemoryError:
-        raise OpenConditionsError(f"{len(p):,} transactions are too many to keep track of what precedes what") from None
-    inference = Inference(p, precedence, visible, _SEES.get(level.strength, "everything"))
+    inference = _set_up_inference(problem, level)
     inference.run()
-    if strong:
-        search = Ordering(inference, seconds_left, steps_max)
+    if level.strength >= SNAPSHOT:
+        search = LazyClauseSearch(inference, seconds_left, steps_max)
     else:
-        search = Visibility(inference, seconds_left, steps_max, level.strength, keeps_sessions=level.order == SESSION)
+        search = VisibilitySearch(inference, seconds_left, steps_max, level)
     try:
-        search.find()
+        search.run()
     except UnsolvableError as error:
-        reads = [search.conditions.about[number] for number in error.conditions]
-        txns = p.read_txn[np.array([read for read in reads if read >= 0], np.int64)]
-        raise ImpossibleError(np.unique(txns)) from error
+        reads = np.array([search.conditions.read_of[index] for index in error.conditions], np.int64)
+        raise ImpossibleError(np.unique(problem.read_txn[reads[reads >= 0]])) from error
     return search
 
 
-def _link_indeterminate(p: RegisterProblem) -> tuple[Ints, Ints]:
+def _set_up_inference(problem: RegisterProblem, level: Level) -> Inference:
+    """Start from the order that the level keeps: real time, sessions, or none."""
+    times = None
+    arcs = None
+    if level.order == REAL_TIME:
+        chains = build_time_chains(problem.invoke, problem.response)
+        times = (problem.invoke, problem.response)
+    elif level.order == SESSION:
+        chains = build_session_chains(problem.session, problem.ok)
+        arcs = _link_indeterminate(problem)
+    else:
+        chains = build_single_chains(problem.ok)
+    try:
+        precedence = Precedence(chains, is_split=level.strength == SNAPSHOT, times=times, arcs=arcs)
+        visibility = None
+        if CAUSAL <= level.strength < SNAPSHOT:
+            visibility = Precedence(chains, is_split=False, times=None, arcs=arcs)
+    except MemoryError:
+        reason = f"{len(problem):,} transactions are too many to keep track of what precedes what"
+        raise OpenConditionsError(reason) from None
+    return Inference(problem, precedence, visibility, _SIGHTS.get(level.strength, "everything"))
+
+
+def _link_indeterminate(problem: RegisterProblem) -> tuple[Ints, Ints]:
     """Return an arc to each indeterminate transaction from the last acknowledged one of its session."""
-    earlier, later = sessions(p.session.astype(np.int32), p.response)
-    return earlier[~p.ok[later]], later[~p.ok[later]]
+    earlier, later = list_session_edges(problem.session, problem.response)
+    is_indeterminate = ~problem.ok[later]
+    return earlier[is_indeterminate], later[is_indeterminate]
 
 
-class Registers:
-    """Judges one history at any level, and caches the answers."""
+class RegisterJudge:
+    """Judges one history at any level.
 
-    def __init__(self, facts: Facts, real_time: bool, budget: Budget) -> None:
-        self.facts = facts
-        self.real_time = real_time
+    Attributes:
+        results: The result of each search so far. No level is searched twice.
+    """
+
+    def __init__(self, facts: Facts, has_real_time: bool, budget: Budget) -> None:
+        self._facts = facts
+        self._has_real_time = has_real_time
         self.budget = budget
-        self.answers: dict[Level, RegisterOutcome] = {}
-        self._figures = f"values repeat among {len(facts.table):,} transactions"
+        self.results: dict[Level, RegisterResult] = {}
+        self._ambiguity = f"values repeat among {len(facts.table):,} transactions"  # each search makes it more precise
 
-    def judge(self, level: Level) -> RegisterOutcome:
-        """Judge a level, trying stronger ones first."""
+    def judge(self, level: Level) -> RegisterResult:
+        """Judge a level. The certificate may be that of a stronger one."""
         if level.strength == COMMITTED:
             return self._judge_committed(level)
-        stronger = [STRICT] if self.real_time else []
-        stronger.append(STRONG_SESSION)
-        if level.order == NO_ORDER and level.strength < SNAPSHOT:
-            stronger.append(broken_by(level.strength, SESSION)[0])  # the same level with sessions
-        for other in [each for each in stronger if each.implies(level) and not level.implies(each)]:
+        for stronger in self._list_stronger_levels(level):
             # Without real time the stronger level can be the harder one, so its work is limited.
-            steps_max = math.inf if other.order == REAL_TIME else ATTEMPT_STEPS_PER_S * self.budget.seconds
-            if (outcome := self._answer(other, steps_max)).certificate:
-                return outcome
-        return self._answer(level, math.inf)
+            steps_max = math.inf if stronger.order == REAL_TIME else ATTEMPT_STEPS_PER_S * self.budget.seconds
+            result = self._search_once(stronger, steps_max)
+            if result.certificate:
+                return result
+        return self._search_once(level, math.inf)
 
-    def _judge_committed(self, level: Level) -> RegisterOutcome:
-        problem = self.problem(level)
+    def _list_stronger_levels(self, level: Level) -> list[Level]:
+        """Return the levels that imply this one and are worth trying first."""
+        candidates = [STRICT, STRONG_SESSION] if self._has_real_time else [STRONG_SESSION]
+        if level.order == NO_ORDER and level.strength < SNAPSHOT:
+            candidates.append(broken_by(level.strength, SESSION)[0])  # the same level with sessions
+        return [other for other in candidates if other.implies(level) and not level.implies(other)]
+
+    def _judge_committed(self, level: Level) -> RegisterResult:
+        problem = self.build_problem(level)
         try:
             commits = order_commits(problem, level.order)
         except ImpossibleError as error:
-            return RegisterOutcome(broken_by=error.txns)
-        return RegisterOutcome(certificate={"commits": problem.invoke[commits].tolist()})
+            return RegisterResult(blamed=error.txns)
+        return RegisterResult(certificate={"commits": problem.invoke[commits].tolist()})
 
-    def advise(self, reason: str) -> str:
+    def add_advice(self, reason: str) -> str:
         """Extend the reason for an inconclusive verdict: how ambiguous the history is, and what would help."""
-        remedy = (
-            "More different values, or fewer clients,"
-            if self.real_time
-            else "Recorded times, or more different values,"
-        )
-        return f"{reason}; {self._figures}. {remedy} would help"
+        if self._has_real_time:
+            advice = "More different values, or fewer clients, would help"
+        else:
+            advice = "Recorded times, or more different values, would help"
+        return f"{reason}; {self._ambiguity}. {advice}"
 
-    def problem(self, level: Level) -> RegisterProblem:
+    def build_problem(self, level: Level) -> RegisterProblem:
         """Collect the reads and writes, with the possible writers at a level.
 
         Raises:
-            TooManyError: The reads have too many possible writers.
+            TooManyWritersError: The reads have too many possible writers.
         """
-        return problem_of(self.facts, level)
+        return build_problem(self._facts, level)
 
-    def _answer(self, level: Level, steps_max: float) -> RegisterOutcome:
-        if level not in self.answers:
-            self.answers[level] = self._find(level, steps_max)
-        return self.answers[level]
+    def _search_once(self, level: Level, steps_max: float) -> RegisterResult:
+        if level not in self.results:
+            self.results[level] = self._search(level, steps_max)
+        return self.results[level]
 
-    def _find(self, level: Level, steps_max: float) -> RegisterOutcome:
+    def _search(self, level: Level, steps_max: float) -> RegisterResult:
         try:
-            problem = self.problem(level)
-            writers = np.bincount(problem.option_read, minlength=1)
-            self._figures = f"{np.count_nonzero(writers > 1):,} reads have up to {writers.max():,} possible writers"
+            problem = self.build_problem(level)
+            option_counts = np.bincount(problem.option_read, minlength=1)
+            ambiguous_count = np.count_nonzero(option_counts > 1)
+            self._ambiguity = f"{ambiguous_count:,} reads have up to {option_counts.max():,} possible writers"
             search = find_order(problem, level, self.budget.left_s, steps_max)
         except ImpossibleError as error:
-            return RegisterOutcome(broken_by=error.txns)
-        except (OpenConditionsError, TooManyError) as error:
-            return RegisterOutcome(why_not=self.advise(str(error)))
-        return RegisterOutcome(dict(self._certify(search, level)))
+            return RegisterResult(blamed=error.txns)
+        except (OpenConditionsError, TooManyWritersError) as error:
+            return RegisterResult(why_not=self.add_advice(str(error)))
+        return RegisterResult(certificate=self._certify(search, level))
 
-    def _certify(self, search: Ordering, level: Level) -> Iterator[tuple[str, Any]]:
-        p = search.problem
-        index = p.invoke.tolist()
-        nodes = [node for node in search.order.nodes.tolist() if search.happened[node % len(p)]]
+    def _certify(self, search: LazyClauseSearch, level: Level) -> dict[str, Any]:
+        """Encode the order that a search has found. A certificate names transactions by their invocations."""
+        problem = search.problem
+        is_commit, txns = np.divmod(search.order.nodes, max(1, len(problem)))  # see `Precedence` for split nodes
+        happened = search.happened[txns]
+        order = problem.invoke[txns[happened]]
         if level.strength == SNAPSHOT:
-            yield "schedule", [[index[node % len(p)], int(node >= len(p))] for node in nodes]
-        elif isinstance(search, Visibility):
-            yield "commits", [index[node] for node in nodes]
-            reads = zip(
-                p.read_txn.tolist(), p.read_place.tolist(), p.read_key.tolist(), search.writer.tolist(), strict=True
-            )
-            keys = self.facts.table.keys
-            yield (
-                "writers",
-                [[index[t], step, keys[key], None if w == INITIAL else index[w]] for t, step, key, w in reads],
-            )
-        else:
-            yield "order", [index[node] for node in nodes]
+            return {"schedule": np.column_stack([order, is_commit[happened]]).tolist()}
+        if not isinstance(search, VisibilitySearch):
+            return {"order": order.tolist()}
+
+        invocations = problem.invoke.tolist()
+        writers = []
+        reads = np.column_stack([problem.read_txn, problem.read_place, problem.read_key, search.writer])
+        for reader, step, key, writer in reads.tolist():
+            writer_invocation = None if writer == INITIAL else invocations[writer]
+            writers.append([invocations[reader], step, self._facts.table.keys[key], writer_invocation])
+        return {"commits": order.tolist(), "writers": writers}

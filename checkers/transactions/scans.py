@@ -26,13 +26,15 @@ STEPS_MAX: Final = 2_000_000
 """The maximum number of steps in a history after the expansion."""
 Step = Sequence[Any]
 _NUMBER: Final = re.compile(r"0|-?[1-9][0-9]{0,99}")
+"""A whole number as JSON writes it."""
 
 
 def get_initial(initial: Any, key: Any) -> Any:
     """Return a key's initial value. `initial` is one value for all keys, or an object such as {"x": 1, "7": 2}."""
     if not isinstance(initial, dict):
         return initial
-    return initial.get(key if isinstance(key, str) else canonical(key).decode())
+    name = key if isinstance(key, str) else canonical(key).decode()
+    return initial.get(name)
 
 
 @dataclass
@@ -52,110 +54,137 @@ class Expansion:
     why_not: str = ""
 
 
-def expand_scans(steps: list[Sequence[Step]], initial: Any) -> Expansion:
-    """Expand all scans.
+def expand_scans(steps_by_txn: list[Sequence[Step]], initial: Any) -> Expansion:
+    """Expand all scans. If that is impossible, drop them and say why.
 
     Args:
-        steps: The steps of each transaction, such as ["r", key, value].
+        steps_by_txn: The steps of each transaction, such as ["r", key, value].
         initial: The initial state; see `get_initial`.
     """
-    scans = {
-        (txn, at): step for txn, original in enumerate(steps) for at, step in enumerate(original) if step[0] in SCANS
-    }
+    scans = {}
+    for txn, steps in enumerate(steps_by_txn):
+        for place, step in enumerate(steps):
+            if step[0] in SCANS:
+                scans[txn, place] = step
     if not scans:
-        return Expansion(steps)
-    single = [step for original in steps for step in original if step[0] not in SCANS]
-    if why_not := _find_obstacle(single, initial):
-        return _drop_scans(steps, why_not)
-    expander = _Expander(single, list(scans.values()), initial)
-    expanded_steps: list[Sequence[Step]] = []
+        return Expansion(steps_by_txn)
+    single_steps = [step for steps in steps_by_txn for step in steps if step[0] not in SCANS]
+    why_not = _find_obstacle(single_steps, initial)
+    if why_not:
+        return _drop_scans(steps_by_txn, why_not)
+
+    expander = _StepExpander(single_steps, list(scans.values()), initial)
+    scans = {position: expander.parse_row_names(scan) for position, scan in scans.items()}
+    expanded_by_txn: list[Sequence[Step]] = []
     places: list[int] = []
-    scans = {place: expander.key_rows(scan) for place, scan in scans.items()}
-    for txn, original in enumerate(steps):
-        txn_steps: list[Step] = []
-        for at, step in enumerate(original):
-            singles = list(expander.singles(scans.get((txn, at), step)))
-            txn_steps += singles
-            places += [at] * len(singles)
-        expanded_steps.append(txn_steps)
+    for txn, steps in enumerate(steps_by_txn):
+        expanded: list[Step] = []
+        for place, step in enumerate(steps):
+            replacements = list(expander.expand(scans.get((txn, place), step)))
+            expanded += replacements
+            places += [place] * len(replacements)
+        expanded_by_txn.append(expanded)
         if len(places) > STEPS_MAX:
             why_not = f"the range and predicate reads expand to more than {STEPS_MAX:,} steps; use fewer keys"
-            return _drop_scans(steps, why_not)
-    return Expansion(expanded_steps, places, scans)
+            return _drop_scans(steps_by_txn, why_not)
+    return Expansion(steps=expanded_by_txn, places=places, scans=scans)
 
 
-def _find_obstacle(single: Sequence[Step], initial: Any) -> str:
+def _find_obstacle(single_steps: Sequence[Step], initial: Any) -> str:
     """Say why the scans cannot be judged, or return ""."""
-    starts = initial.values() if isinstance(initial, dict) else [initial]
-    if any(isinstance(start, list) for start in starts) or any(step[0] == "append" for step in single):
+    initial_values = initial.values() if isinstance(initial, dict) else [initial]
+    starts_with_list = any(isinstance(value, list) for value in initial_values)
+    if starts_with_list or any(step[0] == "append" for step in single_steps):
         return "ranges are judged only where no key holds a list"
-    texts = {step[1] for step in single if isinstance(step[1], str)}
-    for key in (step[1] for step in single if not isinstance(step[1], str)):
+    keys = [step[1] for step in single_steps]
+    string_keys = {key for key in keys if isinstance(key, str)}
+    for key in keys:
+        if isinstance(key, str):
+            continue
         if type(key) is not int:
             return f"ranges are judged only where all keys are strings or whole numbers, and {key} is not"
-        if str(key) in texts:
+        if str(key) in string_keys:
             return f'the result of a range cannot tell the key {key} from the key "{key}"'
     return ""
 
 
-def _drop_scans(steps: list[Sequence[Step]], why_not: str) -> Expansion:
+def _drop_scans(steps_by_txn: list[Sequence[Step]], why_not: str) -> Expansion:
     """Keep only the other steps, which can still show a garbage, aborted or internal read."""
-    return Expansion([[step for step in original if step[0] not in SCANS] for original in steps], why_not=why_not)
+    kept: list[Sequence[Step]] = [[step for step in steps if step[0] not in SCANS] for steps in steps_by_txn]
+    return Expansion(steps=kept, why_not=why_not)
 
 
-class _Expander:
+class _StepExpander:
     """Expands steps, given all keys and predicates of a history."""
 
-    def __init__(self, single: Sequence[Step], scans: Sequence[Step], initial: Any) -> None:
-        self.used = {step[1] for step in single}
-        bounds = [step[1][0] for step in scans if step[0] == "rr"]
-        self.has_numbers = any(type(key) is int for key in (*self.used, *bounds))
-        names = set(initial if isinstance(initial, dict) else ()).union(*(step[2] or () for step in scans))
-        keys = self.used.union(map(self._parse_name, names))
-        self.numbers = sorted(key for key in keys if not isinstance(key, str))
-        self.texts = sorted(key for key in keys if isinstance(key, str))
-        self.initial = initial
-        self.unchanged = None if isinstance(initial, dict) else initial  # the initial value of all companions
-        self.changed = 1 if self.unchanged is None else None
-        self.predicates = list({repr(step[1]): step[1] for step in scans if step[0] == "rp"}.values())
+    def __init__(self, single_steps: Sequence[Step], scans: Sequence[Step], initial: Any) -> None:
+        self._initial = initial
+        self._keys_of_steps = {step[1] for step in single_steps}
+        lower_bounds = [query[0] for f, query, _ in scans if f == "rr"]
+        self._has_number_keys = any(type(key) is int for key in (*self._keys_of_steps, *lower_bounds))
 
-    def key_rows(self, scan: Step) -> Step:
+        names = set(initial) if isinstance(initial, dict) else set()
+        for _, _, rows in scans:
+            names.update(rows or ())
+        keys = self._keys_of_steps.union(map(self._parse_name, names))
+        self._number_keys = sorted(key for key in keys if not isinstance(key, str))
+        self._string_keys = sorted(key for key in keys if isinstance(key, str))
+
+        predicates_by_text = {repr(query): query for f, query, _ in scans if f == "rp"}
+        self._predicates = list(predicates_by_text.values())
+        # The two values of a companion. The first is what `get_initial` returns for it.
+        self._unchanged = None if isinstance(initial, dict) else initial
+        self._changed = 1 if self._unchanged is None else None
+
+    def parse_row_names(self, scan: Step) -> Step:
         """Return a scan with the keys themselves in its result, instead of their names."""
         f, query, rows = scan
-        if not rows or not self.has_numbers:
+        if not rows or not self._has_number_keys:
             return scan
         return [f, query, {self._parse_name(name): value for name, value in rows.items()}]
 
     def _parse_name(self, name: Any) -> Any:
         """Return the key that a result or the initial state means by a name."""
-        if self.has_numbers and isinstance(name, str) and name not in self.used and _NUMBER.fullmatch(name):
+        may_be_number = self._has_number_keys and isinstance(name, str) and name not in self._keys_of_steps
+        if may_be_number and _NUMBER.fullmatch(name):
             return int(name)
         return name
 
-    def singles(self, step: Step) -> Iterator[Step]:
+    def expand(self, step: Step) -> Iterator[Step]:
         """Yield the reads and writes of single keys that a step stands for."""
         if step[0] not in SCANS:
             yield step
             if step[0] == "w":
-                for predicate in self.predicates:
-                    passes = matches(predicate, step[2] if len(step) > 2 else None)
-                    yield "w", {"key": step[1], "is": predicate}, self._encode_match(step[1], predicate, passes)
+                value = step[2] if len(step) > 2 else None
+                for predicate in self._predicates:
+                    yield self._make_companion_step("w", step[1], predicate, passes=matches(predicate, value))
             return
         f, query, rows = step
         if rows is None:  # there was no answer
             return
         if f == "rr":
-            names = self.texts if isinstance(query[0], str) else self.numbers
-            names = names[bisect_left(names, query[0]) : bisect_right(names, query[1])]
-            names += [name for name in rows if rows[name] is not None and not is_in_range(query, name)]
+            yield from self._expand_range(query, rows)
         else:
-            names = self.numbers + self.texts
-        for name in names:
-            if f == "rr" or rows.get(name) is not None:
-                yield "r", name, rows.get(name)
-            else:
-                yield "r", {"key": name, "is": query}, self._encode_match(name, query, False)
+            yield from self._expand_predicate(query, rows)
 
-    def _encode_match(self, name: str | int, predicate: Sequence[Any], passes: bool) -> Any:
-        """Return the value of a companion whose key passes the predicate, or doesn't."""
-        return self.unchanged if passes == matches(predicate, get_initial(self.initial, name)) else self.changed
+    def _expand_range(self, bounds: Sequence[Any], rows: dict[Any, Any]) -> Iterator[Step]:
+        low = bounds[0]
+        high = bounds[1]
+        keys = self._string_keys if isinstance(low, str) else self._number_keys
+        covered = keys[bisect_left(keys, low) : bisect_right(keys, high)]
+        strays = [key for key in rows if rows[key] is not None and not is_in_range(bounds, key)]
+        for key in covered + strays:
+            yield "r", key, rows.get(key)
+
+    def _expand_predicate(self, predicate: Sequence[Any], rows: dict[Any, Any]) -> Iterator[Step]:
+        for key in self._number_keys + self._string_keys:
+            if rows.get(key) is not None:
+                yield "r", key, rows[key]
+            else:
+                yield self._make_companion_step("r", key, predicate, passes=False)
+
+    def _make_companion_step(self, f: str, key: str | int, predicate: Sequence[Any], passes: bool) -> Step:
+        """Return the read or write of a companion which says that its key passes the predicate, or doesn't."""
+        passed_initially = matches(predicate, get_initial(self._initial, key))
+        value = self._unchanged if passes == passed_initially else self._changed
+        return f, {"key": key, "is": predicate}, value

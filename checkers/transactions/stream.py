@@ -20,7 +20,7 @@ import zlib
 from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -28,6 +28,7 @@ from splitbrain.checkers.by_key import EventSubset
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions.checker import Transactions
+from splitbrain.checkers.transactions.table import SINGLE_STEPS
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.levels import REAL_TIME
 from splitbrain.harness.history.op import Op
@@ -37,49 +38,55 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 WINDOW: Final = 1_200
 EVERY: Final = 200
 CHECK_S: Final = 1.0
-SINGLE_STEPS: Final = {"read": "r", "write": "w", "append": "append"}
-"""Operations that count as a transaction of one step."""
+"""The time for judging one window."""
 SLOTS: Final = 1 << 20
 """Size of the hash table of forgotten keys. A collision only removes some reads from the window."""
+
+
+class _FinishedTransaction(NamedTuple):
+    invocation: Op
+    completion: Op
 
 
 class StreamingTransactions:
     """Judges a sliding window of transactions."""
 
     def __init__(self, header: Header) -> None:
-        self._header, self._checker = header, Transactions()
+        self._header = header
+        self._checker = Transactions()
         self.info = self._checker.info
-        self._running: dict[Any, Op] = {}
-        self._window: deque[tuple[Op, Op]] = deque()
-        self._indeterminate: list[tuple[Op, Op]] = []
-        self._forgotten = bytearray(SLOTS)
-        self._is_timed = self._checker.choose_level(header).order == REAL_TIME and header.order != "session"
+        self._keeps_real_time = self._checker.choose_level(header).order == REAL_TIME and header.order != "session"
+        self._verdict = Verdict(self.info.name, "unknown", reason="no transaction was judged yet.")
+        self._finished_count = 0
+        self._unjudged_count = 0
+
+        self._running: dict[Any, Op] = {}  # invocations, by process
+        self._window: deque[_FinishedTransaction] = deque()
+        self._indeterminate: list[_FinishedTransaction] = []  # those that have left the window
+        # Whether a forgotten transaction wrote a key, by the key's slot.
+        self._has_forgotten_write = bytearray(SLOTS)
         # Every forgotten write took effect before the event with this index.
         self._horizon: float = 0
-        self._unjudged = self._total = 0
-        self._verdict = Verdict(self.info.name, "unknown", reason="no transaction was judged yet.")
 
     def event(self, op: Op) -> Sequence[Anomaly]:
         """Record an event. Every EVERY transactions, return the anomalies in the window."""
         if op.f in SINGLE_STEPS:
-            step = [SINGLE_STEPS[op.f], op.key, op.value]
-            repeats = op.f != "read" and op.type != "invoke"  # only the invocation of a write must have its value
-            op = replace(op, f="txn", key=None, value=self._running[op.process].value if repeats else [step])
-        if op.f != "txn" or not self._is_timed or self._verdict.answer == "invalid":
+            op = self._wrap_single_step(op)
+        if op.f != "txn" or not self._keeps_real_time or self._verdict.answer == "invalid":
             return ()
         if op.type == "invoke":
             self._running[op.process] = op
             return ()
-        self._window.append((self._running.pop(op.process), op))
-        self._unjudged += 1
-        self._total += 1
+        self._window.append(_FinishedTransaction(self._running.pop(op.process), op))
+        self._finished_count += 1
+        self._unjudged_count += 1
         if len(self._window) > WINDOW:
-            self._forget(*self._window.popleft())
-        return self._judge() if self._unjudged >= EVERY else ()
+            self._forget(self._window.popleft())
+        return self._judge() if self._unjudged_count >= EVERY else ()
 
     def verdicts(self) -> Sequence[Verdict]:
         """Return the verdict on the window. It is "valid" only if the window holds the whole run."""
-        if self._unjudged:
+        if self._unjudged_count:
             self._judge()
         return (self._verdict,)
 
@@ -87,57 +94,85 @@ class StreamingTransactions:
         """Count the transactions in memory."""
         return len(self._window) + len(self._indeterminate) + len(self._running)
 
+    def _wrap_single_step(self, op: Op) -> Op:
+        """Turn an event of a single read, write or append into that of a transaction."""
+        if op.f == "read" or op.type == "invoke":
+            steps = [[SINGLE_STEPS[op.f], op.key, op.value]]
+        else:
+            steps = self._running[op.process].value  # only the invocation of a write must have its value
+        return replace(op, f="txn", key=None, value=steps)
+
     def _judge(self) -> Sequence[Anomaly]:
-        self._unjudged = 0
-        events = {op.index: op for op in self._list_events()}
+        self._unjudged_count = 0
+        events = {op.index: op for op in self._walk_events()}
         window = History(self._header, EventSubset(events, max(events) + 1))
         verdict = self._checker.check(window, Budget(CHECK_S))
         # A certificate fits only the window.
         anomalies = tuple(replace(anomaly, rule="", certificate={}) for anomaly in verdict.anomalies)
-        if anomalies or self._total <= WINDOW:
+        if anomalies or self._finished_count <= WINDOW:
             self._verdict = replace(verdict, anomalies=anomalies)
         else:
-            self._verdict = Verdict(
-                self.info.name, "unknown", reason=f"only the last {WINDOW:,} transactions were judged."
-            )
+            reason = f"only the last {WINDOW:,} transactions were judged."
+            self._verdict = Verdict(self.info.name, "unknown", reason=reason)
         return anomalies
 
-    def _forget(self, invocation: Op, completion: Op) -> None:
-        if completion.type == "info" and len(self._indeterminate) < WINDOW:
-            self._indeterminate.append((invocation, completion))
-        elif completion.type != "fail":
-            self._horizon = max(self._horizon, completion.index if completion.type == "ok" else math.inf)
-            for f, key, *_ in invocation.value:
-                if f in WRITES:
-                    self._forgotten[_hash(token_of(key))] = True
+    def _forget(self, txn: _FinishedTransaction) -> None:
+        """Note what a transaction that leaves the window may have written, and until when."""
+        outcome = txn.completion.type
+        if outcome == "fail":
+            return
+        if outcome == "info" and len(self._indeterminate) < WINDOW:
+            self._indeterminate.append(txn)
+            return
+        took_effect_by = txn.completion.index if outcome == "ok" else math.inf
+        self._horizon = max(self._horizon, took_effect_by)
+        for f, key, *_ in txn.invocation.value:
+            if f in WRITES:
+                self._has_forgotten_write[_find_slot(token_of(key))] = True
 
-    def _list_events(self) -> Iterator[Op]:
+    def _walk_events(self) -> Iterator[Op]:
         """Yield the events in memory, without the reads that may have seen a forgotten write."""
-        unfinished = [*self._running.values(), *chain(*self._indeterminate)]
-        yield from unfinished
-        keys = {token_of(key) for op in chain(unfinished, *self._window) for key in _list_keys(op)}
+        outside_window = [*self._running.values(), *chain(*self._indeterminate)]
+        yield from outside_window
+        safe_after = self._find_safe_moments(outside_window)
+        scans_safe_after = max(safe_after.values(), default=-1)
+
+        def is_safe(step: Sequence[Any], began: int) -> bool:
+            if step[0] in WRITES:
+                return True
+            if step[0] in SCANS:
+                return began > scans_safe_after
+            return began > safe_after[token_of(step[1])]
+
+        for txn in self._window:
+            for op in txn:
+                yield replace(op, value=[step for step in op.value or () if is_safe(step, txn.invocation.index)])
+
+    def _find_safe_moments(self, outside_window: list[Op]) -> dict[Any, float]:
+        """Return, for each key, the event after which a new read cannot see a forgotten write."""
+        keys = {token_of(key) for op in chain(outside_window, *self._window) for key in _walk_keys(op)}
         if isinstance(self._header.initial, dict):  # scans cover these keys too
             keys.update(self._header.initial)
-        safe_from = {key: math.inf if self._forgotten[_hash(key)] else -1 for key in keys}
+        safe_after = {key: math.inf if self._has_forgotten_write[_find_slot(key)] else -1 for key in keys}
         for invocation, completion in self._window:
-            if completion.type == "ok" and invocation.index > self._horizon:
-                for key in (token_of(step[1]) for step in completion.value if step[0] == "w"):
-                    safe_from[key] = min(safe_from[key], completion.index)
-        scans_safe_from = max(safe_from.values(), default=-1)
-
-        def is_safe(step: Sequence[Any], start: int) -> bool:
-            return step[0] in WRITES or start > (scans_safe_from if step[0] in SCANS else safe_from[token_of(step[1])])
-
-        for pair in self._window:
-            for op in pair:
-                yield replace(op, value=[step for step in op.value or () if is_safe(step, pair[0].index)])
+            if completion.type != "ok" or invocation.index <= self._horizon:
+                continue
+            for step in completion.value:
+                if step[0] == "w":
+                    key = token_of(step[1])
+                    safe_after[key] = min(safe_after[key], completion.index)
+        return safe_after
 
 
-def _list_keys(op: Op) -> Iterator[Any]:
+def _walk_keys(op: Op) -> Iterator[Any]:
+    """Yield the keys of an event's single steps, and those that its scans returned."""
     for step in op.value or ():
-        yield from (step[2] or ()) if step[0] in SCANS else step[1:2]
+        if step[0] in SCANS:
+            yield from step[2] or ()
+        else:
+            yield from step[1:2]  # a malformed step may have no key
 
 
-def _hash(token: object) -> int:
-    text = str(token)  # a scan returns the key 7 as "7", so both must share a slot
-    return zlib.crc32(repr(text).encode()) % SLOTS  # unlike `hash`, the same in every process
+def _find_slot(key: object) -> int:
+    name = str(key)  # a scan returns the key 7 as "7", so both must share a slot
+    return zlib.crc32(repr(name).encode()) % SLOTS  # unlike `hash`, the same in every process

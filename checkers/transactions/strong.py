@@ -1,38 +1,55 @@
 """Decides parallel snapshot isolation, snapshot isolation and serializability for unique values.
 
-If the order of all versions is known, their graph decides (`dependencies`, `graph`, `cycles`). An acyclic graph
-gives a serial order, which proves all of these levels. Blind writes to registers leave the order open, and `solver`
-searches for one. Under snapshot isolation it also orders unread appends, because their transactions must not overlap.
+If the order of all versions is known, their dependency graph decides, in nearly linear time. An acyclic graph gives a
+serial order, which proves all of these levels, and a forbidden cycle is a violation (Adya, "Weak Consistency", 1999).
+
+Blind writes to registers leave the order open. The problem is NP-complete then (Papadimitriou, JACM 1979), and `solver`
+searches for an order. Under snapshot isolation it also orders unread appends, because their transactions must not
+overlap. The solver's nodes are the transactions that happened, numbered from 0.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import combinations
+from typing import Final
 
 import numpy as np
 
-from splitbrain.checkers.transactions.cycles import RT, SO, Cycle, CycleEdge, remove_barriers
-from splitbrain.checkers.transactions.dependencies import RW, THROUGH, Edges, dependencies, final_writes, versions_of
+from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge, list_order_edges, remove_barriers, separate_hubs
+from splitbrain.checkers.transactions.dependencies import (
+    RW,
+    Edges,
+    find_dependencies,
+    list_register_versions,
+    order_observed_versions,
+    order_versions,
+)
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
-from splitbrain.checkers.transactions.graph import barriers
 from splitbrain.checkers.transactions.solver import NoOrderProof, Polygraph, WriterPair
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.levels import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level
 
-NODES_MAX = 12_000
-PAIRS_MAX = 2_000_000
-TIMED_PAIRS_MAX = 100_000
+NODES_MAX: Final = 12_000
+"""The solver gets at most this many transactions, because it needs nodes² bits."""
+PAIRS_MAX: Final = 2_000_000
+"""The solver gets at most this many pairs of versions in unknown order."""
+TIMED_PAIRS_MAX: Final = 100_000
 """The limit for registers under real time, where `registers` takes over and is much faster."""
 
 
 @dataclass
 class StrongResult:
-    """One of: a serial order, a schedule with ordered pairs, cycles, a proof, or the reason for giving up."""
+    """One of: a serial order, a schedule with ordered pairs, cycles, a proof, or the reason for giving up.
+
+    Attributes:
+        schedule: The starts and commits of snapshot isolation in order, as (row, whether it is the commit).
+    """
 
     serial: Ints | None = None
     schedule: list[tuple[int, bool]] = field(default_factory=list)
@@ -42,191 +59,186 @@ class StrongResult:
     why_not: str = ""
 
 
-class Strong(DependencyGraph):
-    """The dependency graph of one history, which can be judged at several levels."""
+class StrongJudge:
+    """Judges one history at any of the strong levels. They all share its dependency graph.
 
-    def __init__(self, facts: Facts, real_time: bool, spent: Callable[[], bool] = bool) -> None:
-        self.facts = facts
-        self.spent = spent
-        self.real_time = real_time
-        self.versions = versions_of(facts)
-        edges, hubs = dependencies(facts, self.versions)
-        super().__init__(facts.table, edges, hubs, facts.happened)
-        self.complete = bool(self.versions.known.all())
+    Args:
+        has_real_time: Whether the order of the history's events is that of real time.
+        is_out_of_time: The solver gives up when this returns True.
+
+    Attributes:
+        knows_all_versions: Whether the order of versions is known for every key, apart from unread appends.
+    """
+
+    def __init__(self, facts: Facts, has_real_time: bool, is_out_of_time: Callable[[], bool]) -> None:
+        self._facts = facts
+        self._table = facts.table
+        self._has_real_time = has_real_time
+        self._is_out_of_time = is_out_of_time
+        self._versions = order_versions(facts)
+        edges, hub_count = find_dependencies(facts, self._versions)
+        self.graph = DependencyGraph(facts.table, edges, hub_count, facts.happened)
+        self.knows_all_versions = bool(self._versions.is_known.all())
 
     @cached_property
     def weak_edges(self) -> Edges:
         """The edges that also hold at the weak levels, which allow lost updates."""
-        return dependencies(self.facts, versions_of(self.facts, neighbours=False))[0]
+        edges, _ = find_dependencies(self._facts, order_observed_versions(self._facts))
+        return edges
 
     def judge(self, level: Level) -> StrongResult:
-        """Judge one level."""
-        serial, parts = self.serial(level.order)
-        if parts:
-            cycles = self.find_cycles(parts, level)
+        """Judge one level: by the graph if that suffices, else by a search."""
+        serial, components = self.graph.sort(level.order)
+        if components:
+            cycles = self.graph.find_cycles(components, level)
             if cycles or level.strength == SERIAL:
                 return StrongResult(cycles=cycles)
-        elif self.complete:
+        elif self.knows_all_versions:
             return StrongResult(serial=serial)
         return self._search(level)
 
-    # ── by search ────────────────────────────────────────────────────────────────────────────────────────────────────
+    def list_writers_in_order(self, pairs: list[WriterPair]) -> dict[int, list[int]]:
+        """Return the rows that wrote each key: first those in known order, then those that `pairs` orders."""
+        txn_of = self._table.step_txn.tolist()
+        key_of = self._table.step_key.tolist()
+        writers: dict[int, list[int]] = {}
+        for step in self._versions.order.tolist():
+            rows = writers.setdefault(key_of[step], [])
+            if not rows or rows[-1] != txn_of[step]:
+                rows.append(txn_of[step])
 
-    def problem(self, level: Level) -> Polygraph:
-        """Build the solver's input from the transactions that happened."""
-        node_of = np.full(len(self.table) + self.hubs, -1)
-        node_of[self.rows] = np.arange(len(self.rows))
-        links = [
-            CycleEdge(int(node_of[link.source]), int(node_of[link.target]), link.kind, link.first, link.then)
-            for link in self._list_links()
-        ]
-        extra = 0
-        if level.order == SESSION:
-            links += [
-                CycleEdge(int(node_of[a]), int(node_of[b]), SO, -1, -1) for a, b in zip(*self._sessions, strict=True)
-            ]
-        elif level.order == REAL_TIME:
-            sources, targets, moments = barriers(self.table.invoke[self.rows], self.table.response[self.rows])
-            extra = len(moments)
-            links += [
-                CycleEdge(a, b, RT if a < len(self.rows) else THROUGH, -1, -1)
-                for a, b in zip(sources.tolist(), targets.tolist(), strict=True)
-            ]
-        pairs, readers, known = self._list_pairs(node_of, level)
-        return Polygraph(
-            len(self.rows), level.strength, links + known, pairs, readers, extra, self._guess_ranks(), self.spent
-        )
+        # Any two of the other writers of a key are a pair. So the number of writers before each one is its place.
+        earlier_counts: dict[int, dict[int, int]] = {}  # by key and row
+        for step in self._versions.unseen.tolist():
+            earlier_counts.setdefault(key_of[step], {}).setdefault(txn_of[step], 0)
+        for pair in pairs:
+            counts = earlier_counts.setdefault(key_of[pair.first], {})
+            counts[pair.other] = counts.get(pair.other, 0) + 1
+            counts.setdefault(pair.one, 0)
+        for step in self._list_unordered_register_writes().tolist():
+            earlier_counts.setdefault(key_of[step], {}).setdefault(txn_of[step], 0)
+        for key, counts in earlier_counts.items():
+            writers.setdefault(key, []).extend(sorted(counts, key=counts.__getitem__))
+        return writers
 
-    def _guess_ranks(self) -> list[int]:
-        """Return each transaction's position in real time, or in its session if real time is unknown."""
-        if self.real_time:
-            return list(range(len(self.rows)))
-        seen: dict[int, int] = {}
-        ranks = []
-        for session in self.table.session[self.rows].tolist():
-            seen[session] = seen.get(session, 0) + 1
-            ranks.append(seen[session])
-        return ranks
-
-    def _list_links(self) -> Iterator[CycleEdge]:
-        """Yield the edges as links, with hubs expanded."""
-        n = len(self.table)
-        readers: dict[int, list[tuple[int, int]]] = {}
-        writers: dict[int, list[tuple[int, int]]] = {}
-        for source, target, kind, first, then in zip(*(column.tolist() for column in self.edges), strict=True):
-            if kind == THROUGH:
-                writers.setdefault(source, []).append((target, then))
-            elif target >= n:
-                readers.setdefault(target, []).append((source, first))
-            else:
-                yield CycleEdge(source, target, kind, first, then)
-        for hub, sources in readers.items():
-            checkpoint()
-            for source, first in sources:
-                for target, then in writers[hub]:
-                    yield CycleEdge(source, target, RW, first, then)
-
-    def _find_unordered_writes(self, level: Level) -> Ints:
-        writes = final_writes(self.facts)
-        writes = writes[~self.versions.known[self.table.step_key[writes]]]
-        return np.concatenate([writes, self.versions.unseen]) if level.strength <= SNAPSHOT else writes
-
-    def _list_pairs(
-        self, node_of: Ints, level: Level
-    ) -> tuple[list[WriterPair], dict[int, list[tuple[int, int]]], list[CycleEdge]]:
-        """Return the unordered pairs, the readers of each version, and the rw links from reads of the initial state."""
-        facts = self.facts
-        txn = self.table.step_txn
-        key_of = self.table.step_key
-        by_key: dict[int, list[int]] = {}
-        for step in self._find_unordered_writes(level).tolist():
-            by_key.setdefault(int(key_of[step]), []).append(step)
-        pairs = [
-            WriterPair(int(node_of[txn[first]]), int(node_of[txn[second]]), first, second)
-            for steps in by_key.values()
-            for first, second in combinations(steps, 2)
-        ]
-        readers: dict[int, list[tuple[int, int]]] = {}
-        known: list[CycleEdge] = []
-        step, version, _ = facts.reads
-        chosen = ~self.versions.known[key_of[step]]
-        for read, written in zip(step[chosen].tolist(), version[chosen].tolist(), strict=True):
-            row = int(node_of[txn[read]])
-            if written >= 0:
-                readers.setdefault(int(facts.last_change[facts.group[written]]), []).append((row, read))
-                continue
-            for write in by_key.get(int(key_of[read]), ()):
-                if txn[write] != txn[read]:
-                    known.append(CycleEdge(row, int(node_of[txn[write]]), RW, read, write))
-        return pairs, readers, known
+    # ── the search ───────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _search(self, level: Level) -> StrongResult:
         """Search under the strictest known order first, because it leaves the fewest choices."""
-        writers = np.bincount(self.table.step_key[self._find_unordered_writes(level)])
-        rows = len(self.rows)
-        pairs = int((writers * (writers - 1) // 2).sum())
-        is_timed = level.order == REAL_TIME and not self.facts.is_list.any()
-        if rows > NODES_MAX or pairs > (TIMED_PAIRS_MAX if is_timed else PAIRS_MAX):
-            return StrongResult(
-                why_not=f"{rows:,} transactions with {pairs:,} pairs of versions in unknown order are too many"
-            )
-        strictest = REAL_TIME if self.real_time else SESSION
+        writer_counts = np.bincount(self._table.step_key[self._list_unordered_writes(level)])
+        pair_count = int((writer_counts * (writer_counts - 1) // 2).sum())
+        txn_count = len(self.graph.rows)
+        has_timed_registers = level.order == REAL_TIME and not self._facts.is_list.any()
+        pairs_max = TIMED_PAIRS_MAX if has_timed_registers else PAIRS_MAX
+        if txn_count > NODES_MAX or pair_count > pairs_max:
+            why_not = f"{txn_count:,} transactions with {pair_count:,} pairs of versions in unknown order are too many"
+            return StrongResult(why_not=why_not)
+
+        strictest = REAL_TIME if self._has_real_time else SESSION
         if level.order < strictest:
-            outcome = self._solve(Level(level.name, level.strength, strictest))
-            if outcome.proof is None and not outcome.why_not:
-                return outcome
+            result = self._solve(Level(level.name, level.strength, strictest))
+            if result.proof is None and not result.why_not:
+                return result
         return self._solve(level)
 
     def _solve(self, level: Level) -> StrongResult:
-        problem = self.problem(level)
-        result = problem.solve()
-        if isinstance(result, str):
-            return StrongResult(why_not=result)
-        if isinstance(result, NoOrderProof):
-            return StrongResult(proof=self._translate_proof(result))
-        rows = self.rows
-        schedule = [(int(rows[row]), commits) for row, commits in problem.schedule(result)]
-        pairs = [WriterPair(int(rows[p.one]), int(rows[p.other]), p.first, p.then) for p in result]
+        polygraph = self._build_polygraph(level)
+        solution = polygraph.solve()
+        if isinstance(solution, str):
+            return StrongResult(why_not=solution)
+        rows = self.graph.rows.tolist()
+        if isinstance(solution, NoOrderProof):
+            return StrongResult(proof=_translate_proof(solution, rows))
+        schedule = [(rows[node], is_commit) for node, is_commit in polygraph.schedule(solution)]
         if level.strength == SERIAL:
             return StrongResult(serial=np.array([row for row, _ in schedule], np.int64))
-        return StrongResult(schedule=schedule, pairs=pairs)
+        return StrongResult(schedule=schedule, pairs=[_translate_pair(pair, rows) for pair in solution])
 
-    def _translate_proof(self, proof: NoOrderProof) -> NoOrderProof:
-        """Translate a proof from the solver's nodes to rows of the table, without barriers."""
-        rows = self.rows.tolist()
+    # ── the solver's input ───────────────────────────────────────────────────────────────────────────────────────────
 
-        def pair(nodes: WriterPair) -> WriterPair:
-            return WriterPair(rows[nodes.one], rows[nodes.other], nodes.first, nodes.then)
+    def _build_polygraph(self, level: Level) -> Polygraph:
+        table = self._table
+        rows = self.graph.rows
+        node_of_row = np.full(len(table), -1)
+        node_of_row[rows] = np.arange(len(rows))
+        node_of_step: list[int] = node_of_row[table.step_txn].tolist()
 
-        def cycle(original: Cycle) -> Cycle:
-            return remove_barriers(original.links, rows)
+        links, hubs = separate_hubs(self.graph.edges, len(table), node_of_row.tolist())
+        for hub in hubs:
+            checkpoint()
+            for reader, read in hub.readers:
+                links += [CycleEdge(reader, writer, RW, read, write) for writer, write in hub.writers]
+        order_edges, barrier_count = list_order_edges(table, rows, level.order)
+        links += order_edges
 
-        return NoOrderProof(
-            tuple((pair(decided), cycle(why)) for decided, why in proof.decisions),
-            None if proof.cycle is None else cycle(proof.cycle),
-            None if proof.split is None else pair(proof.split),
-            tuple(self._translate_proof(part) for part in proof.both),
+        unordered: dict[int, list[int]] = {}  # the writing steps, by key
+        for write in self._list_unordered_writes(level).tolist():
+            unordered.setdefault(int(table.step_key[write]), []).append(write)
+        pairs = []
+        for writes in unordered.values():
+            for first, then in combinations(writes, 2):
+                pairs.append(WriterPair(node_of_step[first], node_of_step[then], first, then))
+
+        # A read of the initial state precedes all writers of its key. The edges of other reads depend on the solution.
+        readers: dict[int, list[tuple[int, int]]] = {}
+        reads = self._facts.reads
+        is_open = ~self._versions.is_known[table.step_key[reads.step]]
+        for read, version in zip(reads.step[is_open].tolist(), reads.version[is_open].tolist(), strict=True):
+            reader = node_of_step[read]
+            if version >= 0:
+                last_write = int(self._facts.last_write[self._facts.group[version]])
+                readers.setdefault(last_write, []).append((reader, read))
+                continue
+            for write in unordered.get(int(table.step_key[read]), ()):
+                if node_of_step[write] != reader:
+                    links.append(CycleEdge(reader, node_of_step[write], RW, read, write))
+
+        return Polygraph(
+            rows=len(rows),
+            strength=level.strength,
+            links=links,
+            pairs=pairs,
+            readers=readers,
+            extra=barrier_count,
+            ranks=self._guess_ranks(),
+            spent=self._is_out_of_time,
         )
 
-    def version_orders(self, pairs: list[WriterPair]) -> list[tuple[int, list[int]]]:
-        """Return the writers of each key in order: first the known ones, then those that `pairs` orders."""
-        txn = self.table.step_txn.tolist()
-        key_of = self.table.step_key.tolist()
-        orders: dict[int, list[int]] = {}
-        for step in self.versions.order.tolist():
-            rows = orders.setdefault(key_of[step], [])
-            if not rows or rows[-1] != txn[step]:
-                rows.append(txn[step])
-        after: dict[int, dict[int, int]] = {}
-        for step in self.versions.unseen.tolist():
-            after.setdefault(key_of[step], {}).setdefault(txn[step], 0)
-        for pair in pairs:
-            counts = after.setdefault(key_of[pair.first], {})
-            counts[pair.other] = counts.get(pair.other, 0) + 1
-            counts.setdefault(pair.one, 0)
-        for write in final_writes(self.facts).tolist():
-            if not self.versions.known[key_of[write]]:
-                after.setdefault(key_of[write], {}).setdefault(txn[write], 0)
-        for key, counts in after.items():
-            orders.setdefault(key, []).extend(sorted(counts, key=counts.__getitem__))
-        return list(orders.items())
+    def _list_unordered_register_writes(self) -> Ints:
+        writes = list_register_versions(self._facts)
+        unordered: Ints = writes[~self._versions.is_known[self._table.step_key[writes]]]
+        return unordered
+
+    def _list_unordered_writes(self, level: Level) -> Ints:
+        """Return the writes that the solver has to order."""
+        writes = self._list_unordered_register_writes()
+        if level.strength <= SNAPSHOT:
+            return np.concatenate([writes, self._versions.unseen])
+        return writes
+
+    def _guess_ranks(self) -> list[int]:
+        """Return each transaction's position in real time, or in its session if real time is unknown."""
+        if self._has_real_time:
+            return list(range(len(self.graph.rows)))
+        lengths = Counter[int]()
+        ranks = []
+        for session in self._table.session[self.graph.rows].tolist():
+            lengths[session] += 1
+            ranks.append(lengths[session])
+        return ranks
+
+
+def _translate_pair(pair: WriterPair, rows: list[int]) -> WriterPair:
+    return WriterPair(rows[pair.one], rows[pair.other], pair.first, pair.then)
+
+
+def _translate_proof(proof: NoOrderProof, rows: list[int]) -> NoOrderProof:
+    """Translate a proof from the solver's nodes to rows of the table, without barriers."""
+    decisions = tuple(
+        (_translate_pair(pair, rows), remove_barriers(cycle.links, rows)) for pair, cycle in proof.decisions
+    )
+    if proof.cycle is not None:
+        return NoOrderProof(decisions=decisions, cycle=remove_barriers(proof.cycle.links, rows))
+    assert proof.split is not None
+    cases = tuple(_translate_proof(case, rows) for case in proof.both)
+    return NoOrderProof(decisions=decisions, split=_translate_pair(proof.split, rows), both=cases)

@@ -1,4 +1,4 @@
-"""Stores the transactions of a history as flat NumPy columns.
+"""Stores the transactions of a history as flat NumPy columns, so that millions of them fit in memory.
 
     table.step_key[table.step_f == APPEND]        the key of every append
 
@@ -11,7 +11,7 @@ codes. 1, 1.0 and true are three different values.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain, compress
@@ -30,42 +30,81 @@ READ = 0
 APPEND = 1
 WRITE = 2
 FUNCTIONS: Final = {"r": READ, "append": APPEND, "w": WRITE}
-SINGLE: Final = {"read": "r", "append": "append", "write": "w"}
+SINGLE_STEPS: Final = {"read": "r", "append": "append", "write": "w"}
+"""The operations that count as a transaction of one step, each with the function of that step."""
+HUGE: Final = 1 << 62
+"""An integer of this size cannot be its own code: the difference of two codes must fit in int64."""
 NULL: Final = np.iinfo(np.int64).min
 """The code of null, of a list, and of nothing."""
 UNUSED: Final = NULL + 1
 """The code of a value that is in no step."""
 NO_LIST: Final = -1
+"""The length of a value that is neither a list nor null."""
 _NOTHING = 0
 _NUMBER = 1
 _LIST = 2
 _KINDS: Final[dict[type, int]] = {type(None): _NOTHING, int: _NUMBER, list: _LIST}
 Ints = NDArray[np.int64]
+Mask = NDArray[np.bool_]
+
+
+def concat_ranges(starts: Ints, lengths: Ints) -> Ints:
+    """Concatenate ranges: starts [10, 20] with lengths [2, 3] give [10, 11, 20, 21, 22]."""
+    total = lengths.sum()
+    return np.repeat(starts - find_offsets(lengths), lengths) + np.arange(total)
+
+
+def find_offsets(lengths: NDArray[Any]) -> Ints:
+    """Return where slices begin if they are laid end to end: the lengths [2, 3, 1] give [0, 2, 5]."""
+    offsets: Ints = np.cumsum(lengths, dtype=np.int64) - lengths
+    return offsets
+
+
+def mark_run_starts(values: NDArray[Any]) -> Mask:
+    """Mark the first of each run of equal values: [4, 4, 7, 4] gives [True, False, True, True]."""
+    is_first = np.ones(len(values), bool)
+    is_first[1:] = values[1:] != values[:-1]
+    return is_first
 
 
 class Numbering(dict[Any, int]):
     """Numbers its keys in order of first lookup."""
 
-    def __missing__(self, thing: Any) -> int:
-        code = self[thing] = len(self)
+    def __missing__(self, key: Any) -> int:
+        code = len(self)
+        self[key] = code
         return code
 
 
 @dataclass(frozen=True, eq=False)
 class TransactionTable:
-    """Columns of n transactions in order of invocation, and of m steps in order of transaction and place.
+    """The transactions in order of invocation, and their steps in the same order.
+
+    A transaction is named by its *row*, and a step by its index in the step columns. Two transactions as an example:
+
+                    row 0                   row 1
+                    append x 5   w y 1      r x → [4, 5]   r y → 1
+        step_txn    0            0          1              1
+        step_f      APPEND       WRITE      READ           READ
+        step_key    0            1          0              1             keys = ["x", "y"]
+        step_value  5            1          NULL           1
+        step_from   0            0          0              2             elements = [4, 5]
+        step_len    NO_LIST      NO_LIST    2              NO_LIST
 
     Attributes:
-        invoke, response: int64 n, as in `Operations`; status: uint8 n.
-        process: int32 n, codes into `names`; session: int32 n.
-        step_txn: int32 m, row of the transaction; step_f: uint8 m, READ, APPEND or WRITE; step_key: int32 m.
-        step_value: int64 m, code of what was written, or of what was read where that is no list.
-        step_from: int64 m, where the list that was read begins in `elements`; step_len: its length, NO_LIST without.
-        elements: int64, codes of the elements of all lists that were read.
-        keys: by code; values: by code, or None where every value is its own code.
-        why_not: why the history cannot be judged, or "".
-        step_place: the position of each step in its transaction before scans were expanded; None without scans.
-        scans: the range and predicate reads, by row and position.
+        invoke, response: int64 (transactions,), event indices, as in `Operations`.
+        status: uint8 (transactions,), OK, FAIL or INFO.
+        process, session: int32 (transactions,), codes. `names` has the name of each process.
+        step_txn: int32 (steps,), the row of the step's transaction.
+        step_f: uint8 (steps,), READ, APPEND or WRITE.
+        step_key: int32 (steps,), a code into `keys`.
+        step_value: int64 (steps,), the code of the value that was written or read; NULL if a list was read.
+        step_from, step_len: int64 and int32 (steps,), the slice of `elements` that a step read. Null has length 0.
+        elements: int64, the codes of the elements of all lists that were read.
+        values: The values by code; None if every value is its own code.
+        why_not: Why the history cannot be judged, or "".
+        step_place: int32 (steps,), the position in the transaction before scans were expanded; None without scans.
+        scans: The range and predicate reads, by row and position.
     """
 
     invoke: Ints
@@ -112,21 +151,28 @@ class TransactionTable:
         """Whether a read says that a key was not in a range, or did not pass a predicate."""
         if self.scan_of(step) is None:
             return False
-        return bool(self.step_value[step] == NULL) or self.subject_of(self.keys[self.step_key[step]])[1] is not None
+        if self.step_value[step] == NULL:
+            return True
+        _, predicate = self.subject_of(self.keys[self.step_key[step]])
+        return predicate is not None
 
-    def value(self, code: int) -> Any:
-        """Decode a value."""
+    def decode(self, code: int) -> Any:
+        """Return the value that a code stands for."""
         if code == NULL:
             return None
-        return int(code) if self.values is None else self.values[code]
+        if self.values is None:
+            return int(code)
+        return self.values[code]
 
-    def code(self, value: Any, *, in_list: bool = False) -> int:
-        """Encode a value; one that no step has may get UNUSED. Only inside a list is null an ordinary value."""
+    def encode(self, value: Any, *, in_list: bool = False) -> int:
+        """Return the code of a value. One that no step has may get UNUSED. Null is an ordinary value only in a list."""
         if value is None and not in_list:
             return NULL
-        if self.values is None:
-            return value if type(value) is int and abs(value) < 1 << 62 else UNUSED
-        return self._codes.get(token_of(value), UNUSED)
+        if self.values is not None:
+            return self._codes.get(token_of(value), UNUSED)
+        if type(value) is int and abs(value) < HUGE:
+            return value
+        return UNUSED
 
     @cached_property
     def _codes(self) -> dict[Any, int]:
@@ -135,17 +181,22 @@ class TransactionTable:
     def list_at(self, step: int) -> list[Any]:
         """Return the list that a step read."""
         start = int(self.step_from[step])
-        count = max(0, int(self.step_len[step]))
-        return [self.value(code) for code in self.elements[start : start + count].tolist()]
+        length = max(0, int(self.step_len[step]))
+        return [self.decode(code) for code in self.elements[start : start + length].tolist()]
+
+    def list_elements(self, reads: Ints) -> tuple[Ints, Ints]:
+        """Concatenate the lists that some steps read. Return the step that read each element, and its code."""
+        lengths = self.step_len[reads].astype(np.int64)
+        return np.repeat(reads, lengths), self.elements[concat_ranges(self.step_from[reads], lengths)]
 
 
 @dataclass
-class Columns:
-    """The steps of a batch of transactions. Most columns are as in `TransactionTable`.
+class StepColumns:
+    """The steps of a batch of transactions. Most columns are like the step columns of `TransactionTable`.
 
     Attributes:
-        counts: The number of steps in each transaction.
-        start: The offset of each list in `elements`; None if the lists are consecutive.
+        counts: int32 (transactions,), the number of steps in each.
+        start: int64 (steps,), the offset of each list in `elements`; None if the lists are consecutive.
         list_keys: The keys from which a list was read. The other columns don't tell an empty list from null.
     """
 
@@ -159,31 +210,41 @@ class Columns:
     list_keys: frozenset[int] = frozenset()
 
     @classmethod
-    def of(cls, steps_of: Sequence[Sequence[Sequence[Any]]], keys: Numbering) -> Columns:
-        """Flatten steps whose keys are strings or whole numbers and whose values are null, whole numbers or lists.
+    def of(cls, transactions: Sequence[Sequence[Sequence[Any]]], key_codes: Mapping[Any, int]) -> StepColumns:
+        """Flatten steps whose keys are strings or whole numbers, and whose values are null, whole numbers or lists.
 
         Raises:
-            KeyError, ValueError: a step is of another form.
+            KeyError, ValueError: A step has another form.
         """
-        counts = np.fromiter(map(len, steps_of), np.int32, len(steps_of))
-        steps = list(chain.from_iterable(steps_of))
-        fs, names, values = zip(*steps, strict=True) if steps else ((), (), ())
-        f = np.fromiter(map(FUNCTIONS.__getitem__, fs), np.uint8, len(steps))
-        key = np.fromiter(map(keys.__getitem__, names), np.int32, len(steps))
+        # `map`, `compress` and `fromiter` keep the loops over millions of steps out of the interpreter.
+        steps = list(chain.from_iterable(transactions))
+        functions, keys, values = zip(*steps, strict=True) if steps else ((), (), ())
+        f = np.fromiter(map(FUNCTIONS.__getitem__, functions), np.uint8, len(steps))
+        key = np.fromiter(map(key_codes.__getitem__, keys), np.int32, len(steps))
         kinds = np.fromiter(map(_KINDS.__getitem__, map(type, values)), np.uint8, len(steps))
-        is_list = kinds == _LIST
+
         is_number = kinds == _NUMBER
+        value = np.full(len(steps), NULL)
+        value[is_number] = np.fromiter(compress(values, is_number.tolist()), np.int64, np.count_nonzero(is_number))
+
+        is_list = kinds == _LIST
         lists = list(compress(values, is_list.tolist()))
         length = np.where(is_number, np.int32(NO_LIST), np.int32(0))
         length[is_list] = np.fromiter(map(len, lists), np.int32, len(lists))
-        elements = np.fromiter(chain.from_iterable(lists), np.int64, int(length[is_list].sum(dtype=np.int64)))
-        value = np.full(len(steps), NULL)
-        value[is_number] = np.fromiter(compress(values, is_number.tolist()), np.int64, np.count_nonzero(is_number))
-        return cls(counts, f, key, value, length, elements, list_keys=frozenset(key[is_list].tolist()))
+        element_count = int(length[is_list].sum(dtype=np.int64))
+        return cls(
+            counts=np.fromiter(map(len, transactions), np.int32, len(transactions)),
+            f=f,
+            key=key,
+            value=value,
+            length=length,
+            elements=np.fromiter(chain.from_iterable(lists), np.int64, element_count),
+            list_keys=frozenset(key[is_list].tolist()),
+        )
 
 
 @dataclass
-class Heads:
+class TransactionColumns:
     """Who ran the transactions, and when: columns as in `TransactionTable`."""
 
     invoke: Ints
@@ -195,8 +256,8 @@ class Heads:
 
 
 def build_table(
-    heads: Heads,
-    part: Columns,
+    transactions: TransactionColumns,
+    steps: StepColumns,
     keys: Sequence[Any],
     values: Sequence[Any] | None = None,
     why_not: str = "",
@@ -206,133 +267,154 @@ def build_table(
     """Build the table, dropping the reads of transactions that were not acknowledged.
 
     Args:
-        heads, part: The transactions and their steps, in order of invocation.
+        transactions, steps: Both in order of invocation.
         keys, values, why_not, scans: As in `TransactionTable`.
-        places: `step_place` for every step in `part`.
+        places: `step_place` for each of `steps`.
     """
-    lengths = np.maximum(part.length, 0).astype(np.int64)
-    step_txn = np.repeat(np.arange(len(part.counts), dtype=np.int32), part.counts)
-    kept = (part.f != READ) | (heads.status[step_txn] == OK)
-    starts = np.cumsum(lengths) - lengths if part.start is None else part.start
+    step_txn = np.repeat(np.arange(len(steps.counts), dtype=np.int32), steps.counts)
+    is_kept = (steps.f != READ) | (transactions.status[step_txn] == OK)
+    step_from = steps.start
+    if step_from is None:
+        step_from = find_offsets(np.maximum(steps.length, 0))
+    step_place = None
+    if places is not None:
+        step_place = np.array(places, np.int32)[is_kept]
     return TransactionTable(
-        heads.invoke,
-        heads.response,
-        heads.status,
-        heads.process,
-        heads.session,
-        heads.names,
-        step_txn[kept],
-        part.f[kept],
-        part.key[kept],
-        part.value[kept],
-        starts[kept],
-        part.length[kept],
-        part.elements,
-        keys,
-        values,
-        why_not,
-        None if places is None else np.array(places, np.int32)[kept],
-        scans or {},
+        invoke=transactions.invoke,
+        response=transactions.response,
+        status=transactions.status,
+        process=transactions.process,
+        session=transactions.session,
+        names=transactions.names,
+        step_txn=step_txn[is_kept],
+        step_f=steps.f[is_kept],
+        step_key=steps.key[is_kept],
+        step_value=steps.value[is_kept],
+        step_from=step_from[is_kept],
+        step_len=steps.length[is_kept],
+        elements=steps.elements,
+        keys=keys,
+        values=values,
+        why_not=why_not,
+        step_place=step_place,
+        scans=scans or {},
     )
 
 
 def table_of(history: History) -> TransactionTable:
     """Build the table of all transactions, and of all single reads, appends and writes."""
-    rows = history.operations
-    wanted = [code for code, name in enumerate(rows.fs) if name == "txn" or name in SINGLE]
-    taken = np.flatnonzero(np.isin(rows.f, wanted))
-    codes = np.where(rows.status[taken] == OK, rows.result[taken], rows.argument[taken]).tolist()
-    all_values = list(rows.values)
-    all_steps: list[Any] = [all_values[code] for code in codes]
-    why_not = ""
-    if any(rows.fs[code] != "txn" for code in wanted):
-        single = (SINGLE.get(rows.fs[code]) for code in rows.f[taken].tolist())
-        keys = (rows.keys[code] for code in rows.key[taken].tolist())
-        all_steps = [
-            steps if f is None else [[f, key, steps]] for f, key, steps in zip(single, keys, all_steps, strict=True)
-        ]
-    for index, steps in enumerate(all_steps):
-        if not _is_well_formed(steps):
-            why_not = why_not or f"event {rows.invoke[taken[index]]} is not a list of steps"
-            all_steps[index] = []
-    heads = Heads(
-        rows.invoke[taken],
-        rows.response[taken],
-        rows.status[taken],
-        rows.process[taken],
-        rows.session[taken],
-        rows.names,
+    operations = history.operations
+    wanted_fs = [code for code, name in enumerate(operations.fs) if name == "txn" or name in SINGLE_STEPS]
+    rows = np.flatnonzero(np.isin(operations.f, wanted_fs))
+    transactions = TransactionColumns(
+        invoke=operations.invoke[rows],
+        response=operations.response[rows],
+        status=operations.status[rows],
+        process=operations.process[rows],
+        session=operations.session[rows],
+        names=operations.names,
     )
-    expansion = expand_scans(all_steps, history.header.initial)
-    keys_, values, flat = _encode_steps(expansion.steps)
-    return build_table(heads, flat, keys_, values, why_not or expansion.why_not, expansion.places, expansion.scans)
+
+    # The steps of an acknowledged transaction are in its result. For the others, only the invocation is known.
+    value_codes = np.where(transactions.status == OK, operations.result[rows], operations.argument[rows])
+    all_values = list(operations.values)
+    steps_by_txn: list[Any] = [all_values[code] for code in value_codes.tolist()]
+    if any(operations.fs[code] != "txn" for code in wanted_fs):
+        for txn, (f, key) in enumerate(zip(operations.f[rows].tolist(), operations.key[rows].tolist(), strict=True)):
+            step_f = SINGLE_STEPS.get(operations.fs[f])
+            if step_f is not None:
+                steps_by_txn[txn] = [[step_f, operations.keys[key], steps_by_txn[txn]]]
+
+    why_not = ""
+    for txn, steps in enumerate(steps_by_txn):
+        if not _is_well_formed(steps):
+            why_not = why_not or f"event {transactions.invoke[txn]} is not a list of steps"
+            steps_by_txn[txn] = []
+
+    expansion = expand_scans(steps_by_txn, history.header.initial)
+    keys, values, columns = _encode_steps(expansion.steps)
+    return build_table(
+        transactions,
+        columns,
+        keys=keys,
+        values=values,
+        why_not=why_not or expansion.why_not,
+        places=expansion.places,
+        scans=expansion.scans,
+    )
 
 
 def _is_well_formed(steps: Any) -> bool:
-    return isinstance(steps, list | tuple) and all(
-        isinstance(step, list | tuple)
-        and len(step) in (2, 3)
-        and type(step[0]) is str
-        and (step[0] in FUNCTIONS or (step[0] in SCANS and len(step) == 3))
-        for step in steps
-    )
+    """Whether each step is [function, key], [function, key, value] or [scan, query, rows]."""
+    if not isinstance(steps, list | tuple):
+        return False
+    for step in steps:
+        if not isinstance(step, list | tuple) or len(step) not in (2, 3) or type(step[0]) is not str:
+            return False
+        if step[0] not in FUNCTIONS and not (step[0] in SCANS and len(step) == 3):
+            return False
+    return True
 
 
-def _encode_steps(all_steps: Sequence[Sequence[Sequence[Any]]]) -> tuple[list[Any], list[Any] | None, Columns]:
+def _encode_steps(steps_by_txn: Sequence[Sequence[Sequence[Any]]]) -> tuple[list[Any], list[Any] | None, StepColumns]:
     """Return the keys by code, the values by code (None if each is its own code), and the columns."""
-    codes = Numbering()
+    key_codes = Numbering()
     keys: list[Any] = []
-    written: set[int] = set()
-    flat: list[list[list[Any]]] = []
-    for steps in all_steps:
-        encoded = []
+    registers: set[int] = set()
+    encoded: list[list[list[Any]]] = []  # each step as [function, key code, value]
+    for steps in steps_by_txn:
+        encoded_steps = []
         for step in steps:
-            code = codes[token_of(step[1])]
-            if code == len(keys):
+            key = key_codes[token_of(step[1])]
+            if key == len(keys):
                 keys.append(step[1])
             if step[0] == "w":
-                written.add(code)
-            encoded.append([step[0], code, step[2] if len(step) > 2 else None])
-        flat.append(encoded)
-    values = _intern_values(flat, written)
-    identity: Any = Numbering()
-    identity.update(zip(range(len(keys)), range(len(keys)), strict=True))
-    return keys, values, Columns.of(flat, identity)
+                registers.add(key)
+            value = step[2] if len(step) > 2 else None
+            encoded_steps.append([step[0], key, value])
+        encoded.append(encoded_steps)
+    values = _encode_values(list(chain.from_iterable(encoded)), registers)
+    already_encoded = {key: key for key in range(len(keys))}
+    return keys, values, StepColumns.of(encoded, already_encoded)
 
 
-def _intern_values(flat: Iterable[list[list[Any]]], written: set[int]) -> list[Any] | None:
-    """Replace values by codes, in place, and return the values by code. Return None if all are integers."""
-    steps = list(chain.from_iterable(flat))
+def _encode_values(steps: list[list[Any]], registers: set[int]) -> list[Any] | None:
+    """Replace the values of steps by codes, in place. Return the values by code, or None if each is its own code."""
+    # Only a read of an appended list has elements. Any other list is one value, and is wrapped in a tuple to say so.
     for step in steps:
-        if isinstance(step[2], list | tuple):
-            # A list in a register is one value, marked by a 1-tuple. Only a read of an appended list has elements.
-            whole = step[0] != "r" or step[1] in written
-            step[2] = (step[2],) if whole else list(step[2])
-    kinds = set(map(type, chain.from_iterable(v if type(v := step[2]) is list else (v,) for step in steps)))
-    lists = (step[2] for step in steps if type(step[2]) is list)
-    if kinds <= {int, type(None)} and not any(map(_holds_null_or_huge, lists)):
-        small = all(abs(step[2]) < 1 << 62 for step in steps if type(step[2]) is int)
-        if small:
-            return None
+        f, key, value = step
+        if isinstance(value, list | tuple):
+            has_elements = f == "r" and key not in registers
+            step[2] = list(value) if has_elements else (value,)
+    if _are_own_codes([value for _, _, value in steps]):
+        return None
+
     codes = Numbering()
     values: list[Any] = []
 
-    def code(value: Any) -> int:
-        number = codes[token_of(value)]
-        if number == len(values):
+    def encode(value: Any) -> int:
+        code = codes[token_of(value)]
+        if code == len(values):
             values.append(value)
-        return number
+        return code
 
     for step in steps:
         value = step[2]
         if type(value) is list:
-            step[2] = [code(element) for element in value]
+            step[2] = [encode(element) for element in value]
         elif type(value) is tuple:
-            step[2] = code(list(value[0]))
+            step[2] = encode(list(value[0]))
         elif value is not None:
-            step[2] = code(value)
+            step[2] = encode(value)
     return values
 
 
-def _holds_null_or_huge(elements: list[Any]) -> bool:
-    return any(element is None or abs(element) >= 1 << 62 for element in elements)
+def _are_own_codes(values: list[Any]) -> bool:
+    """Whether each value is null, an integer that is not HUGE, or a list of such integers."""
+    numbers = []
+    for value in values:
+        if type(value) is list:
+            numbers += value
+        elif value is not None:
+            numbers.append(value)
+    return set(map(type, numbers)) <= {int} and max(map(abs, numbers), default=0) < HUGE

@@ -8,26 +8,27 @@ acknowledged transactions count, and the elements of all others are removed from
 
 A register shows less: a transaction that reads a value and then writes the key comes after the writer of that value.
 That is used only where one transaction alone wrote the value.
+
+Cost: O(n log n) for n steps and list elements. Source: Adya, "Weak Consistency", MIT 1999.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 
-from splitbrain.checkers.transactions.dependencies import WW, Edges, dependencies, versions_of
+from splitbrain.checkers.transactions.dependencies import WW, Edges, find_dependencies, order_observed_versions
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
-from splitbrain.checkers.transactions.facts import Facts, StepAnomaly, concat_ranges
-from splitbrain.checkers.transactions.table import NO_LIST, READ
+from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
+from splitbrain.checkers.transactions.table import NO_LIST, find_offsets
 from splitbrain.harness.history.operations import OK
 
 ORDER_RULES: Final = ("incompatible-order", "write-order")
 
 
-class Uncommitted:
+class UncommittedOrder:
     """The order of the acknowledged writes of one history.
 
     Attributes:
@@ -36,45 +37,38 @@ class Uncommitted:
     """
 
     def __init__(self, facts: Facts) -> None:
-        lists = _remove_dirty_elements(facts)
-        self.findings: list[StepAnomaly] = [finding for finding in lists.findings if finding.rule in ORDER_RULES]
-        appends, _ = dependencies(lists, versions_of(lists, neighbours=False))
-        both: Iterable[tuple[Any, Any]] = zip(appends.select(appends.kind == WW), _link_overwrites(facts), strict=True)
-        edges = Edges._make(np.concatenate(columns) for columns in both)
+        clean = _remove_dirty_elements(facts)
+        self.findings: list[StepAnomaly] = [finding for finding in clean.findings if finding.rule in ORDER_RULES]
+        dependencies, _ = find_dependencies(clean, order_observed_versions(clean))
+        edges = Edges.concatenate([dependencies.select(dependencies.kind == WW), _link_overwrites(facts)])
         is_ok = facts.table.status == OK
         edges = edges.select(is_ok[edges.source] & is_ok[edges.target])
-        self.graph = DependencyGraph(facts.table, edges, hubs=0, happened=is_ok)
+        self.graph = DependencyGraph(facts.table, edges, hub_count=0, happened=is_ok)
 
 
 def _remove_dirty_elements(facts: Facts) -> Facts:
     """Analyze the lists again, with only the elements that acknowledged transactions appended. No step is removed."""
     table = facts.table
-    is_dirty = facts.observed & (facts.status != OK) & facts.is_list[table.step_key]
+    is_dirty = facts.was_read & (facts.step_status != OK) & facts.is_list[table.step_key]
     if not is_dirty.any() and "garbage-read" not in facts.counts:
         return facts
     reads = facts.whole_list_reads
-    lengths = table.step_len[reads].astype(np.int64)
-    elements = table.elements[concat_ranges(table.step_from[reads], lengths)]
-    readers = np.repeat(reads, lengths)
-    writes = facts.writers(table.step_key[readers], elements)
-    is_kept = writes >= 0
-    is_kept[is_kept] = facts.status[writes[is_kept]] == OK
-    kept_lengths = np.bincount(readers[is_kept], minlength=len(table.step_f))
+    element_reads, elements = table.list_elements(reads)
+    writes = facts.write_index.find_writes(table.step_key[element_reads], elements)
+    is_kept = (writes >= 0) & (facts.step_status[writes] == OK)
+
+    kept_lengths = np.bincount(element_reads[is_kept], minlength=len(table.step_f))
     step_len = np.full_like(table.step_len, NO_LIST)
     step_len[reads] = kept_lengths[reads]
-    step_from = np.cumsum(kept_lengths) - kept_lengths
-    return Facts(replace(table, elements=elements[is_kept], step_from=step_from, step_len=step_len))
+    return Facts(replace(table, elements=elements[is_kept], step_from=find_offsets(kept_lengths), step_len=step_len))
 
 
 def _link_overwrites(facts: Facts) -> Edges:
     """Return an edge from the only writer of a register's value to each transaction that read it and then wrote."""
     table = facts.table
-    is_read = (table.step_f == READ) & ~facts.is_list[table.step_key] & (facts.own_before == 0)
-    is_initial = table.step_value == facts.state[table.step_key]
-    reads = np.flatnonzero(is_read & ~is_initial & facts.has_change[facts.group])
-    writes = facts.only_writers(table.step_key[reads], table.step_value[reads])
-    is_foreign = (writes >= 0) & (table.step_txn[writes] != table.step_txn[reads])
-    first = writes[is_foreign]
-    then = facts.last_change[facts.group[reads[is_foreign]]]
-    txn = table.step_txn.astype(np.int64)
-    return Edges(source=txn[first], target=txn[then], kind=np.full(len(first), WW, np.uint8), first=first, then=then)
+    reads = facts.list_register_reads()
+    is_initial = table.step_value[reads] == facts.initial_code[table.step_key[reads]]
+    reads = reads[~is_initial & facts.has_write[facts.group[reads]]]
+    writes = facts.write_index.find_only_writes(table.step_key[reads], table.step_value[reads])
+    overwrites = facts.last_write[facts.group[reads]]
+    return Edges.between(facts, WW, writes[writes >= 0], overwrites[writes >= 0])

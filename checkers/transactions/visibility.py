@@ -1,174 +1,189 @@
-"""Searches for an order at the weak levels, where a read has several possible writers.
+"""Decides the weak levels, and parallel snapshot isolation, where reads have several possible writers.
 
 A history satisfies such a level if there is a commit order, and a writer for each read, such that every *visible* write
-of another value precedes that writer (Biswas and Enea, OOPSLA 2019). Visible to a transaction are:
+of another value precedes that writer. Visible to a transaction are:
 
     monotonic atomic view         the writers of its earlier reads
     read atomic                   the writers of all its reads, and its predecessors in the session
     causal                        all transactions that reach it through reads and sessions
     parallel snapshot isolation   as causal, and a writer of a key also sees the earlier writers of that key
 
-Sets of transactions are bit sets, indexed by position in the commit order. The last visible writer of another value is
-therefore the highest bit of an intersection.
+The search is that of `ordering`, with another replay. Sets of transactions are bit sets there, indexed by position in
+the commit order. The last visible writer of another value is therefore the highest bit of an intersection.
+
+Cost: a replay takes a few operations on bit sets for each read and write, and transactions² bits of memory.
+Source: Biswas and Enea, "On the Complexity of Checking Transactional Consistency", OOPSLA 2019.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from splitbrain.checkers.transactions.graph import sessions
-from splitbrain.checkers.transactions.ordering import Ordering
+from splitbrain.checkers.graphs import find_shortest_path
+from splitbrain.checkers.transactions.graph_arrays import list_session_edges
+from splitbrain.checkers.transactions.inference import Inference
+from splitbrain.checkers.transactions.ordering import NO_WRITER, LazyClauseSearch
 from splitbrain.checkers.transactions.possible_writers import INITIAL
 from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history.levels import CAUSAL, MONOTONIC, PARALLEL
-
-
-class Edge(NamedTuple):
-    """Makes `source` visible. `read` is the read that does so, or BY_ORDER for two writers, or BY_SESSION."""
-
-    source: int
-    read: int
-
+from splitbrain.harness.history.levels import CAUSAL, MONOTONIC, PARALLEL, SESSION, Level
 
 BY_ORDER: Final = -1
+"""The reason of an edge between two writers of a key, under parallel snapshot isolation."""
 BY_SESSION: Final = -2
 
 
-@dataclass(eq=False)
-class Visibility(Ordering):
-    """Searches for a commit order and a writer for each read.
+class _VisibilityEdge(NamedTuple):
+    """Makes `source` visible to a transaction. `reason` is the read that does so, or BY_ORDER, or BY_SESSION."""
+
+    source: int
+    reason: int
+
+
+class VisibilitySearch(LazyClauseSearch):
+    """Searches for a commit order and a writer for each read. Each transaction is one node at these levels.
 
     Attributes:
-        strength: The strength of the isolation level.
-        keeps_sessions: Whether the level keeps the order of sessions.
-        writer: the writer of each read in the last order.
+        writer: int64 (reads,), the writer of each read in the current order.
     """
 
-    strength: int = CAUSAL
-    keeps_sessions: bool = True
+    def __init__(self, inference: Inference, seconds_left: Callable[[], float], steps_max: float, level: Level) -> None:
+        super().__init__(inference, seconds_left, steps_max)
+        problem = self.problem
+        self._strength = level.strength
+        self.writer = inference.writer
+        self._edges_into: dict[int, list[_VisibilityEdge]] = {}  # for the transactions that happened, in commit order
+
+        self._reads_of: list[list[int]] = [[] for _ in range(len(problem))]  # in the order of their steps
+        for read in np.lexsort((problem.read_step, problem.read_txn)).tolist():
+            self._reads_of[problem.read_txn[read]].append(read)
+        # Session order is that of invocations: an indeterminate transaction may commit after later ones of its session.
+        self._previous_in_session: dict[int, int] = {}
+        if level.order == SESSION and level.strength > MONOTONIC:
+            earlier, later = list_session_edges(problem.session, problem.response)
+            self._previous_in_session = dict(zip(later.tolist(), earlier.tolist(), strict=True))
 
     def _replay(self) -> None:
-        """Give each read its nearest writer, and add clauses for everything that goes wrong."""
-        p = self.problem
-        place = self.order.place
-        self.writer = np.where(self.inference.single, self.inference.writer, INITIAL - 1)
+        """Give each read a writer, and add clauses for everything that goes wrong."""
+        self.writer = np.where(self._inference.is_settled, self._inference.writer, NO_WRITER)
         for read, writer in self._chosen:
             self.writer[read] = writer
-        for read in np.flatnonzero(self.writer < INITIAL).tolist():
-            nearest = self._find_nearest(read)
-            if nearest < INITIAL:
+        for read in np.flatnonzero(self.writer == NO_WRITER).tolist():
+            self.writer[read] = self._find_nearest_writer(read)
+            if self.writer[read] == NO_WRITER:
                 self._declare_read(read)
-            self.writer[read] = nearest
-        if (self.writer < INITIAL).any():
-            return
-        self._reads: list[list[int]] = [[] for _ in range(len(p))]
-        for read in np.lexsort((p.read_step, p.read_txn)).tolist():
-            self._reads[int(p.read_txn[read])].append(read)
-        bits = [1 << int(at) for at in place]
-        self._check_reads(bits)
+        if (self.writer != NO_WRITER).all():
+            self._find_edges()
+            self._check_reads()
 
-    def _check_reads(self, bits: list[int]) -> None:
-        """Check every read against the writes that are visible to it."""
-        p = self.problem
-        place = self.order.place
-        key_writers: dict[int, int] = {}
-        value_writers: dict[tuple[int, int], int] = {}
-        keys: dict[int, list[int]] = {}
-        for txn, key, value in zip(p.write_txn.tolist(), p.write_key.tolist(), p.write_value.tolist(), strict=True):
-            if self.happened[txn]:
-                keys.setdefault(txn, []).append(key)
-                key_writers[key] = key_writers.get(key, 0) | bits[txn]
-                value_writers[key, value] = value_writers.get((key, value), 0) | bits[txn]
-        self._find_edges(keys)
-        past: dict[int, int] = {}  # the causal past of each transaction; for read atomic, only its session
-        for txn in filter(self._edges.__contains__, self.order.nodes.tolist()):
-            checkpoint()
-            seen, past[txn] = 0, 0
-            for source, by in self._edges[txn]:
-                further = bits[source] | (past[source] if self.strength != MONOTONIC else 0)
-                if self.strength >= CAUSAL or by == BY_SESSION:
-                    past[txn] |= further
-                seen |= bits[source] if by >= 0 and self.strength < CAUSAL else further
-            if self.strength == MONOTONIC:
-                seen = 0
-            fresh = 0
-            step = -1
-            for read in self._reads[txn]:
-                if p.read_place[read] != step:  # the reads of one step don't see what the others read
-                    seen = seen | fresh
-                    fresh = 0
-                    step = int(p.read_place[read])
-                key = int(p.read_key[read])
-                writer = int(self.writer[read])
-                others = key_writers.get(key, 0) & ~value_writers.get((key, int(p.read_value[read])), 0) & ~bits[txn]
-                latest = (seen & others).bit_length() - 1
-                if latest > (-1 if writer == INITIAL else int(place[writer])):
-                    self._forbid(read, writer, int(self.order.nodes[latest]))
-                if self.strength == MONOTONIC and writer != INITIAL:
-                    fresh |= bits[writer]
-
-    def _find_edges(self, keys: dict[int, list[int]]) -> None:
-        """Find what each transaction sees directly. `keys` holds the keys that each one wrote."""
-        p = self.problem
-        self._edges: dict[int, list[Edge]] = {}
-        # Session order is that of invocations: an indeterminate transaction may commit after later ones of its session.
-        earlier, later = sessions(p.session.astype(np.int32), p.response)
-        previous = dict(zip(later.tolist(), earlier.tolist(), strict=True))
-        writers: dict[int, int] = {}
+    def _find_edges(self) -> None:
+        """Find what each transaction sees directly."""
+        keys_written: dict[int, list[int]] = {}
+        if self._strength == PARALLEL:
+            for txn, key, _ in self.problem.walk_writes():
+                keys_written.setdefault(txn, []).append(key)
+        writer_of = self.writer.tolist()
+        last_writer: dict[int, int] = {}  # by key
+        self._edges_into = {}
         for txn in self.order.nodes[self.happened[self.order.nodes]].tolist():
             checkpoint()
-            edges = [Edge(int(self.writer[read]), read) for read in self._reads[txn] if self.writer[read] != INITIAL]
-            if self.keeps_sessions and txn in previous and self.strength > MONOTONIC:
-                edges.append(Edge(previous[txn], BY_SESSION))
-            if self.strength == PARALLEL:
-                edges += [Edge(writers[key], BY_ORDER) for key in keys.get(txn, ()) if key in writers]
-                writers.update(dict.fromkeys(keys.get(txn, ()), txn))
-            self._edges[txn] = edges
+            edges = []
+            for read in self._reads_of[txn]:
+                if writer_of[read] != INITIAL:
+                    edges.append(_VisibilityEdge(writer_of[read], read))
+            if txn in self._previous_in_session:
+                edges.append(_VisibilityEdge(self._previous_in_session[txn], BY_SESSION))
+            for key in keys_written.get(txn, ()):
+                if key in last_writer:
+                    edges.append(_VisibilityEdge(last_writer[key], BY_ORDER))
+                last_writer[key] = txn
+            self._edges_into[txn] = edges
 
-    def _forbid(self, read: int, writer: int, other: int) -> None:
-        """Require that `other`, which wrote another value, precedes the writer or is invisible to the reader."""
+    def _check_reads(self) -> None:
+        """Check every read against the writes that are visible to it."""
+        problem = self.problem
+        bit = [1 << place for place in self.order.place.tolist()]  # the set that has only this transaction
+        key_writers: dict[int, int] = {}
+        value_writers: dict[tuple[int, int], int] = {}
+        for txn, key, value in problem.walk_writes():
+            if self.happened[txn]:
+                key_writers[key] = key_writers.get(key, 0) | bit[txn]
+                value_writers[key, value] = value_writers.get((key, value), 0) | bit[txn]
+
+        for read, visible in self._walk_visible_sets(bit):
+            key = int(problem.read_key[read])
+            same_value = value_writers.get((key, int(problem.read_value[read])), 0)
+            rivals = key_writers.get(key, 0) & ~same_value & ~bit[problem.read_txn[read]]
+            last_rival_place = (visible & rivals).bit_length() - 1
+            writer = int(self.writer[read])
+            if last_rival_place > self._get_commit_place(writer):
+                self._forbid_rival(read, writer, rival=int(self.order.nodes[last_rival_place]))
+
+    def _walk_visible_sets(self, bit: list[int]) -> Iterator[tuple[int, int]]:
+        """Yield each read with the set of transactions that are visible to it."""
+        # What a transaction passes on to those that see it: its causal past, or for read atomic its session's past.
+        past: dict[int, int] = {}
+        # Invariant: every edge points forward in the commit order, so the past of its source is complete.
+        for txn, edges in self._edges_into.items():
+            checkpoint()
+            if self._strength == MONOTONIC:
+                yield from self._walk_monotonic_sets(txn, bit)
+                continue
+            past[txn] = 0
+            direct_writers = 0
+            for source, reason in edges:
+                if self._strength >= CAUSAL or reason == BY_SESSION:
+                    past[txn] |= bit[source] | past[source]
+                else:
+                    direct_writers |= bit[source]
+            visible = past[txn] | direct_writers
+            for read in self._reads_of[txn]:
+                yield read, visible
+
+    def _walk_monotonic_sets(self, txn: int, bit: list[int]) -> Iterator[tuple[int, int]]:
+        """Yield each read of a transaction with the writers of its earlier steps. The reads of a scan are one step."""
+        writers_so_far = 0
+        visible = 0
+        current_step = -1
+        for read in self._reads_of[txn]:
+            if self.problem.read_place[read] != current_step:
+                current_step = self.problem.read_place[read]
+                visible = writers_so_far
+            yield read, visible
+            if self.writer[read] != INITIAL:
+                writers_so_far |= bit[self.writer[read]]
+
+    def _forbid_rival(self, read: int, writer: int, rival: int) -> None:
+        """Require that `rival`, which wrote another value, precedes the writer, or that its path to the read breaks."""
         self._declare_read(read)
-        literals: list[int | None] = [] if writer == INITIAL else [self._arc(other, writer)]
-        txn = int(self.problem.read_txn[read])
-        for target, edge in self._find_path(txn, other, read):
-            if edge.read >= 0:
-                self._declare_read(edge.read)
-                literals.append(-self._number("from", edge.read, edge.source))
-            elif edge.read == BY_ORDER:
-                literals.append(self._arc(target, edge.source))
-                literals += [-self._number("happened", t, 0) for t in (target, edge.source) if not self._certain[t]]
+        literals: list[int | None] = []
+        if writer != INITIAL:
+            literals.append(self._precedes(rival, writer))
+        for target, (source, reason) in self._find_path(rival, read):
+            if reason >= 0:
+                self._declare_read(reason)
+                literals.append(-self._reads_from(reason, source))
+            elif reason == BY_ORDER:
+                literals.append(self._precedes(target, source))
+                literals += self._list_not_happened(target, source)
         self._require(read, writer, list(dict.fromkeys(literals)))
 
-    def _find_path(self, txn: int, other: int, read: int) -> list[tuple[int, Edge]]:
-        """Return a shortest path that makes `other` visible to a read of `txn`."""
-        parents: dict[int, tuple[int, Edge]] = {}
-        queue = deque([txn])
-        while queue:
-            checkpoint()
-            target = queue.popleft()
-            for edge in self._edges[target]:
-                late = (
-                    self.strength == MONOTONIC and self.problem.read_place[edge.read] >= self.problem.read_place[read]
-                )
-                # Below causal, a read makes only its own writer visible, and only to its own transaction.
-                through_read = self.strength < CAUSAL and edge.read >= 0 and (target, edge.source) != (txn, other)
-                if late or through_read or edge.source in parents:
-                    continue
-                parents[edge.source] = target, edge
-                if edge.source == other:
-                    steps = [parents[other]]
-                    while steps[-1][0] != txn:
-                        steps.append(parents[steps[-1][0]])
-                    return steps
-                queue.append(edge.source)
-        raise AssertionError(f"transaction {txn} does not see {other}")
+    def _find_path(self, rival: int, read: int) -> list[tuple[int, _VisibilityEdge]]:
+        """Return a shortest path that makes `rival` visible to a read, as pairs of a transaction and an edge into it."""
+        reader = int(self.problem.read_txn[read])
+        step_of = self.problem.read_place
 
-    def _declare_read(self, read: int) -> None:
-        """Add the clauses that choose the writer of a read, unless they exist."""
-        if read not in self._constrained:
-            self._constrained[read] = True
-            self._require_writer(read)
+        def walk_edges_backwards(target: int) -> Iterator[tuple[int, tuple[int, _VisibilityEdge]]]:
+            for edge in self._edges_into[target]:
+                if self._strength == MONOTONIC and step_of[edge.reason] >= step_of[read]:
+                    continue
+                # Below causal, a read makes only its own writer visible, and only to its own transaction.
+                if self._strength < CAUSAL and edge.reason >= 0 and (target, edge.source) != (reader, rival):
+                    continue
+                yield edge.source, (target, edge)
+
+        path = find_shortest_path(reader, walk_edges_backwards, rival.__eq__)
+        assert path, f"transaction {reader} does not see {rival}"
+        return path[::-1]

@@ -1,51 +1,55 @@
 """Decides monotonic atomic view, read atomic and causal consistency for unique values.
 
-By Biswas and Enea (OOPSLA 2019), a history satisfies such a level if it has a commit order with this property: if t3
-reads x from t1, and another writer t2 of x is visible to t3, then t2 precedes t1. Visible to t3 are:
+A history satisfies such a level if it has a commit order with this property: if t3 reads x from t1, and another writer
+t2 of x is visible to t3, then t2 precedes t1. Visible to t3 are:
 
     monotonic atomic view   the writers of its earlier reads (Biswas and Enea call this read committed)
     read atomic             the writers of all its reads, and its predecessors in the session
     causal                  all transactions that reach it through reads and sessions
 
-At a level that keeps no order, each transaction is a session of its own.
+At a level that keeps no order, each transaction is a session of its own. A read of a list counts as a read from the
+writer of its last element.
 
-Each case forces an edge t2 → t1. An order exists exactly if these edges, together with sessions, reads and known
-versions, form no cycle, and none leads to the initial state. For causal, only the last visible writer of x in
-each session matters; vector clocks and binary search find it (AWDIT, PLDI 2025). A read of a list counts as a read from
-the writer of its last element.
+Each case forces an edge t2 → t1, whose steps are the write by t2 and the read by t3. An order exists exactly if these
+edges, together with sessions, reads and known versions, form no cycle, and none leads to the initial state. For causal,
+only the last visible writer of x in each session matters; vector clocks and binary search find it.
 
-Limits: the clocks need transactions times sessions numbers, at most CLOCKS_MAX.
+Cost: the first two levels are at most quadratic in the steps of each transaction. Causal takes a binary search for each
+read and session, and its clocks have transactions times sessions numbers, at most CLOCKS_MAX.
+Source: Biswas and Enea, "On the Complexity of Checking Transactional Consistency", OOPSLA 2019; AWDIT, PLDI 2025.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final, NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
-from splitbrain.checkers.transactions.cycles import SO, Cycle, CycleEdge
-from splitbrain.checkers.transactions.dependencies import RW, WR, WW, Edges
+from splitbrain.checkers.graphs import find_shortest_path
+from splitbrain.checkers.transactions.cycles import STARTS_MAX, Cycle, CycleEdge
+from splitbrain.checkers.transactions.dependencies import FORCED, RW, SO, WR, WW, Edges
 from splitbrain.checkers.transactions.facts import Facts
-from splitbrain.checkers.transactions.graph import UNIT, components, converge
+from splitbrain.checkers.transactions.graph_arrays import TICKS_PER_EVENT, find_earliest_times, sort_components
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, overtime
 from splitbrain.harness.history.levels import CAUSAL, MONOTONIC, SESSION, Level
 from splitbrain.harness.history.operations import OK
 
-CM: Final = 6
-"""The kind of a forced edge; its steps are a write by t2 and the read by t3."""
 CLOCKS_MAX: Final = 400_000_000
-STARTS_MAX: Final = 64
 CYCLES_MAX: Final = 100
+"""At most this many wrong reads of the initial state are reported."""
+
+_Successors = dict[int, list[tuple[int, CycleEdge]]]
+"""The outgoing edges of each row, as (target, edge)."""
 
 
 class ReadFrom(NamedTuple):
-    """A read and its writer; -1 stands for the initial state."""
+    """A read, and the row of its writer; -1 stands for the initial state."""
 
     step: int
     key: int
@@ -53,254 +57,280 @@ class ReadFrom(NamedTuple):
 
 
 @dataclass
-class WeakOutcome:
-    """A commit order, or cycles. For each forced edge, `ways` has the path that makes t2 visible to t3."""
+class WeakResult:
+    """A commit order, cycles, or the reason for giving up.
+
+    Attributes:
+        visibility_paths: For forced edges, the path that makes t2 visible to t3. All those in `cycles` have one.
+    """
 
     order: Ints | None = None
     cycles: list[Cycle] = field(default_factory=list)
-    ways: dict[CycleEdge, tuple[CycleEdge, ...]] = field(default_factory=dict)
+    visibility_paths: dict[CycleEdge, tuple[CycleEdge, ...]] = field(default_factory=dict)
     why_not: str = ""
 
 
-class Weak:
-    """Judges one history at one of the weak levels."""
+class WeakJudge:
+    """Judges one history at one of the weak levels.
+
+    Args:
+        edges: The dependencies. They must not assume that no update is lost.
+    """
 
     def __init__(self, facts: Facts, edges: Edges, level: Level) -> None:
-        self.facts, self.level, self.table = facts, level, facts.table
-        self.txn = facts.table.step_txn
-        self.n = len(self.table)
-        self.links: dict[tuple[int, int], CycleEdge] = {}
-        self.visible: dict[tuple[int, int], CycleEdge] = {}
-        self.after: dict[int, list[CycleEdge]] = {}
-        self.outcome = WeakOutcome()
-        self.session_of = self.table.session if level.order == SESSION else np.arange(self.n)
-        wanted = (edges.kind == WW) | (edges.kind == WR)
-        for source, target, kind, first, then in zip(*(column[wanted].tolist() for column in edges), strict=True):
-            self._add(CycleEdge(source, target, kind, first, then))
-        self._index_sessions()
-        self._index_steps()
+        self._facts = facts
+        self._table = facts.table
+        self._level = level
+        self._result = WeakResult()
+        if level.order == SESSION:
+            self._session_of: list[int] = self._table.session.tolist()
+        else:
+            self._session_of = list(range(len(self._table)))
+        # Both keep the first edge for each (source, target). Visibility flows only along reads and sessions.
+        self._edges: dict[tuple[int, int], CycleEdge] = {}
+        self._visibility_edges: dict[tuple[int, int], CycleEdge] = {}
+        for edge in edges.select((edges.kind == WW) | (edges.kind == WR)).walk():
+            self._add_edge(CycleEdge(*edge))
+        self._sessions = self._link_sessions()
+        self._reads = self._index_reads()
+        self._writes = self._index_writes()
 
-    def _add(self, link: CycleEdge) -> None:
-        if link.source != link.target:
-            self.links.setdefault((link.source, link.target), link)
-            if link.kind in (WR, SO):
-                self.visible.setdefault((link.source, link.target), link)
+    def _add_edge(self, edge: CycleEdge) -> None:
+        if edge.source != edge.target:
+            self._edges.setdefault((edge.source, edge.target), edge)
+            if edge.kind in (WR, SO):
+                self._visibility_edges.setdefault((edge.source, edge.target), edge)
 
-    def _index_sessions(self) -> None:
-        """Group rows by session. An indeterminate transaction gets its own session, since nothing must follow it."""
-        self.session: dict[int, list[int]] = {}
-        self.before: dict[int, int] = {}
-        last: dict[int, int] = {}
-        for row in np.flatnonzero(self.facts.happened).tolist():
-            code = int(self.session_of[row])
-            if code in last:
-                self.before[row] = last[code]
-                self._add(CycleEdge(last[code], row, SO, -1, -1))
-            if self.table.status[row] == OK:
-                self.session.setdefault(code, []).append(row)
-                last[code] = row
+    def _link_sessions(self) -> dict[int, list[int]]:
+        """Add the edges of session order, and return the rows of each session.
+
+        Nothing has to follow an indeterminate transaction. So it gets a session of its own, with a negative code.
+        """
+        sessions: dict[int, list[int]] = {}
+        for row in np.flatnonzero(self._facts.happened).tolist():
+            session = self._session_of[row]
+            if session in sessions:
+                self._add_edge(CycleEdge(sessions[session][-1], row, SO))
+            if self._table.status[row] == OK:
+                sessions.setdefault(session, []).append(row)
             else:
-                self.session[-1 - row] = [row]
+                sessions[-1 - row] = [row]
+        return sessions
 
-    def _index_steps(self) -> None:
-        step, version, _ = self.facts.reads
-        order = np.argsort(step)
-        keys = self.table.step_key[step[order]].tolist()
-        txns = self.txn[step[order]].tolist()
-        writers = np.where(version[order] >= 0, self.txn[version[order]], -1).tolist()
-        self.reads: dict[int, list[ReadFrom]] = {}
-        for read, key, txn, writer in zip(step[order].tolist(), keys, txns, writers, strict=True):
-            self.reads.setdefault(txn, []).append(ReadFrom(read, key, writer))
-        changes = self.facts.last_change[self.facts.has_change]
-        changes = changes[self.facts.happened[self.txn[changes]]]
-        self.writes: dict[int, dict[int, int]] = {}
-        for change, txn, key in zip(
-            changes.tolist(), self.txn[changes].tolist(), self.table.step_key[changes].tolist(), strict=True
-        ):
-            self.writes.setdefault(txn, {})[key] = change
+    def _index_reads(self) -> dict[int, list[ReadFrom]]:
+        """Return the reads of each row, in the order of its steps."""
+        table = self._table
+        by_step = np.argsort(self._facts.reads.step)
+        steps = self._facts.reads.step[by_step]
+        versions = self._facts.reads.version[by_step]
+        readers = table.step_txn[steps].tolist()
+        keys = table.step_key[steps].tolist()
+        writers = np.where(versions >= 0, table.step_txn[versions], -1).tolist()
+        reads: dict[int, list[ReadFrom]] = {}
+        for reader, step, key, writer in zip(readers, steps.tolist(), keys, writers, strict=True):
+            reads.setdefault(reader, []).append(ReadFrom(step, key, writer))
+        return reads
+
+    def _index_writes(self) -> dict[int, dict[int, int]]:
+        """Return, for each row that happened, its last writing step on each key."""
+        table = self._table
+        steps = self._facts.list_last_writes()
+        steps = steps[self._facts.happened[table.step_txn[steps]]]
+        writers = table.step_txn[steps].tolist()
+        keys = table.step_key[steps].tolist()
+        writes: dict[int, dict[int, int]] = {}
+        for writer, key, step in zip(writers, keys, steps.tolist(), strict=True):
+            writes.setdefault(writer, {})[key] = step
+        return writes
+
+    @cached_property
+    def _session_writers(self) -> dict[tuple[int, int], list[int]]:
+        """The rows that wrote a key in a session, in order, by (key, session)."""
+        writers: dict[tuple[int, int], list[int]] = {}
+        for session, rows in self._sessions.items():
+            for row in rows:
+                for key in self._writes.get(row, ()):
+                    writers.setdefault((key, session), []).append(row)
+        return writers
 
     # ── what the levels demand ───────────────────────────────────────────────────────────────────────────────────────
 
-    def judge(self) -> WeakOutcome:
-        """Find an order, or cycles."""
-        if self.level.strength == CAUSAL:
-            self._check_causal()
+    def judge(self) -> WeakResult:
+        """Find a commit order, or cycles."""
+        if self._level.strength == CAUSAL:
+            self._force_causal_edges()
+        elif self._level.strength == MONOTONIC:
+            for reader in self._reads:
+                self._force_monotonic_edges(reader)
         else:
-            check = self._check_monotonic if self.level.strength == MONOTONIC else self._check_atomic
-            for reader in self.reads:
-                check(reader)
-        if not self.outcome.cycles and not self.outcome.why_not:
-            self._settle()
-        return self.outcome
+            for reader in self._reads:
+                self._force_atomic_edges(reader)
+        result = self._result
+        if not result.cycles and not result.why_not:
+            order = self._sort_along(list(self._edges.values()))
+            if order is not None:
+                result.order = order[self._facts.happened[order]]
+        return result
 
-    def _force_edge(self, seen: int, reader: int, read: ReadFrom, path: tuple[CycleEdge, ...] = ()) -> None:
-        """If the visible transaction `seen` wrote the key of a read, make it precede the read's writer."""
-        change = self.writes.get(seen, {}).get(read.key)
-        if change is None or seen in (read.writer, reader):
+    def _force_edge(self, visible: int, reader: int, read: ReadFrom, path: tuple[CycleEdge, ...] = ()) -> None:
+        """If a visible transaction wrote the key of a read, make it precede the read's writer.
+
+        Args:
+            path: What makes it visible to the reader. If empty, a path is searched for when a report needs it.
+        """
+        write = self._writes.get(visible, {}).get(read.key)
+        if write is None or visible in (read.writer, reader):
             return
         if read.writer < 0:
-            if len(self.outcome.cycles) >= CYCLES_MAX:
-                return
-            path = path or self._find_causal_path(seen, reader)
-            self.outcome.cycles.append(Cycle((*path, CycleEdge(reader, seen, RW, read.step, change))))
-            return
-        link = CycleEdge(seen, read.writer, CM, change, read.step)
-        if (seen, read.writer) not in self.links:
-            self._add(link)
+            # Nothing can precede the initial state. The reader missed a write that it had to see.
+            if len(self._result.cycles) < CYCLES_MAX:
+                path = path or self._find_visibility_path(visible, reader)
+                missed = CycleEdge(reader, visible, RW, read.step, write)
+                self._result.cycles.append(Cycle((*path, missed)))
+        elif (visible, read.writer) not in self._edges:
+            edge = CycleEdge(visible, read.writer, FORCED, write, read.step)
+            self._add_edge(edge)
             if path:
-                self.outcome.ways[link] = path
+                self._result.visibility_paths[edge] = path
 
-    def _check_monotonic(self, reader: int) -> None:
-        seen: dict[int, CycleEdge] = {}
-        for read in self.reads[reader]:
-            for writer, link in seen.items():
-                self._force_edge(writer, reader, read, (link,))
-            if read.writer >= 0 and read.writer != reader:
-                seen.setdefault(read.writer, self._link_read(read, reader))
+    def _make_wr_edge(self, read: ReadFrom, reader: int) -> CycleEdge:
+        write = self._writes[read.writer].get(read.key, -1)
+        return CycleEdge(read.writer, reader, WR, write, read.step)
 
-    def _link_read(self, read: ReadFrom, reader: int) -> CycleEdge:
-        return CycleEdge(read.writer, reader, WR, self.writes[read.writer].get(read.key, -1), read.step)
+    def _force_monotonic_edges(self, reader: int) -> None:
+        visible: dict[int, CycleEdge] = {}  # the writers of the reads so far
+        for read in self._reads[reader]:
+            for writer, edge in visible.items():
+                self._force_edge(writer, reader, read, (edge,))
+            if read.writer not in (-1, reader):
+                visible.setdefault(read.writer, self._make_wr_edge(read, reader))
 
-    def _check_atomic(self, reader: int) -> None:
-        reads = self.reads[reader]
-        by_key: dict[int, list[ReadFrom]] = {}
+    def _force_atomic_edges(self, reader: int) -> None:
+        reads = self._reads[reader]
+        reads_by_key: dict[int, list[ReadFrom]] = {}
+        visible: dict[int, CycleEdge] = {}
         for read in reads:
-            by_key.setdefault(read.key, []).append(read)
-        seen = {read.writer: self._link_read(read, reader) for read in reads if read.writer not in (-1, reader)}
-        for writer, link in seen.items():
-            wrote = self.writes.get(writer, {})
-            for key in wrote if len(wrote) < len(by_key) else by_key:
-                for read in by_key.get(key, ()) if key in wrote else ():
-                    self._force_edge(writer, reader, read, (link,))
+            reads_by_key.setdefault(read.key, []).append(read)
+            if read.writer not in (-1, reader):
+                visible[read.writer] = self._make_wr_edge(read, reader)
+
+        for writer, edge in visible.items():
+            written_keys = self._writes.get(writer, {})
+            # Only the keys in both matter, so walk the smaller of the two.
+            for key in written_keys if len(written_keys) < len(reads_by_key) else reads_by_key:
+                if key in written_keys and key in reads_by_key:
+                    for read in reads_by_key[key]:
+                        self._force_edge(writer, reader, read, (edge,))
+
         for read in reads:
-            earlier = self._find_last_in_session(reader, read.key)
-            if earlier is not None:
-                self._force_edge(earlier, reader, read, (CycleEdge(earlier, reader, SO, -1, -1),))
+            own_writers = self._session_writers.get((read.key, self._session_of[reader]), [])
+            earlier_count = bisect_left(own_writers, reader)
+            if earlier_count:
+                latest = own_writers[earlier_count - 1]
+                self._force_edge(latest, reader, read, (CycleEdge(latest, reader, SO),))
 
-    def _find_last_in_session(self, reader: int, key: int) -> int | None:
-        """Return the last writer of a key before the reader in its session."""
-        code = int(self.session_of[reader])
-        rows = self._writers_by_session.get((key, code), [])
-        index = bisect_left(rows, reader)
-        return rows[index - 1] if index else None
-
-    @cached_property
-    def _writers_by_session(self) -> dict[tuple[int, int], list[int]]:
-        by_session: dict[tuple[int, int], list[int]] = {}
-        for code, rows in self.session.items():
-            for row in rows:
-                for key in self.writes.get(row, ()):
-                    by_session.setdefault((key, code), []).append(row)
-        return by_session
-
-    def _check_causal(self) -> None:
-        order = self._sort_along(self.visible.values())
+    def _force_causal_edges(self) -> None:
+        order = self._sort_along(list(self._visibility_edges.values()))
         if order is None:
             return
-        codes = {code: place for place, code in enumerate(self.session)}
-        if self.n * len(codes) > CLOCKS_MAX:
-            self.outcome.why_not = f"{self.n:,} transactions of {len(codes):,} sessions are too many for causal order"
+        txn_count = len(self._table)
+        session_count = len(self._sessions)
+        if txn_count * session_count > CLOCKS_MAX:
+            too_many = f"{txn_count:,} transactions of {session_count:,} sessions are too many"
+            self._result.why_not = f"{too_many} for causal order"
             return
-        clocks = self._compute_clocks(order, codes)
-        by_key: dict[int, list[tuple[int, list[int], list[int]]]] = {}
-        place_of = {row: place for rows in self.session.values() for place, row in enumerate(rows)}
-        for (key, code), rows in self._writers_by_session.items():
-            by_key.setdefault(key, []).append((codes[code], [place_of[row] for row in rows], rows))
-        for reader, reads in self.reads.items():
+
+        column_of = {session: column for column, session in enumerate(self._sessions)}
+        place_of = {row: place for rows in self._sessions.values() for place, row in enumerate(rows)}
+        clocks = self._compute_clocks(order, place_of)
+        # For each key, its writers in each session: the session's column, their places in it, and their rows.
+        writers_by_key: dict[int, list[tuple[int, list[int], list[int]]]] = {}
+        for (key, session), rows in self._session_writers.items():
+            places = [place_of[row] for row in rows]
+            writers_by_key.setdefault(key, []).append((column_of[session], places, rows))
+
+        for reader, reads in self._reads.items():
             checkpoint()
             clock = clocks[reader].tolist()
             for read in reads:
-                for session, places, rows in by_key.get(read.key, ()):
-                    if clock[session]:
-                        place = bisect_left(places, clock[session])
-                        if place:
-                            self._force_edge(rows[place - 1], reader, read)
+                for column, places, rows in writers_by_key.get(read.key, ()):
+                    if not clock[column]:
+                        continue
+                    visible_count = bisect_left(places, clock[column])
+                    if visible_count:
+                        self._force_edge(rows[visible_count - 1], reader, read)
 
-    def _compute_clocks(self, order: Ints, codes: dict[int, int]) -> np.ndarray[tuple[int, int], np.dtype[np.int32]]:
-        """For each transaction, count its causal predecessors in each session."""
-        clocks = np.zeros((self.n, len(codes)), np.int32)
-        own = {row: (codes[code], place) for code, rows in self.session.items() for place, row in enumerate(rows)}
-        before: dict[int, set[int]] = {}
-        for source, target in self.visible:
-            before.setdefault(target, set()).add(source)
+    def _compute_clocks(self, order: Ints, place_of: dict[int, int]) -> NDArray[np.int32]:
+        """Count the causal predecessors of each transaction in each session.
+
+        Returns:
+            Shape (transactions, sessions). The row [2, 0] sees the first two transactions of the first session only.
+        """
+        clocks = np.zeros((len(self._table), len(self._sessions)), np.int32)
+        column_of_row = {row: column for column, rows in enumerate(self._sessions.values()) for row in rows}
+        predecessors: dict[int, list[int]] = {}
+        for source, target in self._visibility_edges:
+            predecessors.setdefault(target, []).append(source)
+        # Invariant: the order is topological, so the clocks of a row's predecessors are complete.
         for row in order.tolist():
             checkpoint()
             clock = clocks[row]
-            for source in before.get(row, ()):
+            for source in predecessors.get(row, ()):
                 np.maximum(clock, clocks[source], out=clock)
-                session, place = own[source]
-                clock[session] = max(clock[session], place + 1)
+                column = column_of_row[source]
+                clock[column] = max(clock[column], place_of[source] + 1)
         return clocks
 
     # ── order or cycle ───────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _sort_along(self, links: Iterable[CycleEdge]) -> Ints | None:
-        """Sort all rows topologically. If the links have cycles, record them and return None."""
-        chosen = list(links)
-        source = np.array([link.source for link in chosen], np.int64)
-        target = np.array([link.target for link in chosen], np.int64)
-        times, _ = converge(source, target, np.arange(self.n) * UNIT)
-        order, cyclic = components(source, target, times)
-        if not cyclic:
+    def _sort_along(self, edges: list[CycleEdge]) -> Ints | None:
+        """Sort all rows topologically. If the edges have cycles, record them and return None."""
+        source = np.array([edge.source for edge in edges], np.int64)
+        target = np.array([edge.target for edge in edges], np.int64)
+        times, _ = find_earliest_times(source, target, np.arange(len(self._table)) * TICKS_PER_EVENT)
+        order, components = sort_components(source, target, times)
+        if not components:
             return order
-        self.after = {}
-        for link in chosen:
-            self.after.setdefault(link.source, []).append(link)
+        successors = _index_by_source(edges)
         try:
             with overtime():
-                for component in cyclic:
-                    self._record_cycle(set(component.tolist()))
+                for members in components:
+                    self._record_cycle(set(members.tolist()), successors)
         except TimeIsUp:
-            if not self.outcome.cycles:
+            if not self._result.cycles:
                 raise
         return None
 
-    def _record_cycle(self, inside: set[int]) -> None:
+    def _record_cycle(self, members: set[int], successors: _Successors) -> None:
         """Record a short cycle of a component, and the path behind each of its forced edges."""
-        starts = sorted(inside)[:STARTS_MAX]
-        path = min((self._find_cycle(start, inside).links for start in starts), key=len)
-        for link in path:
-            if link.kind == CM and link not in self.outcome.ways:
-                self.outcome.ways[link] = self._find_causal_path(link.source, int(self.txn[link.then]))
-        self.outcome.cycles.append(Cycle(path, (starts[0], len(inside))))
+        inside = {row: [(target, edge) for target, edge in successors[row] if target in members] for row in members}
+        starts = sorted(members)[:STARTS_MAX]
+        cycle = min((_find_path(inside, start, start) for start in starts), key=len)
+        paths = self._result.visibility_paths
+        for edge in cycle:
+            if edge.kind == FORCED and edge not in paths:
+                reader = int(self._table.step_txn[edge.then])
+                paths[edge] = self._find_visibility_path(edge.source, reader)
+        self._result.cycles.append(Cycle(cycle, component=(starts[0], len(members))))
 
-    def _settle(self) -> None:
-        order = self._sort_along(self.links.values())
-        if order is not None:
-            self.outcome.order = order[self.facts.happened[order]]
-
-    def _find_cycle(self, start: int, inside: set[int]) -> Cycle:
-        """Find a shortest cycle through a row."""
-        return Cycle(self._find_path(start, start, self.after, inside))
-
-    def _find_causal_path(self, source: int, target: int) -> tuple[CycleEdge, ...]:
+    def _find_visibility_path(self, source: int, target: int) -> tuple[CycleEdge, ...]:
         """Find a shortest path of reads and session order."""
-        return self._find_path(source, target, self._visible_after, None)
+        return _find_path(self._visibility_successors, source, target)
 
     @cached_property
-    def _visible_after(self) -> dict[int, list[CycleEdge]]:
-        after: dict[int, list[CycleEdge]] = {}
-        for link in self.visible.values():
-            after.setdefault(link.source, []).append(link)
-        return after
+    def _visibility_successors(self) -> _Successors:
+        return _index_by_source(self._visibility_edges.values())
 
-    def _find_path(
-        self, source: int, target: int, after: dict[int, list[CycleEdge]], inside: set[int] | None
-    ) -> tuple[CycleEdge, ...]:
-        parents: dict[int, CycleEdge] = {}
-        queue = deque([source])
-        while queue:
-            checkpoint()
-            for link in after.get(queue.popleft(), ()):
-                if link.target == target:
-                    return tuple(self._rebuild(link, source, parents))
-                if link.target not in parents and (inside is None or link.target in inside):
-                    parents[link.target] = link
-                    queue.append(link.target)
-        raise AssertionError(f"no way from row {source} to row {target}")
 
-    def _rebuild(self, link: CycleEdge, source: int, parents: dict[int, CycleEdge]) -> Iterator[CycleEdge]:
-        path = [link]
-        while path[-1].source != source:
-            path.append(parents[path[-1].source])
-        return reversed(path)
+def _index_by_source(edges: Iterable[CycleEdge]) -> _Successors:
+    successors: _Successors = {}
+    for edge in edges:
+        successors.setdefault(edge.source, []).append((edge.target, edge))
+    return successors
+
+
+def _find_path(successors: _Successors, source: int, target: int) -> tuple[CycleEdge, ...]:
+    """Find a shortest path that is known to exist."""
+    path = find_shortest_path(source, lambda row: successors.get(row, ()), target.__eq__)
+    assert path, f"no path from row {source} to row {target}"
+    return tuple(path)

@@ -14,15 +14,15 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.transactions.cycles import RT, SO, WORDS, Cycle, CycleEdge
-from splitbrain.checkers.transactions.dependencies import RW, WR, WW
+from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge
+from splitbrain.checkers.transactions.dependencies import FORCED, RT, RW, SO, WR, WW, WW_UNLESS_LOST
 from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.scans import get_initial
-from splitbrain.checkers.transactions.solver import NoOrderProof
+from splitbrain.checkers.transactions.solver import NoOrderProof, WriterPair
 from splitbrain.checkers.transactions.table import APPEND, READ
-from splitbrain.checkers.transactions.weak import CM
 from splitbrain.checkers.wording import maybe_retried
 from splitbrain.harness.history.levels import ATOMIC, CAUSAL, MONOTONIC, Level
+from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.verdict import Anomaly
 
 SHOWN_MAX: Final = 12
@@ -36,94 +36,115 @@ MISSED_OWN: Final = "missed-own-write"
 WENT_BACK: Final = "went-back"
 """A read misses a transaction that an earlier transaction of its session has seen."""
 WEAK_NAMES: Final = {MONOTONIC: "non-monotonic-read", ATOMIC: "fractured-read", CAUSAL: "causality-violation"}
+EDGE_NAMES: Final = {WW: "ww", WW_UNLESS_LOST: "ww", WR: "wr", RW: "rw", SO: "so", RT: "rt", FORCED: "cm"}
+"""What certificates call each kind of edge."""
+
+VisibilityPaths = Mapping[CycleEdge, tuple[CycleEdge, ...]]
+"""For each forced edge, the path that makes its source visible to the reader."""
 
 
-def text(value: Any) -> str:
+def format_json(value: Any) -> str:
     """Format a value for a sentence. Show only the end of a long list."""
-    if isinstance(value, list) and len(value) > SHOWN_MAX:
-        return f"[… {' '.join(map(text, value[-SHOWN_MAX:]))}]"
-    if isinstance(value, list):
-        return f"[{' '.join(map(text, value))}]"
-    return msgspec.json.encode(value).decode()
+    if not isinstance(value, list):
+        return msgspec.json.encode(value).decode()
+    elements = " ".join(map(format_json, value[-SHOWN_MAX:]))
+    return f"[… {elements}]" if len(value) > SHOWN_MAX else f"[{elements}]"
 
 
-class Words:
+def format_key(key: Any) -> str:
+    """Format a key. A number is called "key 1", so that nobody takes it for a value."""
+    return key if isinstance(key, str) else f"key {format_json(key)}"
+
+
+def name_transactions(rows: Iterable[int]) -> dict[int, str]:
+    """Call the transactions T1, T2, … in order of invocation, as the reports do."""
+    return {row: f"T{number}" for number, row in enumerate(sorted(set(rows)), 1)}
+
+
+class AnomalyWriter:
     """Turns the findings, cycles and proofs of one history into anomalies."""
 
     def __init__(self, facts: Facts) -> None:
-        self.facts, self.table = facts, facts.table
+        self.facts = facts
+        self.table = facts.table
 
-    def _index(self, row: int) -> int:
+    def _get_invocation(self, row: int) -> int:
         return int(self.table.invoke[row])
 
-    def _row(self, step: int) -> int:
+    def _get_row(self, step: int) -> int:
         return int(self.table.step_txn[step])
 
-    def _key(self, step: int) -> Any:
+    def _get_key(self, step: int) -> Any:
         return self.table.keys[int(self.table.step_key[step])]
-
-    def format_key(self, key: Any) -> str:
-        """Format a key. A number is called "key 1", so that nobody takes it for a value."""
-        return key if isinstance(key, str) else f"key {text(key)}"
-
-    def process_of(self, row: int) -> str:
-        """Name the process that ran a transaction."""
-        return f"process {self.table.names[int(self.table.process[row])]}"
 
     def _get_value(self, step: int) -> Any:
         """Return the value that a step read or wrote."""
         if self.table.step_f[step] == READ and self.facts.is_list[self.table.step_key[step]]:
             return self.facts.as_read.list_at(step)
-        return self.table.value(int(self.table.step_value[step]))
+        return self.table.decode(int(self.table.step_value[step]))
+
+    def _is_about_companion(self, step: int) -> bool:
+        _, predicate = self.table.subject_of(self._get_key(step))
+        return predicate is not None
+
+    def _format_process(self, row: int) -> str:
+        return f"process {self.table.names[int(self.table.process[row])]}"
+
+    def format_legend(self, names: Mapping[int, str]) -> str:
+        """Say which transactions some names stand for: "T1: event 4 of process 0, T2: …". `names` is by row."""
+        return ", ".join(
+            f"{name}: event {self._get_invocation(row)} of {self._format_process(row)}" for row, name in names.items()
+        )
 
     def describe_step(self, step: int) -> str:
         """Describe a step: "read x = 1", "found no b from a to d", "wrote 2 to x"."""
-        key, predicate = self.table.subject_of(self._key(step))
-        is_read = self.table.step_f[step] == READ
-        if is_read and self.table.is_absence(step):
-            return f"found no {self.format_key(key)} {self._describe_query(step)}"
-        while predicate is not None:  # a companion is written right after its key
+        subject, _ = self.table.subject_of(self._get_key(step))
+        key = format_key(subject)
+        f = self.table.step_f[step]
+        if f == READ and self.table.is_absence(step):
+            return f"found no {key} {self._describe_query(step)}"
+        while self._is_about_companion(step):  # companions are written right after their key
             step -= 1
-            predicate = self.table.subject_of(self._key(step))[1]
-        value = text(self._get_value(step))
-        if is_read:
-            return f"read {self.format_key(key)} = {value}"
-        return f"{'appended' if self.table.step_f[step] == APPEND else 'wrote'} {value} to {self.format_key(key)}"
+        value = format_json(self._get_value(step))
+        if f == READ:
+            return f"read {key} = {value}"
+        verb = "appended" if self.table.step_f[step] == APPEND else "wrote"
+        return f"{verb} {value} to {key}"
 
     def _describe_query(self, step: int) -> str:
         """Say what the scan of a read asked for: "from a to d", "with a value > 100"."""
         scan = self.table.scan_of(step)
         assert scan is not None
-        first, second = scan[1]
-        return f"from {first} to {second}" if scan[0] == "rr" else f"with a value {first} {text(second)}"
+        f, query, _ = scan
+        if f == "rr":
+            low, high = query
+            return f"from {low} to {high}"
+        comparison, operand = query
+        return f"with a value {comparison} {format_json(operand)}"
 
     # ── single reads ─────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def finding(self, finding: StepAnomaly, guarantee: str) -> Anomaly:
+    def report_finding(self, finding: StepAnomaly, guarantee: str) -> Anomaly:
         """Build the anomaly for a finding of `Facts`."""
-        last = finding.steps[-1]
-        rows = [self._row(step) for step in finding.steps]
-        names = self._name_transactions(rows)
-        opening = f"{names[rows[-1]]} {self.describe_step(last)}"
-        certificate = {
-            "ops": [self._index(row) for row in rows],
-            "found": finding.rule,
-            "key": self._key(last),
-            "element": finding.value,
-        }
-        if finding.rule == "G1a":
-            certificate["element"] = self._get_value(finding.steps[0])
-        indices = tuple(sorted(set(certificate["ops"])))
+        last_step = finding.steps[-1]
+        rows = [self._get_row(step) for step in finding.steps]
+        names = name_transactions(rows)
+        opening = f"{names[rows[-1]]} {self.describe_step(last_step)}"
+        explanation = self._explain_finding(finding, earlier=names[rows[0]])
+
+        invocations = [self._get_invocation(row) for row in rows]
+        key = self._get_key(last_step)
+        subject, _ = self.table.subject_of(key)
+        element = self._get_value(finding.steps[0]) if finding.rule == "G1a" else finding.value
         anomaly = Anomaly(
-            self._name_finding(finding),
-            guarantee,
-            f"{opening}{self._explain_finding(finding, names[rows[0]])} ({self._write_legend(names)})",
-            self.table.subject_of(self._key(last))[0],
-            indices,
-            self._index(rows[-1]),
-            "",
-            "txn-read",
-            certificate,
+            name=self._name_finding(finding),
+            guarantee=guarantee,
+            sentence=f"{opening}{explanation} ({self.format_legend(names)})",
+            key=subject,
+            ops=tuple(sorted(set(invocations))),
+            culprit=invocations[-1],
+            rule="txn-read",
+            certificate={"ops": invocations, "found": finding.rule, "key": key, "element": element},
         )
         return maybe_retried(anomaly) if finding.rule == "duplicate-elements" else anomaly
 
@@ -133,6 +154,7 @@ class Words:
         return VANISHED if self._has_vanished(finding) else finding.rule
 
     def _has_vanished(self, finding: StepAnomaly) -> bool:
+        """Whether the value that nobody wrote is "nothing"."""
         step = finding.steps[0]
         is_nothing = self.table.is_absence(step) or self._get_value(step) is None
         return finding.rule == "garbage-read" and is_nothing
@@ -140,181 +162,191 @@ class Words:
     def _explain_finding(self, finding: StepAnomaly, earlier: str) -> str:
         """Finish the sentence about the last step of a finding. `earlier` names the transaction of its first step."""
         first = finding.steps[0]
-        rule = finding.rule
-        if rule == "garbage-read" and self.table.subject_of(self._key(first))[1] is not None:
+        match finding.rule:
+            case "garbage-read":
+                return self._explain_garbage(finding)
+            case "stray-row":
+                return f", but it had asked only for keys {self._describe_query(first)}."
+            case "lost-start":
+                initial = get_initial(self.facts.initial, self._get_key(first))
+                return f", but the list began as {format_json(initial)}."
+            case "duplicate-elements":
+                return f", where {format_json(finding.value)} appears twice."
+            case "internal":
+                return ", which is not what it had left there itself."
+            case "future-read":
+                return ", where it saw what it wrote only later."
+            case "G1a":
+                return f", though {earlier}, which {self.describe_step(first)}, had failed."
+            case "G1b":
+                return f", halfway: {earlier} {self.describe_step(first)} and went on to change that key."
+            case "dirty-update":
+                aborted = format_json(self._get_value(first))
+                committed = format_json(self._get_value(finding.steps[1]))
+                return (
+                    f": {committed} was appended after {aborted}, "
+                    f"though {earlier}, which {self.describe_step(first)}, had failed."
+                )
+            case "incompatible-order":
+                return f", but {earlier} {self.describe_step(first)}. Neither is the beginning of the other."
+            case "write-order":
+                append = self.describe_step(first)
+                return f" after it {append}, yet the first does not come before the second in that list."
+            case "non-repeatable-read":
+                return f", and before that it {self.describe_step(first)}."
+            case _:  # lost-update
+                return f" and changed it, and so did {earlier}, which found the same there: one update is lost."
+
+    def _explain_garbage(self, finding: StepAnomaly) -> str:
+        if self._is_about_companion(finding.steps[0]):
             return ", but it always had one."
         if self._has_vanished(finding):
             return ", but it was there from the start, and nobody deleted it."
-        if rule == "stray-row":
-            return f", but it had asked only for keys {self._describe_query(first)}."
-        if rule == "garbage-read":
-            value = f"{text(finding.value)} there" if finding.value is not None else "that"
-            return f", but {value} was never written."
-        if rule == "lost-start":
-            return f", but the list began as {text(get_initial(self.facts.initial, self._key(first)))}."
-        if rule == "duplicate-elements":
-            return f", where {text(finding.value)} appears twice."
-        if rule == "internal":
-            return ", which is not what it had left there itself."
-        if rule == "future-read":
-            return ", where it saw what it wrote only later."
-        if rule == "G1a":
-            return f", though {earlier}, which {self.describe_step(first)}, had failed."
-        if rule == "G1b":
-            return f", halfway: {earlier} {self.describe_step(first)} and went on to change that key."
-        if rule == "dirty-update":
-            return (
-                f": {text(self._get_value(finding.steps[1]))} was appended after {text(self._get_value(first))}, "
-                f"though {earlier}, which {self.describe_step(first)}, had failed."
-            )
-        if rule == "incompatible-order":
-            return f", but {earlier} {self.describe_step(first)}. Neither is the beginning of the other."
-        if rule == "write-order":
-            return f" after it {self.describe_step(first)}, yet the first does not come before the second in that list."
-        if rule == "non-repeatable-read":
-            return f", and before that it {self.describe_step(first)}."
-        return f" and changed it, and so did {earlier}, which found the same there: one update is lost."
+        if finding.value is None:
+            return ", but that was never written."
+        return f", but {format_json(finding.value)} there was never written."
 
     # ── cycles ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def edge(self, link: CycleEdge, ways: Mapping[CycleEdge, tuple[CycleEdge, ...]] | None = None) -> list[Any]:
-        """Encode a link for a certificate."""
-        key = self._key(link.first) if link.first >= 0 else None
-        kind = WORDS.get(link.kind, "cm")
-        if link.kind == WR:
-            key = self._key(link.then)
-        edge = [self._index(link.source), self._index(link.target), kind, key]
-        if link.kind == CM and ways is not None:
-            edge += [self._index(self._row(link.then)), [self.edge(part) for part in ways[link]]]
-        return edge
-
-    def _explain_link(
-        self, link: CycleEdge, names: dict[int, str], ways: Mapping[CycleEdge, tuple[CycleEdge, ...]]
-    ) -> str:
-        source = names[link.source]
-        target = names[link.target]
-        conclusion = f", so {source} comes before {target}."
-        if link.kind == RT:
-            return f"{source} was over before {target} was invoked{conclusion}"
-        if link.kind == SO:
-            return f"{source} came before {target} in one session{conclusion}"
-        then = self.describe_step(link.then)
-        if link.kind == CM:
-            reader = self._row(link.then)
-            third = names.get(reader, f"the transaction of {self.process_of(reader)} (event {self._index(reader)})")
-            through = " and ".join(WORDS[part.kind] for part in ways.get(link, ()))
-            key = self.format_key(self._key(link.then))
-            return (
-                f"{third} {then}, which {target} wrote, though {source} changed {key} too and {third} "
-                f"could see that ({through}){conclusion}"
-            )
-        if link.kind == WR:
-            key = self.format_key(self._key(link.then))
-            write = self.describe_step(link.first) if link.first >= 0 else f"changed {key}"
-            return f"{source} {write}, and {target} {then}{conclusion}"
-        first = self.describe_step(link.first)
-        if link.kind == RW:
-            return f"{source} {first}, and {target} {then}, which {source} did not see{conclusion}"
-        return f"{source} {first}, and {target} {then} after it{conclusion}"
-
-    def _name_transactions(self, rows: Iterable[int]) -> dict[int, str]:
-        """Number the transactions in order of invocation, as the reports do."""
-        return {row: f"T{number}" for number, row in enumerate(sorted(set(rows)), 1)}
-
-    def _write_legend(self, names: Mapping[int, str]) -> str:
-        return ", ".join(f"{name}: event {self._index(row)} of {self.process_of(row)}" for row, name in names.items())
-
-    def _describe_path(self, cycle: Cycle, ways: Mapping[CycleEdge, tuple[CycleEdge, ...]]) -> str:
-        names = self._name_transactions(link.source for link in cycle.links)
-        legend = self._write_legend(names)
-        reasons = [self._explain_link(link, names, ways) for link in cycle.links]
-        return f"{' '.join(reason[0].upper() + reason[1:] for reason in reasons)} That is a cycle ({legend})."
-
-    def _build_anomaly(
-        self, name: str, guarantee: str, cycle: Cycle, rule: str, certificate: dict[str, Any]
-    ) -> Anomaly:
-        rows = {link.source for link in cycle.links}
-        certificate = {"ops": sorted(self._index(row) for row in rows), **certificate}
-        culprit = max(rows, key=lambda row: (self.table.status[row] == 0, int(self.table.response[row]), row))
-        keys = [edge.first for edge in cycle.links if edge.first >= 0]
-        ways = certificate.pop("ways", {})
-        if cycle.component:  # for reports; the proof does not depend on it
-            certificate["component"] = {"first": self._index(cycle.component[0]), "size": cycle.component[1]}
-        return Anomaly(
-            name,
-            guarantee,
-            self._describe_path(cycle, ways),
-            self._key(keys[0]) if keys else None,
-            tuple(certificate["ops"]),
-            self._index(culprit),
-            "",
-            rule,
-            certificate,
-        )
-
-    def cycle(self, cycle: Cycle, guarantee: str) -> Anomaly:
+    def report_cycle(self, cycle: Cycle, guarantee: str) -> Anomaly:
         """Build the anomaly for a cycle of dependencies."""
-        certificate = {"level": guarantee, "edges": [self.edge(link) for link in cycle.links]}
-        return self._build_anomaly(cycle.name, guarantee, cycle, "txn-cycle", certificate)
+        proof = {"level": guarantee, "edges": self._encode_edges(cycle.links, {})}
+        return self._build_anomaly(cycle, {}, name=cycle.name, guarantee=guarantee, rule="txn-cycle", proof=proof)
 
-    def weak_cycle(
-        self, cycle: Cycle, ways: Mapping[CycleEdge, tuple[CycleEdge, ...]], level: Level, guarantee: str
-    ) -> Anomaly:
-        """Build the anomaly for a cycle at a weak level.
+    def report_weak_cycle(self, cycle: Cycle, paths: VisibilityPaths, level: Level, guarantee: str) -> Anomaly:
+        """Build the anomaly for a cycle at a weak level, which may contain forced edges.
 
         Args:
-            cycle: The cycle, which may contain forced edges.
-            ways: For each forced edge, the path that makes its source visible to the reader.
             level: The level that was judged.
             guarantee: The name of the level to report.
         """
-        name = self._name_weak_cycle(cycle, ways, level)
-        certificate = {"level": level.name, "edges": [self.edge(link, ways) for link in cycle.links], "ways": ways}
-        return self._build_anomaly(name, guarantee, cycle, "txn-cycle", certificate)
+        name = _name_weak_cycle(cycle, paths, level)
+        proof = {"level": level.name, "edges": self._encode_edges(cycle.links, paths)}
+        return self._build_anomaly(cycle, paths, name=name, guarantee=guarantee, rule="txn-cycle", proof=proof)
 
-    def _name_weak_cycle(self, cycle: Cycle, ways: Mapping[CycleEdge, tuple[CycleEdge, ...]], level: Level) -> str:
-        """Name a cycle by the path along which its reader had to see what it missed."""
-        missed = [link for link in cycle.links if link.kind in (CM, RW)]
-        if not missed:
-            return cycle.name
-        if len(missed) > 1:
-            return WEAK_NAMES[level.strength]
-        # A read of the initial state closes its path by an rw link. A forced link has its path in `ways`.
-        path = ways[missed[0]] if missed[0].kind == CM else cycle.links[:-1]
-        kinds = [link.kind for link in path]
-        if set(kinds) == {SO}:
-            return MISSED_OWN
-        if kinds[0] == WR and set(kinds[1:]) == {SO}:
-            return WENT_BACK
-        if kinds == [WR] and level.strength > ATOMIC:
-            return WEAK_NAMES[ATOMIC]
-        return WEAK_NAMES[level.strength]
-
-    def proof(self, proof: NoOrderProof, level: str) -> Anomaly:
-        """Build the anomaly for a proof that no order of versions exists."""
+    def report_proof(self, proof: NoOrderProof, level: str) -> Anomaly:
+        """Build the anomaly for a proof that no order of versions exists. The sentence shows one of its cycles."""
         cycle = proof.last_cycle()
-        certificate = {"level": level, "proof": self._certify(proof)}
-        anomaly = self._build_anomaly(cycle.name, level, cycle, "txn-proof", certificate)
-        used = [link for premise in proof.cycles() for link in premise.links if link.kind in (WW, RW)]
-        more = " The order of some versions was not read: it follows from others." if used else ""
-        cases = " It is one of several cases, all of which end in a cycle." if proof.split is not None else ""
-        return msgspec.structs.replace(anomaly, sentence=f"{anomaly.sentence}{more}{cases}")
+        encoded = {"level": level, "proof": self._encode_proof(proof)}
+        anomaly = self._build_anomaly(cycle, {}, name=cycle.name, guarantee=level, rule="txn-proof", proof=encoded)
+        sentence = anomaly.sentence
+        if any(link.kind in (WW, RW) for premise in proof.cycles() for link in premise.links):
+            sentence += " The order of some versions was not read: it follows from others."
+        if proof.split is not None:
+            sentence += " It is one of several cases, all of which end in a cycle."
+        return msgspec.structs.replace(anomaly, sentence=sentence)
 
-    def _certify(self, proof: NoOrderProof) -> dict[str, Any]:
-        certificate: dict[str, Any] = {
-            "decisions": [
-                {
-                    "key": self._key(pair.first),
-                    "first": self._index(pair.one),
-                    "then": self._index(pair.other),
-                    "edges": [self.edge(link) for link in cycle.links],
-                }
-                for pair, cycle in proof.decisions
-            ]
+    def _build_anomaly(
+        self, cycle: Cycle, paths: VisibilityPaths, *, name: str, guarantee: str, rule: str, proof: dict[str, Any]
+    ) -> Anomaly:
+        table = self.table
+        rows = {link.source for link in cycle.links}
+        invocations = sorted(self._get_invocation(row) for row in rows)
+        # The culprit is the acknowledged transaction that ended last.
+        culprit = max(rows, key=lambda row: (table.status[row] == OK, int(table.response[row]), row))
+        keys = [self._get_key(link.first) for link in cycle.links if link.first >= 0]
+        certificate = {"ops": invocations, **proof}
+        if cycle.component:  # for reports; the proof does not depend on it
+            first_row, size = cycle.component
+            certificate["component"] = {"first": self._get_invocation(first_row), "size": size}
+        return Anomaly(
+            name=name,
+            guarantee=guarantee,
+            sentence=self._describe_cycle(cycle, paths),
+            key=keys[0] if keys else None,
+            ops=tuple(invocations),
+            culprit=self._get_invocation(culprit),
+            rule=rule,
+            certificate=certificate,
+        )
+
+    def _describe_cycle(self, cycle: Cycle, paths: VisibilityPaths) -> str:
+        names = name_transactions(link.source for link in cycle.links)
+        sentences = []
+        for link in cycle.links:
+            reason = self._explain_edge(link, names, paths)
+            conclusion = f"{names[link.source]} comes before {names[link.target]}"
+            sentences.append(f"{reason[0].upper()}{reason[1:]}, so {conclusion}.")
+        sentences.append(f"That is a cycle ({self.format_legend(names)}).")
+        return " ".join(sentences)
+
+    def _explain_edge(self, link: CycleEdge, names: dict[int, str], paths: VisibilityPaths) -> str:
+        """Say why the source of an edge comes before its target."""
+        source = names[link.source]
+        target = names[link.target]
+        if link.kind == RT:
+            return f"{source} was over before {target} was invoked"
+        if link.kind == SO:
+            return f"{source} came before {target} in one session"
+
+        then = self.describe_step(link.then)
+        key = format_key(self._get_key(link.then))
+        if link.kind == FORCED:
+            row = self._get_row(link.then)
+            unnamed = f"the transaction of {self._format_process(row)} (event {self._get_invocation(row)})"
+            reader = names.get(row, unnamed)
+            path = " and ".join(EDGE_NAMES[edge.kind] for edge in paths.get(link, ()))
+            return (
+                f"{reader} {then}, which {target} wrote, "
+                f"though {source} changed {key} too and {reader} could see that ({path})"
+            )
+        if link.kind == WR:
+            write = self.describe_step(link.first) if link.first >= 0 else f"changed {key}"
+            return f"{source} {write}, and {target} {then}"
+        first = self.describe_step(link.first)
+        if link.kind == RW:
+            return f"{source} {first}, and {target} {then}, which {source} did not see"
+        return f"{source} {first}, and {target} {then} after it"
+
+    # ── certificates ─────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _encode_edges(self, links: Iterable[CycleEdge], paths: VisibilityPaths) -> list[list[Any]]:
+        edges = []
+        for link in links:
+            step = link.then if link.kind == WR else link.first
+            key = self._get_key(step) if step >= 0 else None
+            edge = [self._get_invocation(link.source), self._get_invocation(link.target), EDGE_NAMES[link.kind], key]
+            if link.kind == FORCED:
+                reader = self._get_invocation(self._get_row(link.then))
+                edge += [reader, self._encode_edges(paths[link], {})]
+            edges.append(edge)
+        return edges
+
+    def _encode_pair(self, pair: WriterPair) -> dict[str, Any]:
+        return {
+            "key": self._get_key(pair.first),
+            "first": self._get_invocation(pair.one),
+            "then": self._get_invocation(pair.other),
         }
+
+    def _encode_proof(self, proof: NoOrderProof) -> dict[str, Any]:
+        decisions = [
+            {**self._encode_pair(pair), "edges": self._encode_edges(cycle.links, {})} for pair, cycle in proof.decisions
+        ]
         if proof.cycle is not None:
-            return certificate | {"edges": [self.edge(link) for link in proof.cycle.links]}
+            return {"decisions": decisions, "edges": self._encode_edges(proof.cycle.links, {})}
         assert proof.split is not None
-        pair = proof.split
-        split = {"key": self._key(pair.first), "first": self._index(pair.one), "then": self._index(pair.other)}
-        return certificate | {"split": split, "cases": [self._certify(part) for part in proof.both]}
+        return {
+            "decisions": decisions,
+            "split": self._encode_pair(proof.split),
+            "cases": [self._encode_proof(case) for case in proof.both],
+        }
+
+
+def _name_weak_cycle(cycle: Cycle, paths: VisibilityPaths, level: Level) -> str:
+    """Name a cycle by the path along which its reader had to see what it missed."""
+    missed = [link for link in cycle.links if link.kind in (FORCED, RW)]
+    if not missed:
+        return cycle.name
+    if len(missed) > 1:
+        return WEAK_NAMES[level.strength]
+    # A read of the initial state has no forced edge. Its cycle is the path itself, closed by an rw edge.
+    path = paths[missed[0]] if missed[0].kind == FORCED else cycle.links[:-1]
+    kinds = [link.kind for link in path]
+    if set(kinds) == {SO}:
+        return MISSED_OWN
+    if kinds[0] == WR and set(kinds[1:]) == {SO}:
+        return WENT_BACK
+    if kinds == [WR] and level.strength > ATOMIC:
+        return WEAK_NAMES[ATOMIC]
+    return WEAK_NAMES[level.strength]

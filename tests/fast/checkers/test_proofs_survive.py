@@ -17,7 +17,7 @@ from splitbrain.checkers.recheck import verify
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.sessions import checker as sessions
 from splitbrain.checkers.transactions import Transactions, dependency_graph
-from splitbrain.checkers.transactions.registers import Registers
+from splitbrain.checkers.transactions.registers import RegisterJudge
 from splitbrain.harness.base import deadline
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
@@ -43,8 +43,8 @@ def make_history(model: str, operations: Sequence[Operation]) -> History:
 @pytest.mark.parametrize(
     ("checker", "model", "operations", "owner", "step"),
     [
-        (Transactions(), "rw-register", REPEATED, Registers, "judge"),
-        (Transactions(), "list-append", FRACTURED, dependency_graph, "components"),
+        (Transactions(), "rw-register", REPEATED, RegisterJudge, "judge"),
+        (Transactions(), "list-append", FRACTURED, dependency_graph, "sort_components"),
         (Sessions(), "session", STALE, sessions._SessionJudge, "_decide"),
         (AppendOnly(), "list", [("append", 1), ("append", 2), ("read", [])], GrowOnlyObject, "_describe_missing"),
         (FinalSet(), "set-final", LOST, finding, "record_proven"),

@@ -326,7 +326,7 @@ def test_the_search_hands_over_to_clingo_after_counted_work_even_if_the_clock_st
 
 def test_the_search_looks_at_the_clock_after_each_read_that_it_constrains():
     facts = Facts(table_of(History(HEADER, simulate(1, 60, 0))))
-    outcome = registers.Registers(facts, False, Budget(0, lambda: 0)).judge(BY_NAME["serializable"])
+    outcome = registers.RegisterJudge(facts, False, Budget(0, lambda: 0)).judge(BY_NAME["serializable"])
     assert " about 1 read" in outcome.why_not
 
 

@@ -62,7 +62,7 @@ def draw(seed, scans, initial):
 def test_answers_equal_those_of_brute_force(seeds, scans, monkeypatch):
     for limit in ("WEAKER_MAX", "WEAKER_WITH_REPEATS_MAX", "WITNESS_SHARE"):
         monkeypatch.setattr(checker, limit, 0)
-    monkeypatch.setattr(checker.Shrinking, "breaks", lambda *_: False)
+    monkeypatch.setattr(checker.WitnessShrinker, "breaks", lambda *_: False)
     monkeypatch.setattr(np, "flatnonzero", lambda mask: mask.ravel().nonzero()[0])  # the same, with fewer calls
     answers = Counter()
     batches = defaultdict(dict)
