@@ -612,7 +612,8 @@ class Facts:
         writes = self.grouped_writes
         appends = writes[self.is_list[table.step_key[writes]] & (self.place[writes] == UNSEEN)]
         appends = appends[self.happened[table.step_txn[appends]]]
-        return appends[mark_run_starts(self.group[appends])]
+        unseen: Ints = appends[mark_run_starts(self.group[appends])]
+        return unseen
 
     # ── registers ────────────────────────────────────────────────────────────────────────────────────────────────────
 

@@ -270,7 +270,7 @@ class Inference:
         return True
 
     def _separate_writers(self) -> None:
-        """Apply rule 5 to each writer, and to the last writer of its key in each chain that starts before its commit."""
+        """Apply rule 5 to each writer and, in each chain, the last writer of its key to start before its commit."""
         problem = self.problem
         precedence = self.precedence
         writes = np.flatnonzero(problem.ok[problem.write_txn])

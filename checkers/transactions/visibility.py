@@ -171,7 +171,7 @@ class VisibilitySearch(LazyClauseSearch):
         self._require(read, writer, list(dict.fromkeys(literals)))
 
     def _find_path(self, rival: int, read: int) -> list[tuple[int, _VisibilityEdge]]:
-        """Return a shortest path that makes `rival` visible to a read, as pairs of a transaction and an edge into it."""
+        """Return a shortest path that makes `rival` visible to a read, as (transaction, edge into it)."""
         reader = int(self.problem.read_txn[read])
         step_of = self.problem.read_place
 
