@@ -6,15 +6,15 @@
 The time to converge is the longest time from the acknowledgement of a change to the beginning of a read that lacks it.
 Reads only sample the nodes, so the true time may be longer.
 
-The answer is "unknown" if an object has no final read after its last acknowledged change, or one got no answer. Where
-final reads are marked, that holds for each node.
+The answer is "unknown" if an object has no final read after its last acknowledged change, or if a final read got no
+answer. Where the history marks its final reads, every node needs one.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 import msgspec
@@ -75,67 +75,124 @@ class Eventual:
     def check(self, history: History, budget: Budget) -> Verdict:
         objects = by_key(history, frozenset({"add", "increment", "read"})).values()
         are_counters = _has_counters(history.header.model, [call for calls in objects for call in calls])
-        anomalies: list[Anomaly] = []
-        doubts = [] if objects else ["the history has no adds or reads"]
-        lagging: list[tuple[Call, Call]] = []
-        judged: list[int] = []
-        acknowledged = 0
+        analysis = _ConvergenceAnalysis(history, are_counters)
+        if not objects:
+            analysis.doubts.append("the history has no adds or reads")
         for calls in objects:
-            adds = [call for call in calls if call.f != "read"]
-            reads = [call for call in calls if call.f == "read" and call.ok]
-            asked = select_final(history, (call for call in calls if call.f == "read"))
-            final_reads = [read for read in asked if read.ok]
-            judged += [read.invoke for read in final_reads]
-            acknowledged += sum(add.ok for add in adds)
-            doubts.append(_find_doubt(history, adds, asked) or describe_unread(history, calls, final_reads))
-            try:
-                if are_counters:
-                    anomalies += counters.find_anomalies(history, adds, final_reads)
-                    lagging += counters.pair_lagging(history.header.initial or 0, adds, reads)
-                else:
-                    anomalies += sets.find_anomalies(history, adds, reads, final_reads)
-                    lagging += sets.pair_lagging(adds, reads)
-            except counters.UnlistableSumsError as error:
-                doubts.append(str(error))
+            analysis.judge_object(calls)
         if history.header.final_reads == "guessed":
-            certain = [anomaly for anomaly in anomalies if anomaly.name == "invented-element"]
-            if len(certain) < len(anomalies):
-                doubts.append('the last reads are incomplete, but without times or "final?" they may just lag')
-            anomalies = certain
-        if not judged:
-            doubts.append("no final read succeeded")
+            analysis.drop_uncertain_anomalies()
+        if not analysis.final_reads:
+            analysis.doubts.append("no final read succeeded")
 
-        counts = {"keys": len(objects), "final_reads": len(judged)}
-        if are_counters:
-            counts |= {"acknowledged_additions": acknowledged, "lagging_reads": len(lagging)}
-        else:
-            names = Counter(anomaly.name for anomaly in anomalies)
-            counts |= {"acknowledged_elements": acknowledged, "late_elements": len(lagging)}
-            counts |= {"lost": names["lost-element"], "missing": names["missing-element"]}
-            counts["invented"] = names["invented-element"]
-        convergence_s = _measure_convergence(history, lagging)
-        summary = _summarize(len(judged), acknowledged, len(lagging), convergence_s, are_counters=are_counters)
-        undecided = next(filter(None, doubts), "")
+        convergence_s = _measure_convergence(history, analysis.lagging)
         verdict = verdict_of(
-            self.info.name, anomalies, counts, summary, undecided, counters=are_counters, final_reads=sorted(judged)
+            self.info.name,
+            analysis.anomalies,
+            {"keys": len(objects), **analysis.count()},
+            analysis.summarize(convergence_s),
+            analysis.doubts[0] if analysis.doubts else "",
+            counters=are_counters,
+            final_reads=sorted(analysis.final_reads),
         )
         if verdict.answer != "valid" or convergence_s is None:
             return verdict
         return msgspec.structs.replace(verdict, measures={"convergence_s": convergence_s})
 
 
+@dataclass
+class _ConvergenceAnalysis:
+    """Collects what the objects of one history show.
+
+    Attributes:
+        doubts: Reasons why the history cannot be valid, even if it has no anomaly.
+        lagging: Pairs of an acknowledged add and a later read that lags behind it.
+        final_reads: The invocations of the final reads that succeeded.
+    """
+
+    history: History
+    are_counters: bool
+    anomalies: list[Anomaly] = field(default_factory=list)
+    doubts: list[str] = field(default_factory=list)
+    lagging: list[tuple[Call, Call]] = field(default_factory=list)
+    final_reads: list[int] = field(default_factory=list)
+    acknowledged_count: int = 0
+
+    def judge_object(self, calls: Sequence[Call]) -> None:
+        history = self.history
+        adds = [call for call in calls if call.f != "read"]
+        reads = [call for call in calls if call.f == "read" and call.ok]
+        final_attempts = select_final(history, (call for call in calls if call.f == "read"))
+        final_reads = [read for read in final_attempts if read.ok]
+        self.final_reads += [read.invoke for read in final_reads]
+        self.acknowledged_count += sum(add.ok for add in adds)
+        doubt = _find_doubt(history, adds, final_attempts) or describe_unread(history, calls, final_reads)
+        if doubt:
+            self.doubts.append(doubt)
+
+        if not self.are_counters:
+            self.anomalies += sets.find_anomalies(history, adds, reads, final_reads)
+            self.lagging += sets.pair_lagging(adds, reads)
+            return
+        try:
+            self.anomalies += counters.find_anomalies(history, adds, final_reads)
+            self.lagging += counters.pair_lagging(history.header.initial or 0, adds, reads)
+        except counters.UnlistableSumsError as error:
+            self.doubts.append(str(error))
+
+    def drop_uncertain_anomalies(self) -> None:
+        """Keep only the anomalies that hold whichever reads are final."""
+        certain = [anomaly for anomaly in self.anomalies if anomaly.name == "invented-element"]
+        if len(certain) < len(self.anomalies):
+            self.doubts.append('the last reads are incomplete, but without times or "final?" they may just lag')
+        self.anomalies = certain
+
+    def count(self) -> dict[str, int]:
+        if self.are_counters:
+            return {
+                "final_reads": len(self.final_reads),
+                "acknowledged_additions": self.acknowledged_count,
+                "lagging_reads": len(self.lagging),
+            }
+        by_name = Counter(anomaly.name for anomaly in self.anomalies)
+        return {
+            "final_reads": len(self.final_reads),
+            "acknowledged_elements": self.acknowledged_count,
+            "late_elements": len(self.lagging),
+            "lost": by_name["lost-element"],
+            "missing": by_name["missing-element"],
+            "invented": by_name["invented-element"],
+        }
+
+    def summarize(self, convergence_s: float | None) -> str:
+        """Write the summary of a valid verdict."""
+        reads = format_count(len(self.final_reads), "final read")
+        complete = f"{reads} had every acknowledged change ({self.acknowledged_count:,})."
+        if not self.lagging:
+            return f"No read lagged. {complete}"
+        if self.are_counters:
+            lag = f"{format_count(len(self.lagging), 'read')} lagged"
+        else:
+            lag = f"{format_count(len(self.lagging), 'element')} came late"
+        if convergence_s is None:
+            return f"{lag}. {complete}"
+        return f"Time to converge: at least {convergence_s:.3f} s; {lag}. {complete}"
+
+
 def _has_counters(model: str, calls: Sequence[Call]) -> bool:
+    """Whether the objects are counters, not sets. If the header names no model, the results of reads decide."""
     if model:
         return model in _COUNTERS
     return any(call.f == "read" and call.ok and isinstance(call.result, int | float) for call in calls)
 
 
-def _find_doubt(history: History, adds: Sequence[Call], asked: Sequence[Call]) -> str:
-    """Why the final reads that were `asked` of an object cannot show that it converged; "" if they can."""
-    if (unanswered := find_unanswered(history, asked)) is not None:
+def _find_doubt(history: History, adds: Sequence[Call], final_attempts: Sequence[Call]) -> str:
+    """Say why an object's final reads, of any outcome, cannot show that it converged. Return "" if they can."""
+    unanswered = find_unanswered(history, final_attempts)
+    if unanswered is not None:
         return f"the final read by {process_name(unanswered.process)} did not succeed, so its node may lack something"
-    end = max((read.response for read in asked if read.ok), default=-1)
-    unread = [add for add in adds if add.ok and add.invoke > end]
+    last_end = max((read.response for read in final_attempts if read.ok), default=-1)
+    unread = [add for add in adds if add.ok and add.invoke > last_end]
     if not unread:
         return ""
     changes = format_count(len(unread), "acknowledged change")
@@ -144,7 +201,7 @@ def _find_doubt(history: History, adds: Sequence[Call], asked: Sequence[Call]) -
 
 
 def _measure_convergence(history: History, lagging: Sequence[tuple[Call, Call]]) -> float | None:
-    """The longest time from a change to a read that lacks it, in seconds; None if the history has no times."""
+    """Return the longest time from a change to a read that lacks it, in seconds; None if the history has no times."""
     if not history.last_ns:
         return None
     longest_ns = 0
@@ -154,13 +211,3 @@ def _measure_convergence(history: History, lagging: Sequence[tuple[Call, Call]])
         if acknowledged_ns is not None and begun_ns is not None:
             longest_ns = max(longest_ns, begun_ns - acknowledged_ns)
     return longest_ns / 1e9
-
-
-def _summarize(reads: int, changes: int, late: int, convergence_s: float | None, *, are_counters: bool) -> str:
-    complete = f"{format_count(reads, 'final read')} had every acknowledged change ({changes:,})."
-    if not late:
-        return f"No read lagged. {complete}"
-    lag = f"{format_count(late, 'read')} lagged" if are_counters else f"{format_count(late, 'element')} came late"
-    if convergence_s is None:
-        return f"{lag}. {complete}"
-    return f"Time to converge: at least {convergence_s:.3f} s; {lag}. {complete}"

@@ -1,9 +1,11 @@
-"""Eventually consistent counters.
+"""Decides whether a counter converged, and finds the reads that lagged.
 
 A final read must return the sum of all additions that were acknowledged before it began, and of any subset of those
 that are indeterminate or overlap it. Other reads may return anything.
 
     add 3 → ok, add 5 → timeout        a final read may return 3 or 8, but not 4
+
+Cost: a pass over the additions for each final read, plus listing the sums of all subsets of the optional ones.
 
 Limits: subset sum is hard in general. With more than SUMS_MAX possible sums, or with fractions, nothing is decided.
 """
@@ -35,20 +37,21 @@ def find_anomalies(history: History, adds: Sequence[Call], final_reads: Sequence
     """Judge the final reads of one counter that succeeded. A read of null counts as 0.
 
     Raises:
-        UnlistableSumsError: See the limits above.
+        UnlistableSumsError: An amount is not a whole number, or there are more than SUMS_MAX possible sums.
     """
     initial = history.header.initial or 0
     possible = [add for add in adds if add.ok or add.indeterminate]
     if any(type(amount) is not int for amount in (initial, *(add.argument for add in possible))):
         raise UnlistableSumsError("a counter has amounts that are not whole numbers")
-    optional: list[int] = []
+    # Usually all final reads have the same optional amounts, so their sums are kept from one read to the next.
+    summed_amounts: list[int] = []
     sums = {0}
     for read in final_reads:
         checkpoint()
         certain = [add for add in possible if add.response < read.invoke]
-        amounts = [add.argument for add in possible if add.invoke < read.response and add.response > read.invoke]
-        if amounts != optional:  # mostly, all final reads have the same
-            optional = amounts
+        optional = [add.argument for add in possible if add.invoke < read.response and add.response > read.invoke]
+        if optional != summed_amounts:
+            summed_amounts = optional
             sums = _list_sums(optional)
         total = initial + sum(add.argument for add in certain)
         value = 0 if read.result is None else read.result
@@ -64,7 +67,7 @@ def find_anomalies(history: History, adds: Sequence[Call], final_reads: Sequence
 
 
 def _list_sums(amounts: Sequence[int]) -> set[int]:
-    """The sums of all subsets."""
+    """Return the sums of all subsets."""
     sums = {0}
     for amount, count in Counter(amounts).items():
         # Bundles of 1, 2, 4, … and the rest add up to any number of copies: 10 copies are 1 + 2 + 4 + 3.
@@ -81,30 +84,31 @@ def _list_sums(amounts: Sequence[int]) -> set[int]:
 
 
 def pair_lagging(initial: int, adds: Sequence[Call], reads: Sequence[Call]) -> Iterator[tuple[Call, Call]]:
-    """For each read that certainly lags: an addition such that the read lacks it or an earlier one, and the read.
+    """For each read that certainly lags, yield an addition such that the read lacks it or an earlier one, and the read.
 
-    Suppose that a read has the first k acknowledged additions, and any others that have begun. Then it is at least the
-    positive ones among the k plus all negative ones, and at most the other way round. Both bounds tighten as k grows.
+    Suppose that a read has the first k acknowledged additions, and any others that have begun. Its value is then at
+    least the increases among the k minus all decreases that have begun, and at most all increases that have begun minus
+    the decreases among the k. Both bounds tighten as k grows, so a binary search finds the largest k that fits.
     """
-    begun = [add for add in adds if add.ok or add.indeterminate]
-    invokes = [add.invoke for add in begun]
-    begun_up, begun_down = _accumulate_by_sign(begun)
+    possible = [add for add in adds if add.ok or add.indeterminate]
+    invocations = [add.invoke for add in possible]
+    possible_increase, possible_decrease = _accumulate_by_sign(possible)
     acknowledged = sorted((add for add in adds if add.ok), key=lambda add: add.response)
-    acknowledged_up, acknowledged_down = _accumulate_by_sign(acknowledged)
+    acknowledged_increase, acknowledged_decrease = _accumulate_by_sign(acknowledged)
     for read in with_checkpoints(reads):
         if type(read.result) is not int:
             continue
         value = read.result - initial
-        count = bisect_left(invokes, read.response)
-        within_lower = bisect_right(acknowledged_up, value + begun_down[count])
-        within_upper = bisect_right(acknowledged_down, begun_up[count] - value)
-        included = min(within_lower, within_upper) - 1  # -1 if no lag explains the value
-        if 0 <= included < len(acknowledged) and acknowledged[included].response < read.invoke:
-            yield acknowledged[included], read
+        begun_count = bisect_left(invocations, read.response)
+        k_by_lower_bound = bisect_right(acknowledged_increase, value + possible_decrease[begun_count]) - 1
+        k_by_upper_bound = bisect_right(acknowledged_decrease, possible_increase[begun_count] - value) - 1
+        k = min(k_by_lower_bound, k_by_upper_bound)  # -1 if no lag explains the value
+        if 0 <= k < len(acknowledged) and acknowledged[k].response < read.invoke:
+            yield acknowledged[k], read
 
 
 def _accumulate_by_sign(adds: Sequence[Call]) -> tuple[list[int], list[int]]:
-    """For each prefix, from the empty one: by how much it raises the counter, and by how much it lowers it."""
-    up = accumulate((max(add.argument, 0) for add in adds), initial=0)
-    down = accumulate((max(-add.argument, 0) for add in adds), initial=0)
-    return list(up), list(down)
+    """Sum the increases and the decreases of each prefix: the amounts 3, -1, 2 give [0, 3, 3, 5] and [0, 0, 1, 1]."""
+    increases = accumulate((max(add.argument, 0) for add in adds), initial=0)
+    decreases = accumulate((max(-add.argument, 0) for add in adds), initial=0)
+    return list(increases), list(decreases)

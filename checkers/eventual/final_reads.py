@@ -12,19 +12,19 @@ from splitbrain.harness.history.operations import NEVER
 
 
 def select_final(history: History, reads: Iterable[Call]) -> list[Call]:
-    """The final ones among some reads, whatever their outcome."""
+    """Return the final ones among some reads, whatever their outcome."""
     start = next((op.index for op in history.fault_events if op.f == FINAL_READS), NEVER)
     return [read for read in reads if read.invoke > start or is_marked_final(history, read)]
 
 
 def find_unanswered(history: History, final_reads: Sequence[Call]) -> Call | None:
-    """A marked read that did not succeed, and was not made up for at its node or by its process.
+    """Find a marked read that did not succeed, and that no other final read at the same place replaced.
 
-    Our own runs mark none. They know which nodes owe an answer (`checkers/evidence.py`).
+    Our own runs mark no reads. For them, `checkers/evidence.py` checks that every node answered.
     """
-    answered = {_name_place(history, read) for read in final_reads if read.ok}
+    answered = {_describe_place(history, read) for read in final_reads if read.ok}
     marked = (read for read in final_reads if is_marked_final(history, read))
-    return next((read for read in marked if _name_place(history, read) not in answered), None)
+    return next((read for read in marked if _describe_place(history, read) not in answered), None)
 
 
 def describe_unread(history: History, calls: Sequence[Call], final_reads: Sequence[Call]) -> str:
@@ -37,21 +37,23 @@ def describe_unread(history: History, calls: Sequence[Call], final_reads: Sequen
     if not marked:
         return ""
     last_change = max((call.response for call in calls if call.f != "read" and call.ok), default=-1)
-    settled = {_name_place(history, read) for read in marked if read.invoke > last_change}
-    served = [call for call in calls if call.ok and _find_node(history, call) is not None]
-    for call in (*marked, *served):
-        if (place := _name_place(history, call)) not in settled:
+    places_read = {_describe_place(history, read) for read in marked if read.invoke > last_change}
+    calls_with_node = [call for call in calls if call.ok and _find_node(history, call) is not None]
+    for call in (*marked, *calls_with_node):
+        place = _describe_place(history, call)
+        if place not in places_read:
             return f"no final read {place} follows the last acknowledged change, so it may lack something"
     return ""
 
 
 def _find_node(history: History, call: Call) -> str | None:
-    answering = None if call.response == NEVER else history.events[call.response].node
-    return history.events[call.invoke].node or answering
+    """Return the node that a call's invocation names, or else its completion."""
+    answering_node = None if call.response == NEVER else history.events[call.response].node
+    return history.events[call.invoke].node or answering_node
 
 
-def _name_place(history: History, call: Call) -> str:
-    """Where a call was served. If the history names no node, its process stands for one."""
+def _describe_place(history: History, call: Call) -> str:
+    """Say where a call was served: "at n1". If the history names no node, its process stands for one."""
     node = _find_node(history, call)
     return f"by {process_name(call.process)}" if node is None else f"at {node}"
 

@@ -1,4 +1,10 @@
-"""Staleness: how far behind reads were. `missed` counts missed writes, `zones` works without versions."""
+"""Staleness: how far behind reads were.
+
+samples     collects the reads and the finished writes of a history
+missed      counts the writes that each read missed
+zones       measures whole keys whose writes have no versions
+checker     the verdict, with figures for each node and fault
+"""
 
 from splitbrain.checkers.staleness.checker import Staleness
 

@@ -13,7 +13,9 @@ The verdict is "valid" unless a limit is given:
 
 The verdict has parts with the same numbers for each node that answered and for the time of each fault.
 
+Cost: O(n log n) for n operations.
 Source: Golab, Li, Shah (PODC 2011); Golab et al. (ICDCS 2014); P(stale after t) as in Bailis et al. (VLDB 2012).
+
 Limits: without versions, k and delta of a read are lower bounds. Then "valid" for a limit needs a k of the whole key
 (see `checkers.staleness.zones`), and the answer is "unknown" otherwise. Times are those of the recorder.
 """
@@ -21,16 +23,19 @@ Limits: without versions, k and delta of a read are lower bounds. Then "valid" f
 from __future__ import annotations
 
 import dataclasses
+import math
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from itertools import islice
 from typing import Final
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.certificates.staleness import verify_staleness
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
-from splitbrain.checkers.staleness.samples import Samples, samples_of
+from splitbrain.checkers.staleness.samples import Samples, collect_samples
 from splitbrain.checkers.staleness.zones import FOREVER, KeyZones
 from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.history import History
@@ -40,6 +45,8 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 ANOMALIES_MAX: Final = 100
 PARTS_MAX: Final = 50
 AFTER_MS: Final = (0, 1, 10, 100, 1_000, 10_000)
+"""For each of these times, a measure says how often a read missed a write that had been complete for longer."""
+NS_PER_MS: Final = 1_000_000
 Column = NDArray[np.int64]
 Mask = NDArray[np.bool_]
 
@@ -69,238 +76,294 @@ class Staleness:
         return _INFO
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        samples = samples_of(history)
-        return _Measurement(history, samples, self.k_max, self.delta_ms_max, self.info.name, budget).verdict()
+        samples = collect_samples(history)
+        return _StalenessMeasurement(self, history, samples, budget).build_verdict()
 
 
-@dataclass
-class _Measurement:
-    """Measures the staleness of one history."""
+class _StalenessMeasurement:
+    """Measures the staleness of one history. Its arrays are int64 of shape (reads,), in the order of the samples."""
 
-    history: History
-    samples: Samples
-    k_max: int | None
-    delta_ms_max: float | None
-    name: str
-    budget: Budget
-    least_k: dict[int, int | None] = field(default_factory=dict)
+    def __init__(self, checker: Staleness, history: History, samples: Samples, budget: Budget) -> None:
+        self._name = checker.info.name
+        self._k_max = checker.k_max
+        self._delta_ms_max = checker.delta_ms_max
+        self._bounds = {"k_max": checker.k_max, "delta_ms_max": checker.delta_ms_max}
+        self._history = history
+        self._samples = samples
+        self._budget = budget
 
-    def __post_init__(self) -> None:
-        o = self.history.operations
-        s = self.samples
-        self.begin_ns = o.invoke_ns[s.reads.row]
-        ends_ns = _write_ends_ns(self.history, s)
-        first = s.missed.first
-        known = (first >= 0) & (self.begin_ns >= 0)
-        known[known] &= ends_ns[first[known]] >= 0
-        self.delta_ns = np.zeros(len(first), np.int64)
-        self.delta_ns[known] = np.maximum(0, self.begin_ns[known] - ends_ns[first[known]])
-        self.timed = bool(np.all(self.begin_ns >= 0) and np.all(ends_ns >= 0))
-        self.gamma_ns = np.full(len(first), -1)
-        self.since_ns = _since_first_write(s, self.begin_ns, ends_ns)
+        # A time of -1 is unknown.
+        begin_ns = history.operations.invoke_ns[samples.reads.row]
+        write_end_ns = _find_write_end_times(history, samples)
+        self._has_times = bool(np.all(begin_ns >= 0) and np.all(write_end_ns >= 0))
+        stale = np.flatnonzero((samples.missed.first >= 0) & (begin_ns >= 0))
+        missed_end_ns = write_end_ns[samples.missed.first[stale]]
+        self._delta_ns = np.zeros(len(begin_ns), np.int64)
+        self._delta_ns[stale] = np.where(missed_end_ns >= 0, np.maximum(0, begin_ns[stale] - missed_end_ns), 0)
+        self._since_first_write_ns = _measure_since_first_write(samples, begin_ns, write_end_ns)
 
-    def verdict(self) -> Verdict:
+        # `_measure_keys` fills these two in, for the keys without versions.
+        self._gamma_ns = np.full(len(begin_ns), -1)
+        self._least_k: dict[int, int | None] = {}
+
+    def build_verdict(self) -> Verdict:
         """Build the verdict, with a part for each node and each fault."""
-        s = self.samples
-        reads = len(s.reads.row)
-        if not reads:
+        samples = self._samples
+        read_count = len(samples.reads.row)
+        if not read_count:
             reason = "no read of a register can be traced to its write."
-            return Verdict(self.name, "unknown", "There is nothing to measure.", reason=reason)
-        of_keys, of_zones = self._measure_keys()
-        counts, measures = self._summarize(np.ones(reads, np.bool_))
-        measures |= of_zones
-        counts |= {"keys": s.keys, "keys_by_versions": s.keys_by_versions, "reads_left_out": s.left_out}
-        counts |= of_keys
-        too_stale = self._exceeds_limits()
-        counts["anomalies"] = int(np.count_nonzero(too_stale))
-        summary = _format_summary(counts, measures, self.timed, bool(np.all(s.exact)))
-        parts = tuple(self._parts())
-        bounds = {"k_max": self.k_max, "delta_ms_max": self.delta_ms_max}
-        if counts["anomalies"]:
-            anomalies = tuple(self._explain(int(position)) for position in np.flatnonzero(too_stale)[:ANOMALIES_MAX])
-            summary = f"{counts['anomalies']:,} reads were staler than allowed. {summary}"
-            return Verdict(self.name, "invalid", summary, anomalies, counts, measures, parts=parts)
-        if reason := self._why_inconclusive():
-            return Verdict(self.name, "unknown", summary, (), counts, measures, reason, parts=parts)
-        worst = {"k": counts["k_max"], "delta_ns": int(self.delta_ns.max()), "reads": reads}
-        certificate = {"bounds": bounds, "worst": worst}
-        return Verdict(self.name, "valid", summary, (), counts, measures, certificate=certificate, parts=parts)
+            return Verdict(self._name, "unknown", "There is nothing to measure.", reason=reason)
+        key_counts, key_measures = self._measure_keys()
+        counts, measures = self._measure_reads(np.ones(read_count, np.bool_))
+        too_stale = np.flatnonzero(self._exceeds_limits())
+        counts |= {
+            "keys": samples.key_count,
+            "keys_by_versions": samples.versioned_key_count,
+            "reads_left_out": samples.left_out_count,
+            **key_counts,
+            "anomalies": len(too_stale),
+        }
+        measures |= key_measures
+        summary = self._summarize(counts, measures, is_exact=bool(np.all(samples.is_exact)))
+        verdict = Verdict(self._name, "valid", summary, counts=counts, measures=measures, parts=self._build_parts())
+
+        if len(too_stale):
+            summary = f"{len(too_stale):,} reads were staler than allowed. {summary}"
+            anomalies = tuple(map(self._report_read, too_stale[:ANOMALIES_MAX].tolist()))
+            return msgspec.structs.replace(verdict, answer="invalid", summary=summary, anomalies=anomalies)
+        reason = self._explain_inconclusive()
+        if reason:
+            return msgspec.structs.replace(verdict, answer="unknown", reason=reason)
+        worst = {"k": counts["k_max"], "delta_ns": int(self._delta_ns.max()), "reads": read_count}
+        return msgspec.structs.replace(verdict, certificate={"bounds": self._bounds, "worst": worst})
 
     # ── figures ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _summarize(self, chosen: Mask) -> tuple[dict[str, int], dict[str, float]]:
+    def _measure_reads(self, is_chosen: Mask) -> tuple[dict[str, int], dict[str, float]]:
         """Compute the counts and measures of the chosen reads."""
-        k = self.samples.missed.k[chosen]
+        k = self._samples.missed.k[is_chosen]
         counts = {"reads": len(k), "stale_reads": int(np.count_nonzero(k > 1))}
         if not len(k):
             return counts, {}
-        counts |= {"k_p50": _percentile(k, 50), "k_p99": _percentile(k, 99), "k_max": int(k.max())}
+        counts |= {"k_p50": _find_percentile(k, 50), "k_p99": _find_percentile(k, 99), "k_max": int(k.max())}
         measures = {"stale_share": counts["stale_reads"] / len(k)}
-        if self.timed:
-            delta = self.delta_ns[chosen]
-            measures |= {f"delta_ms_p{p}": _percentile(delta, p) / 1e6 for p in (50, 99)}
-            measures["delta_ms_max"] = int(delta.max()) / 1e6
+        if self._has_times:
+            delta_ns = self._delta_ns[is_chosen]
+            measures |= _measure_distribution("delta_ms", delta_ns)
             for after_ms in AFTER_MS:
-                eligible = self.since_ns[chosen] >= after_ms * 1_000_000
-                if eligible.any():
-                    late = int(np.count_nonzero(delta[eligible] > after_ms * 1_000_000))
-                    measures[f"stale_after_{after_ms}_ms"] = late / int(np.count_nonzero(eligible))
-        gamma = self.gamma_ns[chosen & (self.gamma_ns >= 0)]
-        if len(gamma):
-            measures |= {f"gamma_ms_read_p{p}": _percentile(gamma, p) / 1e6 for p in (50, 99)}
-            measures["gamma_ms_read_max"] = int(gamma.max()) / 1e6
+                after_ns = after_ms * NS_PER_MS
+                # A read can be that stale only if its key was first written at least that long ago.
+                eligible = delta_ns[self._since_first_write_ns[is_chosen] >= after_ns]
+                if len(eligible):
+                    measures[f"stale_after_{after_ms}_ms"] = int(np.count_nonzero(eligible > after_ns)) / len(eligible)
+        gamma_ns = self._gamma_ns[is_chosen & (self._gamma_ns >= 0)]
+        if len(gamma_ns):
+            measures |= _measure_distribution("gamma_ms_read", gamma_ns)
         return counts, measures
 
     def _measure_keys(self) -> tuple[dict[str, int], dict[str, float]]:
         """Measure k, gamma and delta of the keys without versions, and fill in the gamma of their reads."""
         counts: dict[str, int] = {}
-        measures: dict[str, float] = {}
-        gammas = [0]
-        deltas = [0]
-        ordered = _are_times_monotonic(self.history)
-        for key, (by_index, by_time, rows) in self.samples.zones.items():
-            if self.budget.spent():
-                self.least_k[key] = None
+        gamma_max_ns = 0
+        delta_max_ns = 0
+        times_follow_events = _are_times_monotonic(self._history)
+        for key, (by_index, by_time, read_rows) in self._samples.unversioned.items():
+            if self._budget.spent():
+                self._least_k[key] = None
                 continue
-            k = self.least_k[key] = KeyZones.of(by_index).least_k()
+            k = KeyZones(by_index).find_least_k()
+            self._least_k[key] = k
             name = "keys_k_open" if k is None else f"keys_{k}_atomic"
             counts[name] = counts.get(name, 0) + 1
             if by_time is None:
                 continue
-            at = np.searchsorted(self.samples.reads.row, rows)
-            if k == 1 and ordered:  # linearizable by event order, and therefore by time
-                self.gamma_ns[at] = 0
+            reads = np.searchsorted(self._samples.reads.row, read_rows)
+            if k == 1 and times_follow_events:  # linearizable by event order, and therefore by time
+                self._gamma_ns[reads] = 0
                 continue
-            zones = KeyZones.of(by_time)
-            gammas.append(zones.gamma())
-            deltas.append(min(zones.delta(), FOREVER))
-            self.gamma_ns[at] = zones.gammas()
-        if self.samples.zones and self.timed:
-            measures["gamma_ms_max"] = max(gammas) / 1e6
-            if max(deltas) < FOREVER:
-                measures["delta_atomicity_ms_max"] = max(deltas) / 1e6
+            zones = KeyZones(by_time)
+            gamma_max_ns = max(gamma_max_ns, zones.find_gamma())
+            delta_max_ns = max(delta_max_ns, zones.find_delta())
+            self._gamma_ns[reads] = zones.find_read_gammas()
+
+        measures: dict[str, float] = {}
+        if self._samples.unversioned and self._has_times:
+            measures["gamma_ms_max"] = gamma_max_ns / NS_PER_MS
+            if delta_max_ns < FOREVER:
+                measures["delta_atomicity_ms_max"] = delta_max_ns / NS_PER_MS
         return counts, measures
 
-    def _parts(self) -> Iterator[Verdict]:
-        """Yield the measures for every node that answered, and for every fault."""
-        o = self.history.operations
-        rows = self.samples.reads.row
-        nodes = o.node[rows]
-        groups = [(f"node {o.names[code]}", nodes == code) for code in np.unique(nodes) if o.names[code] is not None]
-        begins = o.invoke[rows]
-        ends = o.response[rows]
-        fault_free = np.ones(len(rows), np.bool_)
-        for window in fault_windows(self.history.fault_events):
-            last = window.stop_index if window.stop_index is not None else np.iinfo(np.int64).max
-            during = (ends >= window.start_index) & (begins <= last)
-            fault_free &= ~during
-            groups.append((f"during {window.id}", during))
-        if not fault_free.all():
-            groups.append(("outside of faults", fault_free))
-        for name, chosen in groups[:PARTS_MAX]:
-            counts, measures = self._summarize(chosen)
-            text = _format_summary(counts, measures, self.timed, True) if counts["reads"] else "No read."
-            yield Verdict(f"{self.name}: {name}", "valid", text, counts=counts, measures=measures, title=name)
+    def _build_parts(self) -> tuple[Verdict, ...]:
+        """Return the figures for every node that answered, and for every fault."""
+        parts = []
+        for title, is_chosen in islice(self._walk_groups(), PARTS_MAX):
+            counts, measures = self._measure_reads(is_chosen)
+            summary = self._summarize(counts, measures, is_exact=True) if counts["reads"] else "No read."
+            name = f"{self._name}: {title}"
+            parts.append(Verdict(name, "valid", summary, counts=counts, measures=measures, title=title))
+        return tuple(parts)
 
-    # ── bounds ───────────────────────────────────────────────────────────────────────────────────────────────────────
+    def _walk_groups(self) -> Iterator[tuple[str, Mask]]:
+        """Yield the title of each part, and which reads belong to it."""
+        operations = self._history.operations
+        rows = self._samples.reads.row
+        nodes = operations.node[rows]
+        for code in np.unique(nodes):
+            if operations.names[code] is not None:
+                yield f"node {operations.names[code]}", nodes == code
+
+        began = operations.invoke[rows]
+        ended = operations.response[rows]
+        is_fault_free = np.ones(len(rows), np.bool_)
+        for window in fault_windows(self._history.fault_events):
+            overlaps = ended >= window.start_index
+            if window.stop_index is not None:
+                overlaps &= began <= window.stop_index
+            is_fault_free &= ~overlaps
+            yield f"during {window.id}", overlaps
+        if not is_fault_free.all():
+            yield "outside of faults", is_fault_free
+
+    def _summarize(self, counts: dict[str, int], measures: dict[str, float], is_exact: bool) -> str:
+        stale = counts["stale_reads"]
+        reads = counts["reads"]
+        if not stale:
+            caveat = "" if is_exact else ", as far as is certain"
+            return f"None of {reads:,} reads missed a completed write{caveat}."
+        at_least = "" if is_exact else "at least "
+        worst = counts["k_max"] - 1
+        summary = f"{at_least}{stale:,} of {reads:,} reads missed completed writes: {at_least}{worst:,} at worst"
+        if self._has_times:
+            summary += f", {measures['delta_ms_max']:.1f} ms behind (99 of 100: {measures['delta_ms_p99']:.1f} ms)"
+        return f"{summary[0].upper()}{summary[1:]}."
+
+    # ── limits ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _exceeds_limits(self) -> Mask:
-        too_stale = np.zeros(len(self.delta_ns), np.bool_)
-        if self.k_max is not None:
-            too_stale |= self.samples.missed.k > self.k_max
-        if self.delta_ms_max is not None:
-            too_stale |= self.delta_ns > self.delta_ms_max * 1e6
-        return too_stale
+        is_too_stale = np.zeros(len(self._delta_ns), np.bool_)
+        if self._k_max is not None:
+            is_too_stale |= self._samples.missed.k > self._k_max
+        if self._delta_ms_max is not None:
+            is_too_stale |= self._delta_ns > self._delta_ms_max * NS_PER_MS
+        return is_too_stale
 
-    def _why_inconclusive(self) -> str:
+    def _explain_inconclusive(self) -> str:
         """Explain why a limit could not be confirmed, or return ""."""
-        s = self.samples
-        if self.k_max is None and self.delta_ms_max is None:
+        samples = self._samples
+        if self._k_max is None and self._delta_ms_max is None:
             return ""
-        if s.left_out:
-            return f"{s.left_out:,} reads cannot be traced to one write."
-        most = 0 if self.k_max is None or self.delta_ms_max is not None else self.k_max
-        unknown = [key for key, k in self.least_k.items() if k is None or k > max(most, 1)]
-        if unknown:
-            names = self.history.operations.keys
-            examples = ", ".join(format_key(names[key]) for key in unknown[:3])
-            return f"without versions it is not known of {len(unknown):,} of {s.keys:,} keys, {examples} among them."
-        return "" if self.timed or self.delta_ms_max is None else "the history has no times."
+        if samples.left_out_count:
+            return f"{samples.left_out_count:,} reads cannot be traced to one write."
+        # Without versions, only the k of the whole key can confirm a limit. A limit on time needs a linearizable key.
+        allowed_k = 1
+        if self._k_max is not None and self._delta_ms_max is None:
+            allowed_k = max(1, self._k_max)
+        unconfirmed = [key for key, k in self._least_k.items() if k is None or k > allowed_k]
+        if unconfirmed:
+            examples = ", ".join(format_key(self._history.operations.keys[key]) for key in unconfirmed[:3])
+            share = f"{len(unconfirmed):,} of {samples.key_count:,} keys"
+            return f"without versions it is not known of {share}, {examples} among them."
+        if self._delta_ms_max is not None and not self._has_times:
+            return "the history has no times."
+        return ""
 
-    def _explain(self, position: int) -> Anomaly:
-        s = self.samples
-        o = self.history.operations
-        read = int(s.reads.row[position])
-        exact = bool(s.exact[position])
-        first, newest = (int(s.writes.row[column[position]]) for column in (s.missed.first, s.missed.newest))
-        k = int(s.missed.k[position])
-        key = o.keys[o.key[read]]
-        node = o.names[o.node[read]]
-        value = format_plain(o.values[o.result[read]]) + _describe_version(self.history, read, exact)
-        missed = format_plain(o.values[o.argument[newest]]) + _describe_version(self.history, newest, exact)
-        at_least = "" if exact else "at least "
-        gap = f", the first of them {self.delta_ns[position] / 1e6:.1f} ms before" if self.timed else ""
-        sentence = (
-            f"At {format_key(key)}, p{o.names[o.process[read]]} read {value}"
-            f"{'' if node is None else f' from {node}'}, although {at_least}{k - 1:,} newer "
-            f"{'write was' if k == 2 else 'writes were'} complete{gap}; the newest is {missed}."
+    def _report_read(self, read: int) -> Anomaly:
+        """Build the anomaly for a read that is too stale."""
+        samples = self._samples
+        operations = self._history.operations
+        row = int(samples.reads.row[read])
+        first_missed_row = samples.writes.row[samples.missed.first[read]]
+        newest_missed_row = samples.writes.row[samples.missed.newest[read]]
+        invocation = int(operations.invoke[row])
+        invocations = operations.invoke[[row, first_missed_row, newest_missed_row]].tolist()
+        return Anomaly(
+            name="stale-read",
+            guarantee="staleness",
+            sentence=self._describe_read(read, row, int(newest_missed_row)),
+            key=operations.keys[operations.key[row]],
+            ops=tuple(sorted(set(invocations))),
+            culprit=invocation,
+            rule="too-stale",
+            certificate={
+                "read": invocation,
+                "k": int(samples.missed.k[read]),
+                "delta_ns": int(self._delta_ns[read]),
+                "exact": bool(samples.is_exact[read]),
+                "bounds": self._bounds,
+            },
         )
-        ops = tuple(sorted({int(o.invoke[row]) for row in (read, first, newest)}))
-        culprit = int(o.invoke[read])
-        bounds = {"k_max": self.k_max, "delta_ms_max": self.delta_ms_max}
-        delta_ns = int(self.delta_ns[position])
-        certificate = {"read": culprit, "k": k, "delta_ns": delta_ns, "exact": exact, "bounds": bounds}
-        return Anomaly("stale-read", "staleness", sentence, key, ops, culprit, "", "too-stale", certificate)
+
+    def _describe_read(self, read: int, row: int, newest_missed_row: int) -> str:
+        operations = self._history.operations
+        value = format_plain(operations.values[operations.result[row]])
+        newest = format_plain(operations.values[operations.argument[newest_missed_row]])
+        missed_count = int(self._samples.missed.k[read]) - 1
+        missed = "1 newer write was" if missed_count == 1 else f"{missed_count:,} newer writes were"
+        if self._samples.is_exact[read]:
+            value += _describe_version(self._history, row)
+            newest += _describe_version(self._history, newest_missed_row)
+        else:
+            missed = f"at least {missed}"
+
+        key = format_key(operations.keys[operations.key[row]])
+        sentence = f"At {key}, p{operations.names[operations.process[row]]} read {value}"
+        node = operations.names[operations.node[row]]
+        if node is not None:
+            sentence += f" from {node}"
+        sentence += f", although {missed} complete"
+        if self._has_times:
+            sentence += f", the first of them {self._delta_ns[read] / NS_PER_MS:.1f} ms before"
+        return f"{sentence}; the newest is {newest}."
 
 
-def _write_ends_ns(history: History, samples: Samples) -> Column:
-    """Find when each write ended; for an indeterminate one, when the first read of it did."""
-    o = history.operations
-    times = o.response_ns[samples.writes.row].copy()
-    own = o.response[samples.writes.row] == samples.writes.over
-    if not own.all():
-        sorting = np.argsort(o.completion)
-        position = np.searchsorted(o.completion[sorting], samples.writes.over[~own])
-        times[~own] = o.response_ns[sorting[position]]
-    return times
+def _find_write_end_times(history: History, samples: Samples) -> Column:
+    """Return when each write ended, in nanoseconds. An indeterminate one ends with the first read of its value."""
+    operations = history.operations
+    writes = samples.writes
+    end_ns = operations.response_ns[writes.row]
+    is_indeterminate = operations.response[writes.row] != writes.ended
+    if is_indeterminate.any():
+        by_completion = np.argsort(operations.completion)
+        places = np.searchsorted(operations.completion[by_completion], writes.ended[is_indeterminate])
+        end_ns[is_indeterminate] = operations.response_ns[by_completion[places]]
+    return end_ns
 
 
 def _are_times_monotonic(history: History) -> bool:
     """Whether no event has an earlier time than one before it."""
-    o = history.operations
-    completed = o.completion >= 0
-    order = np.argsort(np.concatenate([o.invoke, o.completion[completed]]))
-    times = np.concatenate([o.invoke_ns, o.response_ns[completed]])[order]
+    operations = history.operations
+    is_complete = operations.completion >= 0
+    events = np.concatenate([operations.invoke, operations.completion[is_complete]])
+    times = np.concatenate([operations.invoke_ns, operations.response_ns[is_complete]])[np.argsort(events)]
     return bool(np.all(times[1:] >= times[:-1]))
 
 
-def _since_first_write(samples: Samples, begin_ns: Column, ends_ns: Column) -> Column:
-    """For each read, the nanoseconds since the first write of its key completed; negative if none had."""
-    first: Column = np.full(1 + int(max(samples.reads.key.max(initial=0), samples.writes.key.max(initial=0))), FOREVER)
-    np.minimum.at(first, samples.writes.key, ends_ns)
-    return np.asarray(begin_ns - first[samples.reads.key], np.int64)
+def _measure_since_first_write(samples: Samples, begin_ns: Column, write_end_ns: Column) -> Column:
+    """For each read, return the nanoseconds since the first write of its key completed; negative if none had."""
+    highest_key = int(max(samples.reads.key.max(initial=0), samples.writes.key.max(initial=0)))
+    first_end_ns: Column = np.full(highest_key + 1, FOREVER)
+    np.minimum.at(first_end_ns, samples.writes.key, write_end_ns)
+    return begin_ns - first_end_ns[samples.reads.key]
 
 
-def _percentile(values: Column, percent: int) -> int:
-    """The nearest-rank percentile."""
-    position = -(-len(values) * percent // 100) - 1
-    return int(np.partition(values, max(position, 0))[max(position, 0)])
+def _find_percentile(values: Column, percent: int) -> int:
+    """Return the nearest-rank percentile of at least one value."""
+    index = math.ceil(len(values) * percent / 100) - 1
+    return int(np.partition(values, index)[index])
 
 
-def _format_summary(counts: dict[str, int], measures: dict[str, float], timed: bool, exact: bool) -> str:
-    stale = counts["stale_reads"]
-    reads = counts["reads"]
-    if not stale:
-        return f"None of {reads:,} reads missed a completed write{'' if exact else ', as far as is certain'}."
-    least = "" if exact else "at least "
-    text = f"{least}{stale:,} of {reads:,} reads missed completed writes: {least}{counts['k_max'] - 1:,} at worst"
-    if timed:
-        text += f", {measures['delta_ms_max']:.1f} ms behind (99 of 100: {measures['delta_ms_p99']:.1f} ms)"
-    return text[0].upper() + text[1:] + "."
+def _measure_distribution(name: str, values_ns: Column) -> dict[str, float]:
+    """Return the median, the 99th percentile and the maximum, in milliseconds."""
+    return {
+        f"{name}_p50": _find_percentile(values_ns, 50) / NS_PER_MS,
+        f"{name}_p99": _find_percentile(values_ns, 99) / NS_PER_MS,
+        f"{name}_max": int(values_ns.max()) / NS_PER_MS,
+    }
 
 
-def _describe_version(history: History, row: int, exact: bool) -> str:
-    o = history.operations
-    generation = int(o.generation[row])
-    index = int(o.log_index[row])
-    return f" (version {format_version((generation, index))})" if exact and generation >= 0 else ""
+def _describe_version(history: History, row: int) -> str:
+    generation = int(history.operations.generation[row])
+    if generation < 0:
+        return ""
+    index = int(history.operations.log_index[row])
+    return f" (version {format_version((generation, index))})"

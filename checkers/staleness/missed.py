@@ -1,17 +1,17 @@
-"""Counts how many completed writes each read missed, and for how long the first of them had been complete.
+"""Counts how many completed writes each read missed, and finds the first and the newest of them.
 
     k(r)      1 + the number of writes of the key that are newer than what r returned and had ended before r began
-    delta(r)  from the end of the first of them to the beginning of r; 0 if there is none
+    delta(r)  the time from the end of the first of them to the beginning of r; 0 if there is none
 
-"Newer" compares levels. If the system returns versions, they are the levels, and both numbers are exact. If not, a
-write is certainly newer than a value if it began after some operation on that value had ended. Then the level of a
-write is its beginning, the level of a read is the first end of an operation on its value, and both numbers are lower
-bounds.
+"Newer" compares *ranks*. If the system returns versions, they are the ranks, and both numbers are exact. If not, a
+write is certainly newer than a value if it began after some operation on that value had ended. Then the rank of a write
+is its beginning, the rank of a read is the first end of an operation on its value, and both numbers are lower bounds.
 
 All reads of all keys are counted at once. A running maximum finds the reads that missed something, and a wavelet matrix
-(Claude, Navarro, Ordóñez 2015) of the writes in order of their ends counts what they missed.
+of the writes in order of their ends counts what they missed.
 
-Source: Golab, Li, Shah (PODC 2011) for k and delta. Takes O((reads + writes) log writes).
+Cost: O((reads + writes) log writes).
+Source: k and delta are from Golab, Li and Shah, PODC 2011; the wavelet matrix from Claude, Navarro and Ordóñez, 2015.
 """
 
 from __future__ import annotations
@@ -28,97 +28,121 @@ Column = NDArray[np.int64]
 
 @dataclass(frozen=True)
 class ReadsToJudge:
-    """Reads to judge; `row` is in `Operations`, `moment` when each began, as an event index."""
+    """Reads, as int64 columns of shape (reads,).
+
+    Operation 4, which began at event 9 and read version 2 of key 0, has row=4, key=0, rank=2 and began=9.
+    """
 
     row: Column
     key: Column
-    level: Column
-    moment: Column
+    rank: Column
+    began: Column
 
 
 @dataclass(frozen=True)
-class Writes:
-    """Completed writes, and indeterminate ones from the end of their first read; `over` is an event index."""
+class FinishedWrites:
+    """Writes, as int64 columns of shape (writes,), like `ReadsToJudge`.
+
+    `ended` is the event that completed a write. For an indeterminate one, it is the end of the first read of its value.
+    """
 
     row: Column
     key: Column
-    level: Column
-    over: Column
+    rank: Column
+    ended: Column
 
 
 @dataclass(frozen=True)
 class MissedCounts:
-    """For each read: k, and the first and the newest write that it missed, as indices into `Writes` or -1."""
+    """What each read missed, as int64 columns of shape (reads,). A read that missed nothing has (1, -1, -1).
+
+    Attributes:
+        first, newest: Of the missed writes, the first to end and the one of highest rank; indices into the writes.
+    """
 
     k: Column
     first: Column
     newest: Column
 
 
-def count(reads: ReadsToJudge, writes: Writes) -> MissedCounts:
+def count_missed(reads: ReadsToJudge, writes: FinishedWrites) -> MissedCounts:
     """Count the writes that each read missed."""
-    reads_count = len(reads.row)
-    missed = MissedCounts(*(np.full(reads_count, fill, np.int64) for fill in (1, -1, -1)))
-    if not len(writes.row) or not reads_count:
+    read_count = len(reads.row)
+    write_count = len(writes.row)
+    missed = MissedCounts(
+        k=np.ones(read_count, np.int64),
+        first=np.full(read_count, -1, np.int64),
+        newest=np.full(read_count, -1, np.int64),
+    )
+    if not write_count or not read_count:
         return missed
-    _, levels = np.unique(np.concatenate([writes.level, reads.level]), return_inverse=True)
-    write_level = levels[: len(writes.row)]
-    read_level = levels[len(writes.row) :]
-    top = newest(writes.key, writes.over, write_level, reads.key, reads.moment)
-    stale = np.flatnonzero(top > read_level)
+    # Renumber the ranks from 0 without gaps, so that key * span + rank cannot overflow.
+    _, ranks = np.unique(np.concatenate([writes.rank, reads.rank]), return_inverse=True)
+    write_rank = ranks[:write_count]
+    read_rank = ranks[write_count:]
+    highest_finished = newest(writes.key, writes.ended, write_rank, reads.key, reads.began)
+    stale = np.flatnonzero(highest_finished > read_rank)
     if not len(stale):
         return missed
-    span = int(levels.max()) + 2
-    by_level = np.argsort(writes.key * span + write_level, kind="stable")
-    ranked = (writes.key * span + write_level)[by_level]
+
+    # Sort the writes by key and then by rank. Those of a read's key from `first_newer` on are newer than its value.
+    span = int(ranks.max()) + 2
+    rank_codes = writes.key * span + write_rank
+    by_rank = np.argsort(rank_codes, kind="stable")
+    rank_codes = rank_codes[by_rank]
     key = reads.key[stale]
-    level = read_level[stale]
-    moment = reads.moment[stale]
-    missed.newest[stale] = by_level[np.searchsorted(ranked, key * span + top[stale])]
-    threshold = np.searchsorted(ranked, key * span + level, side="right")
-    missed.first[stale] = _first_to_end(writes, by_level)[threshold]
-    missed.k[stale] = 1 + _count_newer(writes, by_level, key, moment, threshold)
+    first_newer = np.searchsorted(rank_codes, key * span + read_rank[stale], side="right")
+    missed.newest[stale] = by_rank[np.searchsorted(rank_codes, key * span + highest_finished[stale])]
+    missed.first[stale] = _find_first_to_end(writes, by_rank)[first_newer]
+    missed.k[stale] = 1 + _count_newer(writes, by_rank, key, reads.began[stale], first_newer)
     return missed
 
 
-def _first_to_end(writes: Writes, by_level: Column) -> Column:
-    """For each position in level order, the write that ended first among this and all newer ones of its key."""
-    span = int(writes.over.max()) + 1
-    sort_keys = (writes.key * span + writes.over)[by_level]
-    least = np.minimum.accumulate(sort_keys[::-1])[::-1]
-    by_end = np.argsort(writes.key * span + writes.over)
-    return by_end[np.searchsorted((writes.key * span + writes.over)[by_end], least)]
+def _find_first_to_end(writes: FinishedWrites, by_rank: Column) -> Column:
+    """For each position in `by_rank`, return the write that ended first among this and all newer ones of its key."""
+    span = int(writes.ended.max()) + 1
+    end_codes = writes.key * span + writes.ended
+    # Later keys have higher codes, so they never lower the minimum of an earlier key.
+    least_remaining = np.minimum.accumulate(end_codes[by_rank][::-1])[::-1]
+    by_end = np.argsort(end_codes)
+    return by_end[np.searchsorted(end_codes[by_end], least_remaining)]
 
 
-def _count_newer(writes: Writes, by_level: Column, key: Column, moment: Column, threshold: Column) -> Column:
-    """For each query, count the writes of its key that ended before `moment` and rank at `threshold` or above."""
-    rank = np.empty(len(by_level), np.int64)
-    rank[by_level] = np.arange(len(by_level))
-    span = int(max(writes.over.max(), moment.max())) + 1
-    by_end = np.argsort(writes.key * span + writes.over)
-    sort_keys = (writes.key * span + writes.over)[by_end]
-    low = np.searchsorted(sort_keys, key * span)
-    high = np.searchsorted(sort_keys, key * span + moment)
-    return _count_at_least(rank[by_end], low, high, threshold)
+def _count_newer(writes: FinishedWrites, by_rank: Column, key: Column, began: Column, first_newer: Column) -> Column:
+    """For each read, count the writes of its key that ended before it began, from `first_newer` on in `by_rank`."""
+    position = np.empty(len(by_rank), np.int64)
+    position[by_rank] = np.arange(len(by_rank))
+    span = int(max(writes.ended.max(), began.max())) + 1
+    end_codes = writes.key * span + writes.ended
+    by_end = np.argsort(end_codes)
+    low = np.searchsorted(end_codes[by_end], key * span)
+    high = np.searchsorted(end_codes[by_end], key * span + began)
+    return _count_at_least(position[by_end], low, high, first_newer)
 
 
 def _count_at_least(sequence: Column, low: Column, high: Column, threshold: Column) -> Column:
     """For each query, count the values in sequence[low:high] that are at least `threshold`.
 
-    Each pass moves the values with a 0 in one bit to the front, highest bit first. A query's range follows the values
-    that match its threshold so far. If the threshold has a 0, the values with a 1 are larger and are counted.
+    Each pass moves the values with a 0 in one bit to the front, highest bit first: by bit 1, [2, 0, 3, 1] becomes
+    [0, 1, 2, 3]. The values of a range stay together in both halves, and a query follows the half that has the same bit
+    as its threshold. If that is a 0, the values in the other half are larger, and are counted.
     """
-    counted = np.zeros(len(low), np.int64)
-    for bit in range(max(int(sequence.max()), int(threshold.max())).bit_length() - 1, -1, -1):
-        ones = (sequence >> bit) & 1
-        zeros = np.concatenate([[0], np.cumsum(1 - ones)])
-        low_zeros = zeros[low]
-        high_zeros = zeros[high]
-        low_ones = zeros[-1] + low - low_zeros
-        high_ones = zeros[-1] + high - high_zeros
-        wants_one = (threshold >> bit) & 1 == 1
-        counted += np.where(wants_one, 0, high_ones - low_ones)
-        low = np.where(wants_one, low_ones, low_zeros)
-        high = np.where(wants_one, high_ones, high_zeros)
-        sequence = np.concatenate([sequence[ones == 0], sequence[ones == 1]])
-    return counted + high - low
+    larger_count = np.zeros(len(low), np.int64)
+    bit_count = max(int(sequence.max()), int(threshold.max())).bit_length()
+    # Invariant: sequence[low:high] has those values of the original range whose higher bits equal the threshold's.
+    for bit in reversed(range(bit_count)):
+        bits = (sequence >> bit) & 1
+        zeros_before = np.concatenate([[0], np.cumsum(1 - bits)])
+        zero_count = zeros_before[-1]
+        low_in_zeros = zeros_before[low]
+        high_in_zeros = zeros_before[high]
+        low_in_ones = zero_count + low - low_in_zeros
+        high_in_ones = zero_count + high - high_in_zeros
+
+        follows_ones = ((threshold >> bit) & 1) == 1
+        larger_count += np.where(follows_ones, 0, high_in_ones - low_in_ones)
+        low = np.where(follows_ones, low_in_ones, low_in_zeros)
+        high = np.where(follows_ones, high_in_ones, high_in_zeros)
+        sequence = np.concatenate([sequence[bits == 0], sequence[bits == 1]])
+    equal_count = high - low
+    return larger_count + equal_count

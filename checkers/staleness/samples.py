@@ -7,17 +7,30 @@ finished when the first read of it ends. Reads that are wrong, or cannot be trac
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, Column, ReadTrace, trace_of
-from splitbrain.checkers.staleness.missed import MissedCounts, ReadsToJudge, Writes, count
-from splitbrain.checkers.staleness.zones import FOREVER, Done
+from splitbrain.checkers.staleness.missed import FinishedWrites, MissedCounts, ReadsToJudge, count_missed
+from splitbrain.checkers.staleness.zones import FOREVER, KeyOperations
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import NEVER
+
+
+class UnversionedKey(NamedTuple):
+    """The operations on a key without versions.
+
+    Attributes:
+        by_index, by_time: With event indices, and with nanoseconds. `by_time` is None if the history has no times.
+        read_rows: The rows of its reads in `history.operations`.
+    """
+
+    by_index: KeyOperations
+    by_time: KeyOperations | None
+    read_rows: Column
 
 
 @dataclass
@@ -25,61 +38,81 @@ class Samples:
     """The reads of a history with their staleness.
 
     Attributes:
-        reads, writes, missed: See `checkers.staleness.missed`.
-        exact: For each read, whether versions make its figures exact.
-        keys, keys_by_versions: The number of keys, and of those with consistent versions.
-        left_out: The number of reads that could not be traced to one write.
-        zones: For each key without versions: its operations by event index, the same by time (None without times), and
-            the rows of its reads.
+        is_exact: bool (reads,), whether versions make the figures of each read exact.
+        versioned_key_count: The number of keys with consistent versions.
+        left_out_count: The number of reads that could not be traced to one write.
+        unversioned: The keys that have neither versions nor ambiguous reads, by their code.
     """
 
     reads: ReadsToJudge
-    writes: Writes
+    writes: FinishedWrites
     missed: MissedCounts
-    exact: NDArray[np.bool_]
-    keys: int
-    keys_by_versions: int
-    left_out: int = 0
-    zones: dict[int, tuple[Done, Done | None, Column]] = field(default_factory=dict)
+    is_exact: NDArray[np.bool_]
+    key_count: int
+    versioned_key_count: int
+    left_out_count: int
+    unversioned: dict[int, UnversionedKey]
 
 
-def samples_of(history: History) -> Samples:
+def collect_samples(history: History) -> Samples:
     """Collect the reads and writes of a history, and count what each read missed."""
-    t = trace_of(history)
-    numbers = np.flatnonzero(t.source != UNKNOWN)
-    traced = np.flatnonzero(t.source >= 0)
-    first_read = np.full(len(t), NEVER)
-    np.minimum.at(first_read, t.source[traced], t.response[traced])
-    over = np.where(t.response != NEVER, t.response, first_read)
+    trace = trace_of(history)
+    # These arrays have an entry for each operation of the trace, but only those of writes mean something.
+    first_read_end = np.full(len(trace), NEVER)
+    reads_of_writes = np.flatnonzero(trace.source >= 0)
+    np.minimum.at(first_read_end, trace.source[reads_of_writes], trace.response[reads_of_writes])
+    ended = np.where(trace.response != NEVER, trace.response, first_read_end)
     # Without versions, a value ranks at the first response that involves it, and a write at its invocation.
-    value_level = np.append(np.where(t.believed[t.key], t.version, np.minimum(t.response, first_read)), NOTHING)
-    write_level = np.where(t.believed[t.key], t.version, t.invoke)
-    done = t.writes[over[t.writes] != NEVER]
-    reads = ReadsToJudge(t.row[numbers], t.key[numbers], value_level[t.source[numbers]], t.invoke[numbers])
-    writes = Writes(t.row[done], t.key[done], write_level[done], over[done])
+    has_version = trace.believed[trace.key]
+    write_rank = np.where(has_version, trace.version, trace.invoke)
+    value_rank = np.where(has_version, trace.version, np.minimum(trace.response, first_read_end))
+    value_rank = np.append(value_rank, NOTHING)  # the source of the initial value is -1, which picks this entry
+
+    traced = np.flatnonzero(trace.source != UNKNOWN)
+    reads = ReadsToJudge(
+        row=trace.row[traced], key=trace.key[traced], rank=value_rank[trace.source[traced]], began=trace.invoke[traced]
+    )
+    finished = trace.writes[ended[trace.writes] != NEVER]
+    writes = FinishedWrites(
+        row=trace.row[finished], key=trace.key[finished], rank=write_rank[finished], ended=ended[finished]
+    )
     return Samples(
-        reads, writes, count(reads, writes), t.believed[t.key[numbers]], len(t.keys), int(t.believed[t.keys].sum()),
-        int(t.reads.sum()) - len(numbers), dict(_zones(t, np.concatenate([done, numbers]))),
-    )  # fmt: skip
+        reads=reads,
+        writes=writes,
+        missed=count_missed(reads, writes),
+        is_exact=has_version[traced],
+        key_count=len(trace.keys),
+        versioned_key_count=int(trace.believed[trace.keys].sum()),
+        left_out_count=int(trace.reads.sum()) - len(traced),
+        unversioned=_group_unversioned(trace, np.concatenate([finished, traced])),
+    )
 
 
-def _zones(t: ReadTrace, numbers: Column) -> Iterator[tuple[int, tuple[Done, Done | None, Column]]]:
-    """Yield the operations of each key that has no versions and no ambiguous reads."""
-    o = t.history.operations
-    unversioned = np.setdiff1d(t.keys[~t.believed[t.keys]], t.key[t.ambiguous])
-    if not len(unversioned):
-        return
-    numbers = np.sort(numbers[np.isin(t.key[numbers], unversioned)])
-    numbers = numbers[np.argsort(t.key[numbers], kind="stable")]
-    starts = np.searchsorted(t.key[numbers], unversioned)
-    for key, members in zip(unversioned.tolist(), np.split(numbers, starts[1:]), strict=True):
-        rows = t.row[members]
-        reads = t.reads[members]
-        # Value 0 is the initial one; the others are numbered in order of their writes.
-        value = np.unique(np.append(-1, np.where(reads, t.source[members], members)), return_inverse=True)[1][1:]
-        ended = t.response[members] != NEVER
-        by_index = Done(reads, value, t.invoke[members], np.where(ended, t.response[members], FOREVER))
-        begin_ns = o.invoke_ns[rows]
-        end_ns = np.where(ended, o.response_ns[rows], FOREVER)
-        timed = bool(np.all(begin_ns >= 0) and np.all(end_ns >= 0))
-        yield key, (by_index, Done(reads, value, begin_ns, end_ns) if timed else None, rows[reads])
+def _group_unversioned(trace: ReadTrace, numbers: Column) -> dict[int, UnversionedKey]:
+    """Group some operations of the trace by key. Keep only the keys without versions and without ambiguous reads."""
+    keys = np.setdiff1d(trace.keys[~trace.believed[trace.keys]], trace.key[trace.ambiguous])
+    if not len(keys):
+        return {}
+    numbers = numbers[np.isin(trace.key[numbers], keys)]
+    numbers = numbers[np.lexsort((numbers, trace.key[numbers]))]
+    groups = np.split(numbers, np.searchsorted(trace.key[numbers], keys[1:]))
+    return {key: _build_unversioned_key(trace, group) for key, group in zip(keys.tolist(), groups, strict=True)}
+
+
+def _build_unversioned_key(trace: ReadTrace, numbers: Column) -> UnversionedKey:
+    rows = trace.row[numbers]
+    is_read = trace.reads[numbers]
+    # Number the values in order of their writes. The initial one, whose write is -1, gets 0 even if nobody read it.
+    write_of_value = np.where(is_read, trace.source[numbers], numbers)
+    value = np.searchsorted(np.union1d(write_of_value, [-1]), write_of_value)
+    has_ended = trace.response[numbers] != NEVER
+    end = np.where(has_ended, trace.response[numbers], FOREVER)
+    by_index = KeyOperations(is_read=is_read, value=value, begin=trace.invoke[numbers], end=end)
+
+    operations = trace.history.operations
+    begin_ns = operations.invoke_ns[rows]
+    end_ns = np.where(has_ended, operations.response_ns[rows], FOREVER)
+    by_time = None
+    if np.all(begin_ns >= 0) and np.all(end_ns >= 0):
+        by_time = by_index._replace(begin=begin_ns, end=end_ns)
+    return UnversionedKey(by_index=by_index, by_time=by_time, read_rows=rows[is_read])

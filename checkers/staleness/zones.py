@@ -1,26 +1,24 @@
 """Measures the staleness of a whole key if all written values are different, without knowing the order of its writes.
 
-For each value, f is the first end of an operation on it, and s the last beginning. Two values conflict if an operation
-on each began after one on the other had ended: then no order is correct (Gibbons & Korach).
+The *zone* of a value lies between the first end and the last beginning of an operation on it. Two values conflict if an
+operation on each began after one on the other had ended. The key is linearizable unless two values conflict, or a read
+ended before its write began.
 
-    gamma     the least by which all operations must be longer, half of it at each end, so that no two values conflict:
-              the greatest min(s(v) - f(u), s(u) - f(v)) of conflicting values, or how much too early a read was
+    gamma     the least by which all operations must be longer, half of it at each end, to make the key linearizable
     delta     the least by which all reads must begin earlier for that
-    k         the least number such that every read returned one of the last k writes; by search, for small keys
+    k         the least number such that every read returned one of the last k writes
 
-Sources: Golab, Hurwitz, Li (ICDCS 2013 and 2014); Golab, Li, Shah (PODC 2011). Times are in nanoseconds.
+The *size* of a conflict between u and v is min(last_begin(v) - first_end(u), last_begin(u) - first_end(v)). Gamma is
+the size of the largest conflict, or how much too early a read was.
 
-All values are compared at once. Along the values in order of f, the first term of the minimum falls and the second
-grows, so the greatest minimum is where they cross.
-
-Limits: delta is found by bisection, to a microsecond. k above 1 is searched for only on keys with up to SEARCHED_MAX
-operations, up to K_MAX, in at most STATES_MAX steps.
+Cost: gamma takes O(n log n) for n operations. Delta repeats that in a bisection, down to a microsecond. A k above 1
+needs a search, which is tried only on keys with up to SEARCHED_MAX operations, up to K_MAX, and for STATES_MAX states.
+Source: zones are from Gibbons and Korach, 1997; the measures from Golab, Li and Shah, PODC 2011, and from Golab and
+others, ICDCS 2013 and 2014.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -33,181 +31,205 @@ K_MAX: Final = 8
 STATES_MAX: Final = 50_000
 PRECISION_NS: Final = 1_000
 FOREVER: Final = 1 << 60
+"""Later than any time, but small enough to add and subtract times without an overflow."""
 
-Times = NDArray[np.int64]
-
-
-class Done(NamedTuple):
-    """The operations on one key, in columns. Values are numbered, and 0 is the initial one."""
-
-    reads: NDArray[np.bool_]
-    value: Times
-    begin: Times
-    end: Times
+Column = NDArray[np.int64]
 
 
-@dataclass(frozen=True)
-class KeyZones:
-    """The zones of one key.
+class KeyOperations(NamedTuple):
+    """The operations on one key, as columns of shape (operations,). `is_read` is bool, and the others are int64.
+
+    A write from time 0 to 3, and a read of it from 5 to 8, are the rows (False, 1, 0, 3) and (True, 1, 5, 8).
 
     Attributes:
-        f, s, wrote: For each value: the first end, the last beginning, and the beginning of its write.
-        begin, end, value: One entry for each read.
+        value: The number of the value. 0 is the initial one.
+        begin, end: Nanoseconds, or event indices. An indeterminate write ends at FOREVER.
     """
 
-    done: Done
-    f: Times
-    s: Times
-    begin: Times
-    end: Times
-    value: Times
-    wrote: Times
+    is_read: NDArray[np.bool_]
+    value: Column
+    begin: Column
+    end: Column
 
-    @classmethod
-    def of(cls, done: Done) -> KeyZones:
-        """Compute the zones. The initial value counts as written before everything else."""
-        count = 1 + int(done.value.max(initial=0))
-        f = np.full(count, FOREVER)
-        s = np.full(count, -FOREVER)
-        wrote = np.full(count, -FOREVER)
-        np.minimum.at(f, done.value, done.end)
-        np.maximum.at(s, done.value, done.begin)
-        f[0] = -FOREVER
-        writes = ~done.reads
-        wrote[done.value[writes]] = done.begin[writes]
-        return cls(done, f, s, done.begin[done.reads], done.end[done.reads], done.value[done.reads], wrote)
 
-    def early(self) -> int:
-        """The longest time by which a read ended before the write of its value began."""
-        return max(0, int((self.wrote[self.value] - self.end).max(initial=0)))
+class KeyZones:
+    """The zones of one key. The initial value counts as written before everything else."""
 
-    def atomic(self, f: Times, s: Times) -> bool:
-        """Whether no two values conflict."""
-        forward = np.flatnonzero(f < s)
-        forward = forward[np.argsort(f[forward], kind="stable")]
-        if len(forward) > 1 and np.any(f[forward[1:]] < np.maximum.accumulate(s[forward])[:-1]):
-            return False
-        if not len(forward):
-            return True
-        backward = np.flatnonzero(f >= s)
-        index = np.searchsorted(f[forward], s[backward]) - 1  # the last forward zone that begins below s
-        inside = (index >= 0) & (s[forward[np.maximum(index, 0)]] > f[backward])
-        return not bool(np.any(inside))
+    def __init__(self, operations: KeyOperations) -> None:
+        self._operations = operations
+        is_read = operations.is_read
+        # Shape (reads,).
+        self._read_value = operations.value[is_read]
+        self._read_begin = operations.begin[is_read]
+        self._read_end = operations.end[is_read]
 
-    def gamma(self) -> int:
-        """By how much all operations must be widened to make the key linearizable."""
-        early = self.early()
-        if self.atomic(self.f, self.s):
-            return early
-        return max(early, int(self._overlap(self.s, np.arange(len(self.f))).max()))
+        # Shape (values,). In the example of `KeyOperations`, value 1 has first_end 3, last_begin 5 and write_begin 0.
+        value_count = 1 + int(operations.value.max(initial=0))
+        self._first_end = np.full(value_count, FOREVER)
+        np.minimum.at(self._first_end, operations.value, operations.end)
+        self._first_end[0] = -FOREVER
+        self._last_begin = np.full(value_count, -FOREVER)
+        np.maximum.at(self._last_begin, operations.value, operations.begin)
+        self._write_begin = np.full(value_count, -FOREVER)
+        self._write_begin[operations.value[~is_read]] = operations.begin[~is_read]
+        self._has_conflict = _has_conflict(self._first_end, self._last_begin)
 
-    def gammas(self) -> Times:
-        """For each read, the largest widening that one of its conflicts requires."""
-        if self.atomic(self.f, self.s):
-            return np.zeros(len(self.value), np.int64)
-        return self._overlap(self.begin, self.value)
+    def find_earliness(self) -> int:
+        """Return the longest time by which a read ended before the write of its value began, or 0."""
+        return int((self._write_begin[self._read_value] - self._read_end).max(initial=0))
 
-    def _overlap(self, begin: Times, value: Times) -> Times:
-        """For operations that began at `begin` on `value`, the size of their largest conflict, or 0.
+    def find_gamma(self) -> int:
+        """Return by how much all operations must be widened to make the key linearizable."""
+        if not self._has_conflict:
+            return self.find_earliness()
+        return max(self.find_earliness(), int(self._measure_value_conflicts().max()))
 
-        That is the greatest min(begin - f(u), s(u) - f(value)) of other values u.
+    def find_read_gammas(self) -> Column:
+        """Return, for each read, the size of the largest conflict that it takes part in."""
+        if not self._has_conflict:
+            return np.zeros(len(self._read_value), np.int64)
+        return self._measure_conflicts(self._read_begin, self._read_value)
+
+    def _measure_value_conflicts(self) -> Column:
+        return self._measure_conflicts(self._last_begin, np.arange(len(self._last_begin)))
+
+    def _measure_conflicts(self, begin: Column, value: Column) -> Column:
+        """For operations that began at `begin` on `value`, return the size of their largest conflict, or 0.
+
+        That is the greatest min(begin - first_end(u), last_begin(u) - first_end(value)) of other values u. Take the
+        values in order of first_end, and replace last_begin(u) by the latest so far, which keeps the maximum. Then the
+        first term falls and the second grows, so the greatest minimum is where they cross.
         """
-        order = np.argsort(self.f, kind="stable")
-        f = self.f[order]
-        s = self.s[order]
-        newest = np.maximum.accumulate(s)
-        before = np.append(-FOREVER, newest[:-1])
-        newest_value = order[np.maximum.accumulate(np.where(s > before, np.arange(len(s)), 0))]
-        second = np.maximum.accumulate(np.minimum(s, before))
+        by_first_end = np.argsort(self._first_end, kind="stable")
+        first_end = self._first_end[by_first_end]
+        last_begin = self._last_begin[by_first_end]
+        # For each prefix: the latest last_begin, the value that has it, and the second latest. The second takes the
+        # place of the first for operations on that very value.
+        latest = np.maximum.accumulate(last_begin)
+        latest_before = np.append(-FOREVER, latest[:-1])
+        latest_index = np.maximum.accumulate(np.where(last_begin > latest_before, np.arange(len(last_begin)), 0))
+        latest_value = by_first_end[latest_index]
+        second_latest = np.maximum.accumulate(np.minimum(last_begin, latest_before))
+        last_index = len(first_end) - 1
 
-        def terms(index: Times) -> tuple[Times, Times]:
-            others = np.where(newest_value[index] == value, second[index], newest[index])
-            return begin - f[index], others - self.f[value]
+        def compute_terms(index: Column) -> tuple[Column, Column]:
+            latest_of_others = np.where(latest_value[index] == value, second_latest[index], latest[index])
+            return begin - first_end[index], latest_of_others - self._first_end[value]
 
+        # Bisect for all operations at once. Invariant: the terms have not crossed before `low`, and have from `high`.
         low = np.zeros(len(begin), np.int64)
-        high = np.full(len(begin), len(f))
-        while np.any(low < high):  # bisect for the first index at which the growing term reaches the falling one
+        high = np.full(len(begin), len(first_end))
+        while np.any(low < high):
+            is_open = low < high
             middle = (low + high) // 2
-            falls, grows = terms(np.minimum(middle, len(f) - 1))
-            met = grows >= falls
-            low, high = np.where(met | (low >= high), low, middle + 1), np.where(met & (low < high), middle, high)
-        candidates = np.maximum(low - 1, 0), np.minimum(low, len(f) - 1)
-        overlap: Times = np.maximum(*(np.minimum(*terms(index)) for index in candidates))
-        return np.maximum(overlap, 0)
+            falling, growing = compute_terms(np.minimum(middle, last_index))
+            has_crossed = growing >= falling
+            low = np.where(is_open & ~has_crossed, middle + 1, low)
+            high = np.where(is_open & has_crossed, middle, high)
 
-    def delta(self) -> int:
-        """By how much all reads must begin earlier to make the key linearizable; FOREVER if that does not help."""
-        if self.atomic(self.f, self.s):
+        before_crossing = np.minimum(*compute_terms(np.maximum(low - 1, 0)))
+        after_crossing = np.minimum(*compute_terms(np.minimum(low, last_index)))
+        sizes: Column = np.maximum(np.maximum(before_crossing, after_crossing), 0)
+        return sizes
+
+    def find_delta(self) -> int:
+        """Return by how much all reads must begin earlier so that no values conflict; FOREVER if that does not help."""
+        if not self._has_conflict:
             return 0
-        conflicting = self._overlap(self.s, np.arange(len(self.f))) > 0  # shifting reads creates no new conflict
-        index = np.cumsum(conflicting) - 1
-        reads = conflicting[self.value]
-        f = self.f[conflicting]
-        wrote = self.wrote[conflicting]
-        begin = self.begin[reads]
-        value = index[self.value[reads]]
+        # Shifting reads creates no new conflict, so only the values that have one now are kept, and renumbered.
+        is_conflicting = self._measure_value_conflicts() > 0
+        renumbered = np.cumsum(is_conflicting) - 1
+        first_end = self._first_end[is_conflicting]
+        is_kept_read = is_conflicting[self._read_value]
+        read_begin = self._read_begin[is_kept_read]
+        read_value = renumbered[self._read_value[is_kept_read]]
 
-        def enough(shift: int) -> bool:
-            s = wrote.copy()
-            np.maximum.at(s, value, begin - shift)
-            return self.atomic(f, s)
+        def is_enough(shift: int) -> bool:
+            last_begin = self._write_begin[is_conflicting]
+            np.maximum.at(last_begin, read_value, read_begin - shift)
+            return not _has_conflict(first_end, last_begin)
 
-        return self._bisect(enough) if enough(FOREVER // 2) else FOREVER
-
-    def _bisect(self, enough: Callable[[int], bool]) -> int:
-        """Find the smallest sufficient shift, to within PRECISION_NS."""
-        low = 0
-        high = 2 * int(max(abs(self.begin).max(initial=1), abs(self.wrote[1:]).max(initial=1))) + 2
-        while high - low > PRECISION_NS:
+        if not is_enough(FOREVER // 2):
+            return FOREVER
+        latest_time = max(abs(self._read_begin).max(initial=1), abs(self._write_begin[1:]).max(initial=1))
+        too_little = 0
+        enough = 2 * int(latest_time) + 2  # moves every read before every write
+        while enough - too_little > PRECISION_NS:
             checkpoint()
-            middle = (low + high) // 2
-            low, high = (low, middle) if enough(middle) else (middle, high)
-        return high
+            middle = (too_little + enough) // 2
+            if is_enough(middle):
+                enough = middle
+            else:
+                too_little = middle
+        return enough
 
-    def least_k(self) -> int | None:
-        """The smallest k for which the key is k-atomic, or None if it is unknown."""
-        if self.early():
+    def find_least_k(self) -> int | None:
+        """Return the smallest k for which the key is k-atomic, or None if it is unknown."""
+        if self.find_earliness():
             return None
-        if self.atomic(self.f, self.s):
+        if not self._has_conflict:
             return 1
-        if len(self.done.value) > SEARCHED_MAX:
+        if len(self._operations.value) > SEARCHED_MAX:
             return None
         for k in range(2, K_MAX + 1):
-            if (atomic := _k_atomic(self.done, k)) or atomic is None:
-                return k if atomic else None
+            is_atomic = _is_k_atomic(self._operations, k)
+            if is_atomic is None:
+                return None
+            if is_atomic:
+                return k
         return None
 
 
-class _ZoneOperation(NamedTuple):
-    """One operation, as in `Done`."""
+def _has_conflict(first_end: Column, last_begin: Column) -> bool:
+    """Whether two values conflict: two forward zones overlap, or a backward zone lies within a forward one.
 
-    reads: bool
+    A zone is *forward* if its first end comes before its last beginning.
+    """
+    forward = np.flatnonzero(first_end < last_begin)
+    if not len(forward):
+        return False
+    forward = forward[np.argsort(first_end[forward], kind="stable")]
+    forward_starts = first_end[forward]
+    forward_stops = last_begin[forward]
+    if np.any(forward_starts[1:] < np.maximum.accumulate(forward_stops)[:-1]):
+        return True
+    backward = np.flatnonzero(first_end >= last_begin)
+    enclosing = np.searchsorted(forward_starts, last_begin[backward]) - 1  # the last forward zone to start before it
+    return bool(np.any((enclosing >= 0) & (forward_stops[enclosing] > first_end[backward])))
+
+
+class _ZoneOperation(NamedTuple):
+    """One row of `KeyOperations`."""
+
+    is_read: bool
     value: int
     begin: int
     end: int
 
 
-def _k_atomic(done: Done, k: int) -> bool | None:
+def _is_k_atomic(operations: KeyOperations, k: int) -> bool | None:
     """Whether some real-time order lets every read return one of the last k writes; None if the search gives up."""
-    columns = (column.tolist() for column in done)
-    ops = sorted((_ZoneOperation(*op) for op in zip(*columns, strict=True)), key=lambda op: op.begin)
+    rows = zip(*(column.tolist() for column in operations), strict=True)
+    ops = sorted(map(_ZoneOperation._make, rows), key=lambda op: op.begin)
+    # A depth-first search. A state has the operations placed so far, as a bit set, and the last k values written.
     start: tuple[int, tuple[int, ...]] = (0, (0,))
-    todo: list[tuple[int, tuple[int, ...]]] = [start]
-    tried = {start}
-    while todo:
-        placed, last = todo.pop()
-        unplaced = [index for index in range(len(ops)) if not placed >> index & 1]
-        if all(ops[index].end >= FOREVER for index in unplaced):
+    stack = [start]
+    reached = {start}
+    while stack:
+        placed, last_values = stack.pop()
+        unplaced = [index for index in range(len(ops)) if not (placed >> index) & 1]
+        earliest_end = min((ops[index].end for index in unplaced), default=FOREVER)
+        if earliest_end >= FOREVER:  # only indeterminate writes are left
             return True
-        soonest = min(ops[index].end for index in unplaced)
         for index in unplaced:
             op = ops[index]
-            if op.begin > soonest or (op.reads and op.value not in last):
+            if op.begin > earliest_end or (op.is_read and op.value not in last_values):
                 continue
-            state = (placed | 1 << index, last if op.reads else (*last, op.value)[-k:])
-            if state not in tried:
-                if len(tried) > STATES_MAX:
+            next_values = last_values if op.is_read else (*last_values, op.value)[-k:]
+            state = (placed | (1 << index), next_values)
+            if state not in reached:
+                if len(reached) > STATES_MAX:
                     return None
-                tried.add(state)
-                todo.append(state)
+                reached.add(state)
+                stack.append(state)
     return False

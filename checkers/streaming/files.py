@@ -4,7 +4,7 @@
 
 The result is like that of any other check, but without certificates, as checking those needs the whole history.
 
-Limits: the models in MODELS, and what their streaming checkers can decide.
+Limits: only the models in MODELS can be streamed, and their streaming checkers may decide less than the offline ones.
 """
 
 from __future__ import annotations
@@ -49,42 +49,51 @@ def check_stream(path: Path, changes: Mapping[str, Any] | None = None, budget: B
         budget: Reading stops when it is spent. None means no limit.
 
     Raises:
-        HistoryError: the file is not well-formed; one sentence.
+        HistoryError: The file is not well-formed.
         StreamError: Only the whole file can decide.
     """
     stream = EventStream(path, changes)
-    model = stream.header.model
-    if model not in MODELS:
-        problem = f"it is of the model {model}, and only {', '.join(MODELS)} can be" if model else "no --model is given"
-        raise StreamError(problem)
-    checker = MODELS[model](stream.header)
-    tally = _FileSummary(stream.header)
-    unread = ""
+    header = stream.header
+    if not header.model:
+        raise StreamError("no --model is given")
+    if header.model not in MODELS:
+        raise StreamError(f"it is of the model {header.model}, and only {', '.join(MODELS)} can be")
+    checker = MODELS[header.model](header)
+    summary = _FileSummary(header)
+    why_stopped = ""
     for events in stream:
         if budget is not None and budget.spent():
-            unread = f"the budget of {budget.seconds:g} s was spent after {tally.events:,} events"
+            why_stopped = f"the budget of {budget.seconds:g} s was spent after {summary.event_count:,} events"
             break
         for op in events:
             checker.event(op)
-            tally.take(op)
+            summary.add(op)
+
+    verdicts = _collect_verdicts(checker, stream.header)
+    if why_stopped:
+        verdicts = [_mark_incomplete(verdict, why_stopped) for verdict in verdicts]
+    return stream_result(
+        verdicts,
+        path.name,
+        summary.count_operations(),
+        summary.faults,
+        activity=summary.activity,
+        duration_ns=summary.last_ns,
+        truncated=stream.truncated,
+    )
+
+
+def _collect_verdicts(checker: StreamingChecker, header: Header) -> list[Verdict]:
+    """Return the checker's verdicts. Without real time, they may claim only what session order can show."""
     info = checker.info
     verdicts = checker.verdicts()
-    if stream.header.order == "session":
+    if header.order == "session":
         verdicts = [weaken_verdict(verdict) for verdict in verdicts]
         if isinstance(checker, StreamingRegister):
             from splitbrain.checkers.sessions import Sequential
 
             info = Sequential.info  # what is linearizable in the order of the file is sequentially consistent
-    verdicts = [with_facts(verdict, info) for verdict in verdicts]
-    return stream_result(
-        [_mark_incomplete(verdict, unread) if unread else verdict for verdict in verdicts],
-        path.name,
-        tally.counts(),
-        tally.faults,
-        activity=tally.activity,
-        duration_ns=tally.last_ns,
-        truncated=stream.truncated,
-    )
+    return [with_facts(verdict, info) for verdict in verdicts]
 
 
 def _mark_incomplete(verdict: Verdict, why: str) -> Verdict:
@@ -104,25 +113,31 @@ class _FileSummary:
 
     def __init__(self, header: Header) -> None:
         self.activity = Activity.before(header)
-        self.events = 0
-        self.ended = {"invoke": 0, "ok": 0, "fail": 0, "info": 0}
+        self.event_count = 0
         self.faults: list[Op] = []
         self.last_ns = 0
+        self._client_events = {"invoke": 0, "ok": 0, "fail": 0, "info": 0}  # counts, by type
 
-    def take(self, op: Op) -> None:
-        """Count an event."""
-        self.events += 1
+    def add(self, op: Op) -> None:
+        self.event_count += 1
+        self.last_ns = op.time or self.last_ns
         if op.process == NEMESIS:
             self.faults.append(op)
-        else:
-            self.ended[op.type] += 1
-            if op.type != "invoke":  # no model that is streamed has transactions, so the argument does not matter
-                self.activity.take(op.f, STATUSES[op.type], None, op.value)
-            if op.error and (op.error in self.activity.errors or len(self.activity.errors) < ERRORS_MAX):
-                self.activity.errors[op.error] += 1
-        self.last_ns = op.time or self.last_ns
+            return
+        self._client_events[op.type] += 1
+        if op.type != "invoke":  # no model that is streamed has transactions, so the argument does not matter
+            self.activity.take(op.f, STATUSES[op.type], None, op.value)
+        errors = self.activity.errors
+        if op.error and (op.error in errors or len(errors) < ERRORS_MAX):
+            errors[op.error] += 1
 
-    def counts(self) -> Counts:
-        """Operations by how they ended."""
-        begun, ok, fail, info = (self.ended[kind] for kind in ("invoke", "ok", "fail", "info"))
-        return Counts(begun, ok, fail, info, begun - ok - fail - info)
+    def count_operations(self) -> Counts:
+        events = self._client_events
+        completed = events["ok"] + events["fail"] + events["info"]
+        return Counts(
+            operations=events["invoke"],
+            ok=events["ok"],
+            fail=events["fail"],
+            info=events["info"],
+            running=events["invoke"] - completed,
+        )

@@ -1,7 +1,7 @@
-"""The protocol of streaming checkers: they take one event after another and return each violation at the event that
-completes it.
+"""The protocol of streaming checkers, which take one event after another.
 
-After any number of events, the verdict is that of the offline checker on a history that ends there, or "unknown".
+A streaming checker returns each violation at the event that completes it. After any number of events, its verdict is
+that of the offline checker on a history that ends there, or "unknown".
 """
 
 from __future__ import annotations

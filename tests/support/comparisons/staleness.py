@@ -5,7 +5,7 @@ from collections import Counter
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions.trace import trace_of
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.checkers.staleness.samples import samples_of
+from splitbrain.checkers.staleness.samples import collect_samples
 from splitbrain.harness.history import Header, History
 from tests.support.oracle import staleness as oracle
 from tests.support.oracle.guarantees import Case
@@ -25,11 +25,11 @@ def compare_staleness(seeds):
         case = Case(events)
         impossible = {int(trace.invoke[entry.read]) for entry in trace.impossible}
         expected = {begin: k for begin, k in oracle.per_read(case, believed.all()).items() if begin not in impossible}
-        samples = samples_of(history)
+        samples = collect_samples(history)
         operations = history.operations
         deltas = [
-            0 if first < 0 else int(moment - samples.writes.over[first])
-            for moment, first in zip(samples.reads.moment, samples.missed.first, strict=True)
+            0 if first < 0 else int(began - samples.writes.ended[first])
+            for began, first in zip(samples.reads.began, samples.missed.first, strict=True)
         ]
         begins = operations.invoke[samples.reads.row].tolist()
         assert dict(zip(begins, zip(samples.missed.k.tolist(), deltas, strict=True), strict=True)) == expected, seed

@@ -42,7 +42,7 @@ def rows(table):
     """Return (transaction, f, key, value) for every step."""
     steps = []
     for step in range(len(table.step_f)):
-        value = table.list_at(step) if table.step_len[step] > 0 else table.value(int(table.step_value[step]))
+        value = table.list_at(step) if table.step_len[step] > 0 else table.decode(int(table.step_value[step]))
         key = table.keys[table.step_key[step]]
         steps.append((int(table.step_txn[step]), int(table.step_f[step]), key, value))
     return steps

@@ -8,9 +8,9 @@ import numpy as np
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.checkers.staleness.missed import ReadsToJudge, Writes, count
-from splitbrain.checkers.staleness.samples import samples_of
-from splitbrain.checkers.staleness.zones import Done, KeyZones
+from splitbrain.checkers.staleness.missed import FinishedWrites, ReadsToJudge, count_missed
+from splitbrain.checkers.staleness.samples import collect_samples
+from splitbrain.checkers.staleness.zones import KeyOperations, KeyZones
 from splitbrain.harness.history import Header, History
 from tests.support.comparisons.staleness import compare_staleness
 from tests.support.oracle import staleness as oracle
@@ -33,24 +33,26 @@ def test_k_gamma_and_delta_of_a_key_match_brute_force(seeds):
     for seed in seeds[::5]:
         events = Replicas(seed).history(6, 1)
         history = History(Header(1, "register"), events)
-        samples = samples_of(history)
+        samples = collect_samples(history)
         case = Case(events)
-        if not samples.zones or case.impossible():
+        if not samples.unversioned or case.impossible():
             continue
-        ((by_index, _, _),) = samples.zones.values()
+        ((by_index, _, _),) = samples.unversioned.values()
         end = np.where(by_index.end < 1 << 50, by_index.end * 1000, 1 << 60)
         scaled = by_index._replace(begin=by_index.begin * 1000, end=end)
-        zones = KeyZones.of(scaled)
-        assert KeyZones.of(by_index).least_k() == oracle.least_k(case), seed
-        gamma = zones.gamma()
-        delta = zones.delta()
-        assert oracle.atomic(case, gamma / 2000, gamma / 2000) and gamma >= max(zones.gammas(), default=0), seed
+        zones = KeyZones(scaled)
+        assert KeyZones(by_index).find_least_k() == oracle.least_k(case), seed
+        gamma = zones.find_gamma()
+        delta = zones.find_delta()
+        assert oracle.atomic(case, gamma / 2000, gamma / 2000) and gamma >= max(zones.find_read_gammas(), default=0), (
+            seed
+        )
         assert gamma == 0 or not oracle.atomic(case, gamma / 2000 - 0.01, gamma / 2000 - 0.01), seed
-        assert zones.gamma() == max([zones.early(), *zones.gammas().tolist()]), seed
+        assert zones.find_gamma() == max([zones.find_earliness(), *zones.find_read_gammas().tolist()]), seed
         if delta < 1 << 59:
             assert oracle.atomic(case, delta / 1000, 0, reads_only=True), seed
             assert delta == 0 or not oracle.atomic(case, delta / 1000 - 1.01, 0, reads_only=True), seed
-        counts.update([f"k{KeyZones.of(by_index).least_k()}", "gamma" if gamma else "none"])
+        counts.update([f"k{KeyZones(by_index).find_least_k()}", "gamma" if gamma else "none"])
     seeds.note(counts["gamma"], counts["gamma"] + counts["none"])
     assert min(counts["k2"], counts["k3"], counts["gamma"], counts["none"]) > 3
 
@@ -60,22 +62,22 @@ def test_vectorized_counting_of_missed_writes_matches_a_plain_loop():
     for _ in range(20):
         n = 400
         moments = generator.permutation(4 * n)
-        writes = Writes(np.arange(n), generator.integers(0, 3, n), generator.permutation(n), moments[:n])
+        writes = FinishedWrites(np.arange(n), generator.integers(0, 3, n), generator.permutation(n), moments[:n])
         reads = ReadsToJudge(
             np.arange(n), generator.integers(0, 3, n), generator.integers(-1, n, n), moments[n : 2 * n]
         )
-        missed = count(reads, writes)
+        missed = count_missed(reads, writes)
         for place in range(n):
             newer = [
                 w
                 for w in range(n)
                 if writes.key[w] == reads.key[place]
-                and writes.level[w] > reads.level[place]
-                and writes.over[w] < reads.moment[place]
+                and writes.rank[w] > reads.rank[place]
+                and writes.ended[w] < reads.began[place]
             ]
             assert missed.k[place] == 1 + len(newer)
-            assert missed.first[place] == min(newer, key=lambda w: writes.over[w], default=-1)
-            assert missed.newest[place] == max(newer, key=lambda w: writes.level[w], default=-1)
+            assert missed.first[place] == min(newer, key=lambda w: writes.ended[w], default=-1)
+            assert missed.newest[place] == max(newer, key=lambda w: writes.rank[w], default=-1)
 
 
 @some_and_many(250)
@@ -91,7 +93,7 @@ def test_figures_are_verified_where_some_versions_are_wrong_or_missing(seeds):
         history = History(Header(1, "register"), events)
         verdict = Staleness(k_max=random.choice((1, 2, 9))).check(history, Budget(60))
         assert verify(history, verdict) == [], seed
-        samples = samples_of(history)
+        samples = collect_samples(history)
         counts["some" if 0 < samples.keys_by_versions < samples.keys else "all or none"] += 1
         counts["stale"] += verdict.answer == "invalid"
     seeds.note(counts["stale"], len(seeds))
@@ -105,8 +107,10 @@ def test_conflicts_of_many_values_are_those_of_all_pairs():
         values = generator.integers(1, 12)
         reads = generator.random(count) < 0.6
         begin = generator.integers(0, 50, count)
-        done = Done(reads, generator.integers(0, values, count), begin, begin + generator.integers(1, 30, count))
-        zones = KeyZones.of(done)
+        done = KeyOperations(
+            reads, generator.integers(0, values, count), begin, begin + generator.integers(1, 30, count)
+        )
+        zones = KeyZones(done)
         expected = [
             max(
                 [
@@ -120,4 +124,4 @@ def test_conflicts_of_many_values_are_those_of_all_pairs():
             )
             for b, v in zip(zones.begin, zones.value, strict=True)
         ]
-        assert zones.gammas().tolist() == expected, seed
+        assert zones.find_read_gammas().tolist() == expected, seed

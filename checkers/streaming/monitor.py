@@ -1,7 +1,7 @@
 """Watches a run with streaming checkers and reports the first violation.
 
-    watch = StreamMonitor([StreamingRegister(header)])
-    watch.event(op)       None, or a sentence as soon as something is wrong
+    monitor = StreamMonitor([StreamingRegister(header)])
+    monitor.event(op)       None, or a sentence as soon as something is wrong
 
 Limits: stops at the first violation. The offline checkers find the others.
 """
@@ -16,7 +16,7 @@ from splitbrain.harness.history.verdict import Anomaly
 
 
 class StreamMonitor:
-    """Several streaming checkers on one stream of events."""
+    """Passes each event to several streaming checkers. `first` is the first anomaly that one of them has found."""
 
     def __init__(self, checkers: Sequence[StreamingChecker]) -> None:
         self.checkers = checkers
