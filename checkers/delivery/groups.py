@@ -2,10 +2,11 @@
 
     a member reads offset 0, commits 1, and reads offset 3        the group never got 1 and 2
 
-A group has a frontier in each log: it has got, or has committed its way past, every message below it. Between two
-operations, a rebalance may move a member anywhere up to the frontier, since members may commit unrecorded what they
-have read. A poll that failed moves nothing. Takes O(n log n), and compares in pairs the transactions that read one
-message.
+A group has a *frontier* in each log: every message below it was either read by a member, or passed by a commit. Between
+two operations, a rebalance may move a member anywhere up to the frontier, since members may commit what they have read
+without the history showing it. A poll that failed moves nothing.
+
+Cost: O(n log n), plus a comparison for each pair of transactions that read the same message.
 """
 
 from __future__ import annotations
@@ -22,6 +23,14 @@ from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history.operations import FAIL, NEVER
+
+
+class ConsumerCall(NamedTuple):
+    """A call that does more than send, with the index of its completion (or -1) and the steps that have an answer."""
+
+    call: Call
+    end: int
+    steps: Any
 
 
 class Reading(NamedTuple):
@@ -43,16 +52,15 @@ class Skip(NamedTuple):
     """A member got an offset although its group had not got the messages before it.
 
     Attributes:
-        first, skipped: The offset of the first skipped message, and their number.
-        before: The call that had last moved the group's frontier.
-        excuse: What the history cannot rule out, which would explain it; "" for nothing.
+        last_mover: The call that had last moved the group's frontier.
+        excuse: An explanation that the history cannot rule out, or "".
     """
 
     call: Call
     offset: int
-    first: int
-    skipped: int
-    before: Call | None
+    first_skipped: int
+    skipped_count: int
+    last_mover: Call | None
     excuse: str
 
 
@@ -63,9 +71,9 @@ class GroupLog:
     Attributes:
         name: The name of the group, or None.
         advances, rewinds: The moves that may have passed messages, and those that may have reopened some.
-        blind: The first indeterminate call of a member whose answer does not tell what it read.
+        unanswered_poll: The first indeterminate call of a member whose answer does not tell what it read.
         processed: For each offset, the transactions that read it and would commit it.
-        starts_at_beginning: Whether a member said that the group does.
+        starts_at_beginning: Whether a member's subscription said that the group starts at offset 0.
         frontier: After `find_skips`, the number of messages that the group has passed.
     """
 
@@ -74,7 +82,7 @@ class GroupLog:
     readings: list[Reading] = field(default_factory=list)
     advances: list[OffsetMove] = field(default_factory=list)
     rewinds: list[OffsetMove] = field(default_factory=list)
-    blind: Call | None = None
+    unanswered_poll: Call | None = None
     processed: defaultdict[int, list[Reading]] = field(default_factory=lambda: defaultdict(list))
     has_members: bool = False
     starts_at_beginning: bool = False
@@ -83,34 +91,49 @@ class GroupLog:
     def find_skips(self, offsets: Sequence[int]) -> Iterator[Skip]:
         """Move the frontier through time. `offsets` are those of all messages of the log, in order."""
         # A call may have had its effect as soon as it began, and must be explained when it ends.
-        moments: list[tuple[int, OffsetMove | Reading]] = [(move.call.invoke, move) for move in self.advances]
-        moments += [(index, reading) for reading in self.readings for index in (reading.call.invoke, reading.end)]
+        timeline: list[tuple[int, OffsetMove | Reading]] = [(move.call.invoke, move) for move in self.advances]
+        for reading in self.readings:
+            timeline += [(reading.call.invoke, reading), (reading.end, reading)]
+        timeline.sort(key=itemgetter(0))
+
+        # Like the frontier, `origin` and `wanted` are indices into `offsets`.
         origin = bisect_left(offsets, self._find_origin())
-        got: dict[int, Call] = {}
-        before = None
-        for index, item in with_checkpoints(sorted(moments, key=itemgetter(0))):
-            if isinstance(item, OffsetMove):
-                passed = bisect_left(offsets, item.offset)
-                if passed >= self.frontier:
-                    self.frontier = passed
-                    before = item.call
+        reader_of: dict[int, Call] = {}  # by offset, for the readings that have begun
+        last_mover = None
+        # Invariant: each message below the frontier was read, passed by a commit, or yielded in a skip.
+        for event, entry in with_checkpoints(timeline):
+            if isinstance(entry, OffsetMove):
+                passed_count = bisect_left(offsets, entry.offset)
+                if passed_count >= self.frontier:
+                    self.frontier = passed_count
+                    last_mover = entry.call
                 continue
-            if index == item.call.invoke:
-                got.update(dict.fromkeys(item.offsets, item.call))
+            if event == entry.call.invoke:
+                reader_of.update(dict.fromkeys(entry.offsets, entry.call))
                 continue
-            for offset in item.offsets:
+            for offset in entry.offsets:
                 wanted = bisect_left(offsets, offset)
                 while self.frontier <= wanted:
-                    if offsets[self.frontier] in got:
-                        before = got[offsets[self.frontier]]
+                    if offsets[self.frontier] in reader_of:
+                        last_mover = reader_of[offsets[self.frontier]]
                         self.frontier += 1
                         continue
-                    is_start = self.frontier < origin
-                    end = min(origin, wanted) if is_start else wanted
-                    count = sum(skipped not in got for skipped in offsets[self.frontier : end])
-                    excuse = "the group may have begun there" if is_start else self._describe_blindness(index)
-                    yield Skip(item.call, offset, offsets[self.frontier], count, before, excuse)
-                    self.frontier = end
+                    if self.frontier < origin:
+                        gap_end = min(origin, wanted)
+                        excuse = "the group may have begun there"
+                    else:
+                        gap_end = wanted
+                        excuse = self._describe_unanswered_poll(event)
+                    gap = offsets[self.frontier : gap_end]
+                    yield Skip(
+                        call=entry.call,
+                        offset=offset,
+                        first_skipped=offsets[self.frontier],
+                        skipped_count=sum(skipped not in reader_of for skipped in gap),
+                        last_mover=last_mover,
+                        excuse=excuse,
+                    )
+                    self.frontier = gap_end
 
     def find_repeats(self, committed: set[int]) -> Iterator[tuple[int, Call, Call]]:
         """Yield each offset that two of the `committed` transactions processed, with these two."""
@@ -122,33 +145,40 @@ class GroupLog:
                     break
 
     def _is_rewound(self, offset: int, start: int, end: int) -> bool:
+        """Whether the group may have been moved back to this offset, or before it, between two events."""
         for move in self.rewinds:
+            # A member that subscribed with a start of its own may move the group at any later time.
             until = NEVER if move.call.f == "subscribe" else move.call.response
             if move.offset <= offset and move.call.invoke < end and start < until:
                 return True
         return False
 
     def _find_origin(self) -> int:
-        """The highest offset at which the group may have begun: one that no reading or commit had to come before."""
+        """Return the highest offset at which the group may have begun: where one of its earliest readings starts."""
         if self.starts_at_beginning:
             return 0
         ends = [reading.end for reading in self.readings] + [move.call.response for move in self.advances]
         first_end = min(ends, default=NEVER)
-        return max((reading.offsets[0] for reading in self.readings if reading.call.invoke < first_end), default=0)
+        earliest_readings = [reading for reading in self.readings if reading.call.invoke < first_end]
+        return max((reading.offsets[0] for reading in earliest_readings), default=0)
 
-    def _describe_blindness(self, index: int) -> str:
-        if self.blind is None or self.blind.invoke > index:
+    def _describe_unanswered_poll(self, event: int) -> str:
+        if self.unanswered_poll is None or self.unanswered_poll.invoke > event:
             return ""
         return "a member whose poll got no answer may have read and committed what lies between"
 
 
 class ConsumerGroups:
-    """Sorts the calls of consumers, which come with their completions and answered steps, by group and log."""
+    """Sorts the calls of consumers by group and log.
 
-    def __init__(self, consumers: Iterable[tuple[Call, int, Any]]) -> None:
-        self.shares: dict[tuple[Token, str], GroupLog] = {}
-        subscriptions: dict[Any, Call] = {}
-        for call, end, steps in with_checkpoints(consumers):
+    Attributes:
+        logs: By the token of the group's name, and the log's key.
+    """
+
+    def __init__(self, consumer_calls: Iterable[ConsumerCall]) -> None:
+        self.logs: dict[tuple[Token, str], GroupLog] = {}
+        subscriptions: dict[Any, Call] = {}  # by process
+        for call, end, steps in with_checkpoints(consumer_calls):
             if call.status == FAIL:
                 continue
             if call.f == "assign":
@@ -159,63 +189,70 @@ class ConsumerGroups:
             elif call.f in ("poll", "txn", "commit"):
                 self._note_call(call, end, steps, subscriptions.get(call.process))
 
-    def _find_share(self, name: Any, key: str) -> GroupLog:
-        if (token_of(name), key) not in self.shares:
-            self.shares[token_of(name), key] = GroupLog(name, key)
-        return self.shares[token_of(name), key]
+    def _get_log(self, group: Any, key: str) -> GroupLog:
+        if (token_of(group), key) not in self.logs:
+            self.logs[token_of(group), key] = GroupLog(group, key)
+        return self.logs[token_of(group), key]
 
     def _note_subscription(self, call: Call) -> None:
+        """Note a subscription. Its argument is a list of keys, or maps each key to the offset to start from."""
         for key in call.argument:
-            share = self._find_share(call.key, key)
-            share.has_members = True
+            log = self._get_log(call.key, key)
+            log.has_members = True
             if not isinstance(call.argument, dict):
                 continue
             if call.argument[key] == 0:
-                share.starts_at_beginning = True
+                log.starts_at_beginning = True
             else:  # from now on, this member may move the group anywhere
-                share.advances.append(OffsetMove(call, NEVER))
-                share.rewinds.append(OffsetMove(call, 0))
+                log.advances.append(OffsetMove(call, NEVER))
+                log.rewinds.append(OffsetMove(call, 0))
 
     def _note_call(self, call: Call, end: int, steps: Any, subscription: Call | None) -> None:
-        read: defaultdict[str, list[int]] = defaultdict(list)
+        """Note a poll, a commit or a transaction. `subscription` is None unless its process is a member of a group."""
+        offsets_read: defaultdict[str, list[int]] = defaultdict(list)
         polls = [step[1] for step in steps if step[0] == "poll"]
-        for batch in polls:
-            for key, records in batch.items():
-                read[key] += [offset for offset, _ in records]
+        for records_by_key in polls:
+            for key, records in records_by_key.items():
+                offsets_read[key] += [offset for offset, _ in records]
 
         commits = list_commits(call, steps)
-        name = subscription.key if subscription and call.key is None else call.key
+        group = call.key
+        if group is None and subscription:
+            group = subscription.key
         for key, offset in (commits or {}).items():
-            share = self._find_share(name, key)
-            if not read[key]:
-                share.rewinds.append(OffsetMove(call, offset))
+            log = self._get_log(group, key)
+            if not offsets_read[key]:
+                log.rewinds.append(OffsetMove(call, offset))
             # What a member read moves the group anyway, and its commit must not excuse how it got there.
-            if subscription is None or not read[key] or offset > max(read[key]) + 1:
-                share.advances.append(OffsetMove(call, offset))
+            if subscription is None or not offsets_read[key] or offset > max(offsets_read[key]) + 1:
+                log.advances.append(OffsetMove(call, offset))
 
-        for key, offsets in read.items():
+        # A transaction processes the offsets below those that it commits. If a member's names none, it commits all.
+        is_processing = call.f == "txn" and (subscription is not None or commits is not None)
+        for key, offsets in offsets_read.items():
             reading = Reading(call, end, offsets)
             if subscription and offsets:
-                self._find_share(subscription.key, key).readings.append(reading)
-            if call.f != "txn" or (subscription is None and commits is None):
-                continue
-            limit = NEVER if commits is None else commits.get(key, 0)
-            processed = self._find_share(name, key).processed
-            for offset in {offset for offset in offsets if offset < limit}:
-                processed[offset].append(reading)
+                self._get_log(subscription.key, key).readings.append(reading)
+            if is_processing:
+                limit = NEVER if commits is None else commits.get(key, 0)
+                processed = self._get_log(group, key).processed
+                for offset in {offset for offset in offsets if offset < limit}:
+                    processed[offset].append(reading)
 
         if subscription and call.indeterminate and call.f != "commit":
-            is_answered = len(polls) >= sum(step[0] == "poll" for step in call.argument)
-            for key in () if is_answered else subscription.argument:
-                share = self._find_share(subscription.key, key)
-                share.blind = share.blind or call
+            asked_count = sum(step[0] == "poll" for step in call.argument)
+            if len(polls) < asked_count:
+                for key in subscription.argument:
+                    log = self._get_log(subscription.key, key)
+                    log.unanswered_poll = log.unanswered_poll or call
 
 
-def list_commits(call: Call, steps: Any) -> dict[str, int] | None:
-    """The offsets that a call commits; None if it names none."""
+def list_commits(call: Call, answered_steps: Any) -> dict[str, int] | None:
+    """Return the offsets that a call commits, by key; None if it names none."""
     if call.f == "commit":
         return dict(call.argument)
-    named = [step[1] for step in [*call.argument, *steps] if step[0] == "commit" and len(step) > 1 and step[1]]
-    if not named:
-        return None
-    return {key: offset for offsets in named for key, offset in offsets.items()}
+    commits: dict[str, int] = {}
+    for step in (*call.argument, *answered_steps):
+        if step[0] == "commit" and len(step) > 1 and step[1]:
+            commits.update(step[1])
+    return commits or None

@@ -2,11 +2,17 @@
 
     send 1 → offset 0, send 2 → offset 1, read from the beginning → [[1, 2]]        1 is lost
 
-The anomalies are those of Jepsen's analyses of Redpanda 21.10 and Bufstream 0.1. Here, an unread message is lost only
-if a reader skipped it or a drain lacks it, because a consumer may have read it and died. `groups.py` follows consumer
-groups. The certificate of a valid verdict has each log, and the moment at which each message was committed. Takes
-O(n log n).
+The values of one log differ, so each read names its send, and no search is needed. The checker makes these passes:
 
+1. Note who sent and who read each message, at which offset, and by which event it must have been committed.
+2. Follow each producer and each consumer through the logs, and report where one goes back or skips a message.
+3. Check that reads form no cycle, and that offsets agree with real time.
+4. Follow the consumer groups (`groups`).
+
+An unread message is lost only if a reader skipped it or a drain lacks it, because a consumer may have read it and died.
+The certificate of a valid verdict has each log, and the moment at which each message was committed.
+
+Cost: O(n log n). Source: the anomalies are those of Jepsen's analyses of Redpanda 21.10 and Bufstream 0.1.
 Limits: only one circular read is reported. Retention and compaction of a log look like lost messages.
 """
 
@@ -14,7 +20,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
@@ -25,7 +31,7 @@ import msgspec
 
 from splitbrain.checkers.certificates.logs import verify_log
 from splitbrain.checkers.datatypes.calls import Call, calls_of
-from splitbrain.checkers.delivery.groups import ConsumerGroups, GroupLog, Skip
+from splitbrain.checkers.delivery.groups import ConsumerCall, ConsumerGroups, GroupLog, Skip
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
@@ -39,10 +45,10 @@ from splitbrain.harness.history.operations import FAIL, NEVER, OK
 from splitbrain.harness.history.verdict import USUAL_SEVERITY, Anomaly, AnomalyKind, Verdict
 
 _WITH_STEPS: Final = frozenset({"send", "poll", "txn"})
-_offset = itemgetter(0)
-_committed = attrgetter("committed")
-Positions = dict[str, tuple[int, Call | None]]
-"""For each key, a reader's last offset, and the call that moved the reader there."""
+_offset: Final = itemgetter(0)
+_committed: Final = attrgetter("committed")
+ReaderPosition = tuple[int, Call | None]
+"""A reader's last offset in a log (or -1), and the call that moved it there. A plain tuple: each record makes one."""
 
 KINDS: Final = (
     AnomalyKind(
@@ -156,16 +162,21 @@ class LogConsistency:
         analysis = _LogAnalysis(history)
         analysis.run()
         messages = [message for log in analysis.logs.values() for message in log.messages.values()]
-        read = sum(message.reader is not None for message in messages)
-        unseen = [one for one in messages if one.reader is None and one.committed != NEVER and not one.is_lost]
-        undecided = analysis.doubt if read else "no message was read."
+        unread = [message for message in messages if message.reader is None]
+        read_count = len(messages) - len(unread)
+        unseen = [message for message in unread if message.committed != NEVER and not message.is_lost]
         if unseen:
             undecided = (
-                f"no client read {format_count(len(unseen), 'committed message')}, such as {unseen[0]}. End the history"
-                " with a drain of every key."
+                f"no client read {format_count(len(unseen), 'committed message')}, such as {unseen[0]}. "
+                "End the history with a drain of every key."
             )
-        counts = {"messages": len(messages), "read": read, "unseen": len(unseen)}
-        summary = f"Clients read {format_count(read, 'message')}; none was lost, repeated or out of order."
+        elif not read_count:
+            undecided = "no message was read."
+        else:
+            undecided = analysis.doubt
+
+        counts = {"messages": len(messages), "read": read_count, "unseen": len(unseen)}
+        summary = f"Clients read {format_count(read_count, 'message')}; none was lost, repeated or out of order."
         if analysis.lag:
             counts["not_yet_consumed"] = analysis.lag
             summary += f" Consumer groups had yet to get {format_count(analysis.lag, 'message')} at the end."
@@ -177,16 +188,17 @@ class _LogMessage(msgspec.Struct, gc=False, eq=False):
     """What is known of one value in one log.
 
     Attributes:
-        promised: The offset in the answer to its send.
+        acknowledged_offset: The offset in the answer to its send.
         reader: A call that read it.
         committed: The first event by which it must have been committed.
         offset, witness: Its first known offset, and the call that shows it.
+        is_duplicate, is_lost, is_misplaced: Whether that was reported, so that later passes don't report it again.
     """
 
     key: str
     value: Any
     writer: Call | None = None
-    promised: int | None = None
+    acknowledged_offset: int | None = None
     reader: Call | None = None
     committed: int = NEVER
     offset: int | None = None
@@ -204,9 +216,10 @@ class _KeyLog:
     """The log of one key.
 
     Attributes:
-        slots: The first message at each offset.
+        messages: By the token of their value.
+        slots: The first message seen at each offset.
         conflicts: Every further pair of offset and message, with the call that shows it.
-        read, unread: All pairs by offset, for the messages that some client read, and for the others.
+        read, unread: All pairs, sorted by offset: those whose message some client read, and the others.
         successors: For -1 and each offset with a message, the next such offset.
         due: The messages that no drain has missed so far, by the time of their commit.
     """
@@ -220,29 +233,44 @@ class _KeyLog:
     due: list[_LogMessage] = field(default_factory=list)
 
     def sort(self) -> None:
+        """Fill in the last four attributes, once all offsets are known."""
         for pair in sorted([*self.slots.items(), *self.conflicts], key=_offset):
-            (self.unread if pair[1].reader is None else self.read).append(pair)
+            _, message = pair
+            if message.reader is None:
+                self.unread.append(pair)
+            else:
+                self.read.append(pair)
         self.successors = dict(pairwise([-1, *sorted(self.slots)]))
         self.due = sorted(self.messages.values(), key=_committed)
 
 
-def _answered_steps(call: Call) -> Any:
-    """The steps that have an answer. A call that did not succeed may have some, too."""
-    steps = [["poll", call.result]] if call.f == "drain" else call.result if call.f in _WITH_STEPS else []
+def _list_answered_steps(call: Call) -> Any:
+    """Return the steps that have an answer. A call that did not succeed may have some, too.
+
+    They are ["send", key, [offset, value]], ["poll", {key: [[offset, value], …]}], ["commit", …] and ["rebalance", …].
+    """
+    if call.f in _WITH_STEPS:
+        steps = call.result
+    elif call.f == "drain":
+        steps = [["poll", call.result]]
+    else:
+        return []
     if call.status == OK:
         return steps
-    return [step for step in steps if shapes.fits(shapes.LOG_ANSWERED, [step])] if isinstance(steps, list) else []
+    if not isinstance(steps, list):
+        return []
+    return [step for step in steps if shapes.fits(shapes.LOG_ANSWERED, [step])]
 
 
-def _show_offset(message: _LogMessage) -> Call | None:
-    """The call that shows best where a message is: its acknowledged send, or else a read."""
-    if message.writer is not None and message.writer.ok and message.promised == message.offset:
+def _find_offset_witness(message: _LogMessage) -> Call | None:
+    """Return the call that shows best where a message is: its acknowledged send, or else a read."""
+    if message.writer is not None and message.writer.ok and message.acknowledged_offset == message.offset:
         return message.writer
     return message.witness
 
 
 class _LogAnalysis:
-    """The passes over one history.
+    """The passes over one history. A *relay* is a call that both sends and consumes.
 
     Attributes:
         doubt: Why it is unknown whether a group skipped messages; "" if it is known.
@@ -257,25 +285,19 @@ class _LogAnalysis:
         self._history = history
         self._is_isolated = "read-uncommitted" not in history.header.level
         self._senders: list[tuple[Call, list[_LogMessage]]] = []
-        self._consumers: list[tuple[Call, int, Any]] = []  # each with its completion and its answered steps
-        self._relays: set[int] = set()  # invocations of the calls that both send and poll
-        self._sources: dict[int, tuple[Call, dict[int, Call]]] = {}  # readers, each with the writers that it read
-        self._inputs: dict[int, list[_LogMessage]] = {}  # by invocation, what each transaction among the relays read
-        self._ending: dict[int, Call] = {}  # the consumers that have an answer, by completion
-        self._failed_polls: dict[Any, Call] = {}  # the latest of each process
-        self._order: list[int] = []  # the relays, each after those that it read from
+        self._consumer_calls: list[ConsumerCall] = []
+        self._answered_at: dict[int, Call] = {}  # the consumer calls that have an answer, by completion
+        self._last_failed_poll: dict[Any, Call] = {}  # by process
+
+        # These name a call by its invocation.
+        self._relays: set[int] = set()
+        self._relay_inputs: dict[int, list[_LogMessage]] = {}  # what each transaction among the relays read
+        self._reads_from: dict[int, tuple[Call, dict[int, Call]]] = {}  # relays and their readers, with their writers
+        self._relay_order: list[int] = []  # the same calls, each after the relays that it read from
 
     def run(self) -> None:
-        for call, end in zip(calls_of(self._history), self._history.operations.completion.tolist(), strict=True):
-            steps = _answered_steps(call)
-            sent = self._note_sends(call, steps) if call.f in _WITH_STEPS else 0
-            if not sent or sent != len(call.argument) or sent < len(steps):
-                self._consumers.append((call, end, steps))
-                if steps:
-                    self._ending[end] = call
-                if sent:
-                    self._relays.add(call.invoke)
-        for call, end, steps in with_checkpoints(self._consumers):
+        self._note_calls()
+        for call, end, steps in with_checkpoints(self._consumer_calls):
             self._note_reads(call, end, steps)
         self._spread_commits()
         self._check_sends()
@@ -289,58 +311,83 @@ class _LogAnalysis:
         self._follow_groups()
 
     def build_certificate(self) -> dict[str, Any]:
-        """Each log as [offset, value, the event before which it was committed], and the order of the relays."""
+        """Return each log as [offset, value, the event before which it was committed], and the order of the relays."""
         logs = {
             key: [[offset, message.value, message.committed] for offset, message in log.read]
             for key, log in self.logs.items()
         }
-        return {"logs": logs, "order": self._order}
+        return {"logs": logs, "order": self._relay_order}
 
-    def _report(self, name: str, ops: list[Call | None], sentence: str, *messages: _LogMessage, **more: Any) -> None:
+    def _report(self, name: str, ops: list[Call | None], sentence: str, *messages: _LogMessage, **proof: Any) -> None:
         """Note an anomaly. The last of `ops` is the culprit, and its process is the subject of the sentence."""
         culprit = ops[-1]
         assert culprit is not None
         sentence = f"{process_name(culprit.process)} {sentence}"
         values = [message.value for message in messages]
-        anomaly = finding(name, "log-consistency", ops, culprit, sentence, values=values, **more)
-        self.anomalies.append(msgspec.structs.replace(anomaly, key=messages[0].key if messages else None))
+        key = messages[0].key if messages else None
+        anomaly = finding(name, "log-consistency", ops, culprit, sentence, values=values, **proof)
+        self.anomalies.append(msgspec.structs.replace(anomaly, key=key))
 
     # ── who sent and read what, and at which offset ──────────────────────────────────────────────────────────────────
 
-    def _note_sends(self, call: Call, answered: Any) -> int:
+    def _note_calls(self) -> None:
+        """Note all sends, and collect the calls that do anything else."""
+        for call, end in zip(calls_of(self._history), self._history.operations.completion.tolist(), strict=True):
+            steps = _list_answered_steps(call)
+            sent_count = self._note_sends(call, steps) if call.f in _WITH_STEPS else 0
+            only_sends = sent_count > 0 and sent_count == len(call.argument) and sent_count >= len(steps)
+            if only_sends:
+                continue
+            self._consumer_calls.append(ConsumerCall(call, end, steps))
+            if steps:
+                self._answered_at[end] = call
+            if sent_count:
+                self._relays.add(call.invoke)
+
+    def _note_sends(self, call: Call, answered_steps: Any) -> int:
         """Note the messages of a call, and return their number."""
+        committed = call.response if call.status == OK else NEVER
         sent = []
         for step in call.argument:
-            if step[0] == "send":
-                message = _LogMessage(step[1], step[2], call, None, None, call.response if call.status == OK else NEVER)
-                if self.logs[step[1]].messages.setdefault(token_of(step[2]), message) is not message:
-                    raise HistoryError(f"{message} is sent twice; the values of one log must differ.")
-                sent.append(message)
-        for step in answered:
-            if step[0] == "send":
-                known = self.logs[step[1]].messages.get(token_of(step[2][1]))
-                if known is not None and known.writer is call:
-                    known.promised = step[2][0]
-                elif call.status == OK:
-                    raise HistoryError(f"event {call.response} acknowledges {format_value(step)}, which it never sent.")
+            if step[0] != "send":
+                continue
+            key = step[1]
+            message = _LogMessage(key, step[2], writer=call, committed=committed)
+            if self.logs[key].messages.setdefault(token_of(message.value), message) is not message:
+                raise HistoryError(f"{message} is sent twice; the values of one log must differ.")
+            sent.append(message)
+        for step in answered_steps:
+            if step[0] != "send":
+                continue
+            offset, value = step[2]
+            known = self.logs[step[1]].messages.get(token_of(value))
+            if known is not None and known.writer is call:
+                known.acknowledged_offset = offset
+            elif call.status == OK:
+                raise HistoryError(f"event {call.response} acknowledges {format_value(step)}, which it never sent.")
         if sent:
             self._senders.append((call, sent))
         return len(sent)
 
     def _note_reads(self, call: Call, end: int, steps: Any) -> None:
+        """Note the messages that a call read, and report those that it must not have seen."""
         writers: dict[int, Call] = {}
         inputs = []
-        for key, records in (batch for step in steps if step[0] == "poll" for batch in step[1].items()):
+        for key, records in _walk_polled(steps):
             messages = self.logs[key].messages
             for offset, value in records:
-                message = messages.get(token_of(value)) or messages.setdefault(token_of(value), _LogMessage(key, value))
-                message.reader, writer = message.reader or call, message.writer
+                message = messages.get(token_of(value))
+                if message is None:  # nobody sent it
+                    message = _LogMessage(key, value)
+                    messages[token_of(value)] = message
+                message.reader = message.reader or call
                 if offset != message.offset:
                     self._place(message, offset, call)
+
+                writer = message.writer
                 if writer is None or writer.invoke > end:
-                    self._report(
-                        "invented-message", [writer, call], f"read {message}, which was not sent yet.", message
-                    )
+                    sentence = f"read {message}, which was not sent yet."
+                    self._report("invented-message", [writer, call], sentence, message)
                 elif self._is_isolated and writer.status == FAIL:
                     self._report("aborted-read", [writer, call], f"read {message}, whose send failed.", message)
                 elif self._is_isolated and writer is call:
@@ -349,31 +396,35 @@ class _LogAnalysis:
                     writers[writer.invoke] = writer
                     inputs.append(message)
                     message.committed = min(message.committed, end)
-        if self._is_isolated and call.f == "txn" and call.invoke in self._relays:
-            self._inputs[call.invoke] = inputs
-        if self._is_isolated and (call.invoke in self._relays or not self._relays.isdisjoint(writers)):
-            self._sources[call.invoke] = call, writers
+
+        if not self._is_isolated:
+            return
+        is_relay = call.invoke in self._relays
+        if is_relay and call.f == "txn":
+            self._relay_inputs[call.invoke] = inputs
+        if is_relay or not self._relays.isdisjoint(writers):
+            self._reads_from[call.invoke] = (call, writers)
 
     def _place(self, message: _LogMessage, offset: int, call: Call) -> None:
-        """Note that a call shows a message at an offset other than its first known one."""
+        """Note that a call shows a message at an offset at which it was not first seen, or not yet."""
         log = self.logs[message.key]
-        other = log.slots.setdefault(offset, message)
+        occupant = log.slots.setdefault(offset, message)
         if message.offset is None:
             message.offset = offset
             message.witness = call
-            if other is message:
+            if occupant is message:
                 return
         if (offset, message) in log.conflicts:
             return
         log.conflicts[offset, message] = call
-        saw = f"saw {message} at offset {offset}"
-        if other is not message:
-            ops = [log.conflicts.get((offset, other), other.witness), call]
-            sentence = f"{saw}, which is also the offset of message {format_value(other.value)}."
-            self._report("inconsistent-offsets", ops, sentence, message, other)
+        opening = f"saw {message} at offset {offset}"
+        if occupant is not message:
+            occupant_witness = log.conflicts.get((offset, occupant), occupant.witness)
+            sentence = f"{opening}, which is also the offset of message {format_value(occupant.value)}."
+            self._report("inconsistent-offsets", [occupant_witness, call], sentence, message, occupant)
         if offset != message.offset:
             message.is_duplicate = True
-            sentence = f"{saw}, but it is also at offset {message.offset}."
+            sentence = f"{opening}, but it is also at offset {message.offset}."
             self._report("duplicate", [message.writer, message.witness, call], sentence, message)
             self.anomalies[-1] = maybe_retried(self.anomalies[-1])
 
@@ -382,96 +433,110 @@ class _LogAnalysis:
         if not self._is_isolated:
             return
         pending = {call.invoke: sent for call, sent in self._senders if call.f == "txn"}
-        # The earliest commits go first, so that each transaction is visited once.
-        for committed, first in sorted((min(map(_committed, sent)), invoke) for invoke, sent in pending.items()):
+        earliest_commits = [(min(map(_committed, sent)), invoke) for invoke, sent in pending.items()]
+        # Invariant: the earliest commits go first, so a transaction that has left `pending` has its final moment.
+        for committed, first_invoke in sorted(earliest_commits):
             checkpoint()
-            stack = [first]
+            stack = [first_invoke]
             while stack:
                 invoke = stack.pop()
                 if invoke not in pending:
                     continue
                 for message in pending.pop(invoke):
                     message.committed = committed
-                for message in self._inputs.get(invoke, ()):
+                for message in self._relay_inputs.get(invoke, ()):
                     if committed < message.committed and message.writer is not None:
                         message.committed = committed
                         stack.append(message.writer.invoke)
 
+    # ── the order of sends ───────────────────────────────────────────────────────────────────────────────────────────
+
+    def _check_sends(self) -> None:
+        """Place the committed messages, and check that the offsets of each producer grow."""
+        # For each process and key, the acknowledged message with the highest offset, as (offset, message).
+        highest_by_process: defaultdict[Any, dict[str, tuple[int, _LogMessage]]] = defaultdict(dict)
+        for call, sent in with_checkpoints(self._senders):
+            highest_before = highest_by_process[call.process]
+            highest_in_call: dict[str, tuple[int, _LogMessage]] = {}
+            for message in sent:
+                acknowledged = message.acknowledged_offset
+                if acknowledged is not None and acknowledged != message.offset and message.committed != NEVER:
+                    self._place(message, acknowledged, call)
+                if message.offset is None or message.is_duplicate:
+                    continue
+                offset, earlier = highest_in_call.get(message.key) or (-1, message)
+                if message.offset < offset:
+                    self._report_overtaking("int-nonmonotonic-send", message, earlier)
+                else:
+                    highest_in_call[message.key] = (message.offset, message)
+                offset, earlier = highest_before.get(message.key) or (-1, message)
+                if message.offset < offset:
+                    self._report_overtaking("nonmonotonic-send", message, earlier)
+            if call.status != OK:
+                continue
+            for key, (offset, message) in highest_in_call.items():
+                if key not in highest_before or offset >= _offset(highest_before[key]):
+                    highest_before[key] = (offset, message)
+
+    def _report_overtaking(self, name: str, message: _LogMessage, earlier: _LogMessage) -> None:
+        sentence = (
+            f"sent {earlier} and then message {format_value(message.value)}, "
+            f"but they got the offsets {earlier.offset} and {message.offset}."
+        )
+        self._report(name, [earlier.writer, message.writer], sentence, message, earlier)
+        message.is_misplaced = True
+
     def _check_real_time(self, log: _KeyLog) -> None:
         """Check that no message lies before one that was committed before its own send began."""
-        oldest = None  # of the messages at higher offsets, the first to be committed
+        oldest = None
+        # Invariant: of the messages at higher offsets, `oldest` was the first to be committed.
         for offset in with_checkpoints(sorted(log.slots, reverse=True)):
             message = log.slots[offset]
             writer = message.writer
             if writer is None or message.is_duplicate or message.committed < writer.invoke:
-                continue  # another anomaly
+                continue  # that is another anomaly
             if oldest is not None and oldest.committed < writer.invoke and not message.is_misplaced:
                 sentence = (
                     f"sent {message}, which got offset {offset}. But message {format_value(oldest.value)} was at offset"
                     f" {oldest.offset} before that send began, and a log only grows at its end."
                 )
-                ops = [oldest.writer, self._ending.get(oldest.committed), _show_offset(message), writer]
+                ops = [oldest.writer, self._answered_at.get(oldest.committed), _find_offset_witness(message), writer]
                 self._report("offset-goes-back", ops, sentence, message, oldest)
             if oldest is None or message.committed < oldest.committed:
                 oldest = message
-
-    def _check_sends(self) -> None:
-        """Place the committed messages, and check that the offsets of each producer grow."""
-        acknowledged: defaultdict[Any, dict[str, tuple[int, _LogMessage]]] = defaultdict(dict)
-        for call, sent in with_checkpoints(self._senders):
-            own: dict[str, tuple[int, _LogMessage]] = {}
-            earlier = acknowledged[call.process]
-            for message in sent:
-                if message.promised is not None and message.promised != message.offset and message.committed != NEVER:
-                    self._place(message, message.promised, call)
-                if message.offset is None or message.is_duplicate:
-                    continue
-                for name, highest in (("int-nonmonotonic-send", own), ("nonmonotonic-send", earlier)):
-                    offset, before = highest.get(message.key) or (-1, message)
-                    if message.offset < offset:
-                        sentence = (
-                            f"sent {before} and then message {format_value(message.value)}, but they got the offsets"
-                            f" {offset} and {message.offset}."
-                        )
-                        self._report(name, [before.writer, call], sentence, message, before)
-                        message.is_misplaced = True
-                    elif highest is own:
-                        own[message.key] = message.offset, message
-            for key, pair in own.items():
-                if call.status == OK and pair[0] >= earlier.get(key, pair)[0]:
-                    earlier[key] = pair
 
     # ── what readers missed ──────────────────────────────────────────────────────────────────────────────────────────
 
     def _follow_readers(self) -> None:
         """Track each consumer's position in each log, and forget it whenever it may have moved unobserved."""
-        positions: defaultdict[Any, Positions] = defaultdict(dict)
+        positions_by_process: defaultdict[Any, dict[str, ReaderPosition]] = defaultdict(dict)
         subscribed = set()
-        for call, _, steps in with_checkpoints(self._consumers):
-            own = positions[call.process]
+        for call, _, steps in with_checkpoints(self._consumer_calls):
+            positions = positions_by_process[call.process]
             if call.process in subscribed:  # the group may have moved its keys away and back
-                own.clear()
+                positions.clear()
             if call.f == "drain":
-                self._advance(call, steps, dict.fromkeys(call.argument, (-1, None)))
-                for key in call.argument if call.ok else ():
-                    self._check_drain(call, key)
+                self._follow_drain(call, steps)
             elif call.f == "subscribe" and call.status != FAIL:
                 subscribed.add(call.process)
             elif call.f == "assign" and call.ok:
+                # The argument maps each key to the offset to start from, or to null to go on. Other keys are dropped.
                 subscribed.discard(call.process)
-                own |= {key: (start - 1, call) for key, start in call.argument.items() if start is not None}
-                positions[call.process] = {key: own[key] for key in call.argument if key in own}
+                positions |= {key: (start - 1, call) for key, start in call.argument.items() if start is not None}
+                positions_by_process[call.process] = {key: positions[key] for key in call.argument if key in positions}
             elif call.f in _WITH_STEPS and call.status == FAIL:
-                self._advance(call, steps, dict(own))  # it did not happen, so only a rebalance moves the reader
-                self._advance(call, [step for step in steps if step[0] == "rebalance"], own)
+                # Its answers are checked on a copy. It did not happen, so only a rebalance moves the reader.
+                self._advance(call, steps, dict(positions))
+                self._advance(call, [step for step in steps if step[0] == "rebalance"], positions)
                 if any(step[0] == "poll" for step in call.argument):
-                    self._failed_polls[call.process] = call
+                    self._last_failed_poll[call.process] = call
             elif call.f in _WITH_STEPS or (call.f == "assign" and call.indeterminate):
-                self._advance(call, steps, own)
+                self._advance(call, steps, positions)
                 if call.indeterminate:
-                    own.clear()
+                    positions.clear()
 
-    def _advance(self, call: Call, steps: Any, positions: Positions) -> None:
+    def _advance(self, call: Call, steps: Any, positions: dict[str, ReaderPosition]) -> None:
+        """Move a reader through the records that it polled, and judge each jump."""
         for step in steps:
             if step[0] == "rebalance":
                 for key in step[1]:
@@ -479,95 +544,114 @@ class _LogAnalysis:
             elif step[0] == "poll":
                 for key, records in step[1].items():
                     log = self.logs[key]
-                    for record in records:
+                    for offset, value in records:
                         position = positions.get(key)
-                        if position is not None and record[0] != log.successors.get(position[0]):
-                            self._check_jump(call, log, position, record)
-                        positions[key] = record[0], call
+                        if position is not None and offset != log.successors.get(position[0]):
+                            self._check_jump(call, log, position, offset, value)
+                        positions[key] = (offset, call)
 
-    def _check_jump(self, call: Call, log: _KeyLog, position: tuple[int, Call | None], record: list[Any]) -> None:
-        """Judge a reader that did not get the next message."""
-        (last, before), (offset, value) = position, record
-        prefix = "int-" if before is call else ""
-        went = f"went from {f'offset {last}' if last >= 0 else 'the beginning'} to offset {offset}"
-        was = f"had already reached offset {last}"
-        if before is not None and before.f == "assign" and last >= 0:
-            was = f"had asked for offset {last + 1}"
-            went = f"asked for offset {last + 1}, went on at offset {offset}"
-        if offset <= last:
+    def _check_jump(self, call: Call, log: _KeyLog, position: ReaderPosition, offset: int, value: Any) -> None:
+        """Judge a reader that got this offset and value instead of the next message."""
+        last_offset, previous = position
+        prefix = "int-" if previous is call else ""  # Jepsen's mark for an anomaly within one operation
+        start = f"had already reached offset {last_offset}"
+        if last_offset < 0:
+            jump = f"went from the beginning to offset {offset}"
+        elif previous is not None and previous.f == "assign":
+            start = f"had asked for offset {last_offset + 1}"
+            jump = f"asked for offset {last_offset + 1}, went on at offset {offset}"
+        else:
+            jump = f"went from offset {last_offset} to offset {offset}"
+
+        if offset <= last_offset:
             message = log.messages[token_of(value)]
-            sentence = f"read {message} at offset {offset}, although it {was}."
-            self._report(f"{prefix}nonmonotonic-poll", [before, call], sentence, message)
+            sentence = f"read {message} at offset {offset}, although it {start}."
+            self._report(f"{prefix}nonmonotonic-poll", [previous, call], sentence, message)
             return
-        first = bisect_right(log.read, last, key=_offset)
-        skipped, message = log.read[first]  # at the latest, this is the record itself
-        if skipped < offset:
-            sentence = f"{went} and skipped {message}, which is at offset {skipped}."
-            failed = self._failed_polls.get(call.process)
-            if failed and before and before.invoke < failed.invoke:
+
+        # If some client read a message in between, this reader skipped it. There is a next one: at the latest, its own.
+        next_offset, message = log.read[bisect_right(log.read, last_offset, key=_offset)]
+        if next_offset < offset:
+            sentence = f"{jump} and skipped {message}, which is at offset {next_offset}."
+            ops = [previous, _find_offset_witness(message)]
+            failed = self._last_failed_poll.get(call.process)
+            if failed and previous and previous.invoke < failed.invoke:
                 sentence += " The operation that failed in between did not happen, so it does not excuse that."
-            else:
-                failed = None
-            self._report(f"{prefix}poll-skip", [before, failed, _show_offset(message), call], sentence, message)
-        passed = slice(bisect_right(log.unread, last, key=_offset), bisect_left(log.unread, offset, key=_offset))
-        self._lose((message for _, message in log.unread[passed]), [before, call], went)
-        del log.unread[passed]
+                ops.append(failed)
+            self._report(f"{prefix}poll-skip", [*ops, call], sentence, message)
 
-    def _check_drain(self, call: Call, key: str) -> None:
-        log = self.logs[key]
-        got = {log.messages[token_of(value)] for _, value in call.result.get(key, ())}
-        due = log.due[: bisect_left(log.due, call.invoke, key=_committed)]
-        if not got.issuperset(due):
-            self._lose((message for message in due if message not in got), [call], "read the whole log", call.invoke)
-            log.due[: len(due)] = [message for message in due if message in got]
+        # The messages in between that nobody read are lost.
+        first = bisect_right(log.unread, last_offset, key=_offset)
+        stop = bisect_left(log.unread, offset, key=_offset)
+        self._report_lost((message for _, message in log.unread[first:stop]), [previous, call], jump)
+        del log.unread[first:stop]
 
-    def _lose(
-        self, messages: Iterable[_LogMessage], ops: list[Call | None], did: str, acknowledged_by: int = NEVER
+    def _follow_drain(self, call: Call, steps: Any) -> None:
+        """Check that a drain has no gaps from the beginning on, and all that was committed before it began."""
+        self._advance(call, steps, dict.fromkeys(call.argument, (-1, None)))
+        if not call.ok:
+            return
+        for key in call.argument:
+            log = self.logs[key]
+            drained = {log.messages[token_of(value)] for _, value in call.result.get(key, ())}
+            due = log.due[: bisect_left(log.due, call.invoke, key=_committed)]
+            if not drained.issuperset(due):
+                missing = [message for message in due if message not in drained]
+                self._report_lost(missing, [call], "read the whole log", acknowledged_by=call.invoke)
+                log.due[: len(due)] = [message for message in due if message in drained]
+
+    def _report_lost(
+        self, messages: Iterable[_LogMessage], ops: list[Call | None], action: str, acknowledged_by: int = NEVER
     ) -> None:
         """Report each message as lost, once.
 
-        `did` says what the reader did, such as "read the whole log". An acknowledgement after the event
-        `acknowledged_by` proves nothing against that reader.
+        Args:
+            action: What the reader did, such as "read the whole log".
+            acknowledged_by: An acknowledgement after this event proves nothing against that reader.
         """
         for message in messages:
             if message.is_lost or message.writer is None:
                 continue
             message.is_lost = True
             name = "lost-write"
-            why = "its send was acknowledged"
-            proof = None
-            if not message.writer.ok or message.writer.response > acknowledged_by:
-                proof = self._ending.get(message.committed)
-                why = "it was read"
-                if message.reader is None:
-                    name = "torn-transaction"
-                    why = "another message of its transaction was read"
-            self._report(
-                name, [message.writer, proof, *ops], f"{did} and never got {message}, although {why}.", message
-            )
+            commit_witness = self._answered_at.get(message.committed)
+            if message.writer.ok and message.writer.response <= acknowledged_by:
+                reason = "its send was acknowledged"
+                commit_witness = None
+            elif message.reader is not None:
+                reason = "it was read"
+            else:
+                name = "torn-transaction"
+                reason = "another message of its transaction was read"
+            sentence = f"{action} and never got {message}, although {reason}."
+            self._report(name, [message.writer, commit_witness, *ops], sentence, message)
 
     # ── consumer groups ──────────────────────────────────────────────────────────────────────────────────────────────
 
     def _follow_groups(self) -> None:
+        # A call that is already blamed for a log is not blamed again.
         blamed = {(anomaly.culprit, anomaly.key) for anomaly in self.anomalies}
         committed = set()
         if self._is_isolated:
             committed = {call.invoke for call, sent in self._senders if sent[0].committed != NEVER}
-        shares = ConsumerGroups(self._consumers).shares.values()
-        is_run = any(op.f == FINAL_READS for op in self._history.fault_events)
-        if is_run and any(share.has_members for share in shares) and not any(share.readings for share in shares):
+        group_logs = ConsumerGroups(self._consumer_calls).logs.values()
+        is_own_run = any(op.f == FINAL_READS for op in self._history.fault_events)
+        has_members = any(group_log.has_members for group_log in group_logs)
+        if is_own_run and has_members and not any(group_log.readings for group_log in group_logs):
             self.doubt = "no member of a consumer group got a message."
-        for share in shares:
-            log = self.logs[share.key]
-            for skip in share.find_skips(sorted(log.slots)):
-                if (skip.call.invoke, share.key) not in blamed:
-                    self._report_skip(share, skip)
-            if share.has_members:
-                self.lag += len(log.slots) - share.frontier
-            for offset, first, second in share.find_repeats(committed):
-                if (second.invoke, share.key) in blamed:
+
+        for group_log in group_logs:
+            key = group_log.key
+            log = self.logs[key]
+            for skip in group_log.find_skips(sorted(log.slots)):
+                if (skip.call.invoke, key) not in blamed:
+                    self._report_skip(group_log, skip)
+            if group_log.has_members:
+                self.lag += len(log.slots) - group_log.frontier
+            for offset, first, second in group_log.find_repeats(committed):
+                if (second.invoke, key) in blamed:
                     continue
-                blamed.add((second.invoke, share.key))
+                blamed.add((second.invoke, key))
                 message = log.slots[offset]
                 sentence = (
                     f"committed a transaction that processed {message}, at offset {offset}. But a transaction of"
@@ -575,17 +659,20 @@ class _LogAnalysis:
                 )
                 self._report("processed-twice", [first, second], sentence, message, offset=offset)
 
-    def _report_skip(self, share: GroupLog, skip: Skip) -> None:
-        message = self.logs[share.key].slots[skip.first]
-        group = "its consumer group" if share.name is None else f"its consumer group {format_plain(share.name)}"
+    def _report_skip(self, group_log: GroupLog, skip: Skip) -> None:
+        """Report a skip. If it has an excuse, only note the doubt."""
+        message = self.logs[group_log.key].slots[skip.first_skipped]
+        group = "its consumer group"
+        if group_log.name is not None:
+            group += f" {format_plain(group_log.name)}"
         sentence = (
-            f"got offset {skip.offset} of log {format_plain(share.key)}, although no member of {group} had got"
-            f" {format_count(skip.skipped, 'message')} before it, from offset {skip.first} on"
+            f"got offset {skip.offset} of log {format_plain(group_log.key)}, although no member of {group} had got"
+            f" {format_count(skip.skipped_count, 'message')} before it, from offset {skip.first_skipped} on"
         )
         if skip.excuse:
             self.doubt = self.doubt or f"{process_name(skip.call.process)} {sentence}; {skip.excuse}."
             return
-        ops = [skip.before, _show_offset(message), skip.call]
+        ops = [skip.last_mover, _find_offset_witness(message), skip.call]
         self._report("group-skip", ops, f"{sentence}. No commit had moved the group there.", message)
 
     # ── circular reads ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -596,30 +683,42 @@ class _LogAnalysis:
         Real time is an interval order, so a shortest cycle has at most one edge of it. It is a cycle of reads alone, or
         a chain of reads whose first writer began after its last reader had completed.
         """
-        graph = {index: self._relays.intersection(writers) for index, (_, writers) in self._sources.items()}
+        predecessors = {invoke: self._relays.intersection(writers) for invoke, (_, writers) in self._reads_from.items()}
         try:
-            order = [*TopologicalSorter(graph).static_order()]
+            self._relay_order = list(TopologicalSorter(predecessors).static_order())
         except CycleError as error:
-            self._report_chain([self._sources[index][0] for index in error.args[1]], "None can have committed first.")
+            _, cycle = error.args
+            calls = [call for call, _ in map(self._reads_from.__getitem__, cycle)]
+            self._report_chain(calls, "None can have committed first.")
             return
-        self._order = order
-        ends = {call.invoke: end for end, call in self._ending.items()}
-        latest: dict[int, int] = {}  # the last invocation among a call and all that it depends on
-        through: dict[int, Call] = {}
-        for index in order:
-            call, writers = self._sources[index]
-            latest[index] = index
-            for source, writer in writers.items():
-                if latest.get(source, source) > latest[index]:
-                    latest[index], through[index] = latest.get(source, source), writer
-            if latest[index] > ends.get(index, NEVER):
+
+        completion_of = {call.invoke: end for end, call in self._answered_at.items()}
+        latest_start: dict[int, int] = {}  # the last invocation among a call and all that it depends on
+        toward_latest: dict[int, Call] = {}  # the writer through which the call depends on that invocation
+        # Invariant: the order is topological, so both are final for the relays that a call read from.
+        for invoke in self._relay_order:
+            call, writers = self._reads_from[invoke]
+            latest_start[invoke] = invoke
+            for writer in writers.values():
+                start = latest_start.get(writer.invoke, writer.invoke)
+                if start > latest_start[invoke]:
+                    latest_start[invoke] = start
+                    toward_latest[invoke] = writer
+            if latest_start[invoke] > completion_of.get(invoke, NEVER):
                 chain = [call]
-                while chain[-1].invoke in through:
-                    chain.append(through[chain[-1].invoke])
+                while chain[-1].invoke in toward_latest:
+                    chain.append(toward_latest[chain[-1].invoke])
                 self._report_chain(chain[::-1], "But the last of them began after the first had completed.")
                 return
 
     def _report_chain(self, chain: list[Call], conclusion: str) -> None:
-        """Report a chain in which each call read a message of the previous one."""
-        reads = ", which ".join(f"read a message of {process_name(call.process)}" for call in chain[-2::-1])
+        """Report a chain in which each call read a message of the previous one. The sentence starts from the last."""
+        reads = ", which ".join(f"read a message of {process_name(call.process)}" for call in reversed(chain[:-1]))
         self._report("circular-read", [*chain], f"{reads}. {conclusion}", chain=[call.invoke for call in chain])
+
+
+def _walk_polled(steps: Any) -> Iterator[tuple[str, list[Any]]]:
+    """Yield each key that a poll among these steps returned, with its records [offset, value]."""
+    for step in steps:
+        if step[0] == "poll":
+            yield from step[1].items()

@@ -1,9 +1,10 @@
-"""Committed offsets of consumer groups: each group has a linearizable register for each log.
+"""Checks the committed offsets of consumer groups: each group has a linearizable register for each log.
 
     commit {"a": 5}, then committed ["a"] → {"a": 3}        the commit is lost
 
 The `key` of an operation names its group; without one, it is the group that its process joined. An operation on
 several logs counts as one operation for each of them. A transaction's step ["commit", offsets] is a commit, too.
+This module translates the history into one of registers, and `checkers.linearizability` decides that.
 
 Limits: if a transaction may have committed offsets that the history lacks, no answer of its group is a violation.
 """
@@ -13,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from operator import itemgetter
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -34,7 +35,8 @@ WRONG_OFFSET: Final = AnomalyKind(
     one="log has a wrong committed offset",
     many="logs have a wrong committed offset",
 )
-_TRANSLATED: Final = ("name", "guarantee", "ops", "culprit", "before")
+_ORIGINAL_FIELDS: Final = ("name", "guarantee", "ops", "culprit", "before", "certificate")
+"""The fields of a register's anomaly that the certificate keeps, so that the verifier can rebuild it."""
 
 
 @dataclass(frozen=True)
@@ -52,22 +54,13 @@ class OffsetConsistency:
     verify = staticmethod(verify_offsets)
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        registers, origins, vague = _as_registers(history)
-        verdict = Linearizability().check(registers, budget)
-
-        def translate(anomaly: Anomaly) -> Anomaly:
-            return replace(
-                anomaly,
-                name="wrong-committed-offset",
-                guarantee="offset-consistency",
-                sentence=f"No order of the commits explains the offset that {_describe_register(anomaly.key)}.",
-                before="",
-                ops=tuple(sorted({origins[index] for index in anomaly.ops})),
-                culprit=None if anomaly.culprit is None else origins[anomaly.culprit],
-                certificate={name: getattr(anomaly, name) for name in (*_TRANSLATED, "certificate")},
-            )
-
-        anomalies = tuple(translate(anomaly) for anomaly in verdict.anomalies if token_of(anomaly.key) not in vague)
+        registers = _translate_history(history)
+        verdict = Linearizability().check(registers.history, budget)
+        anomalies = tuple(
+            _translate_anomaly(anomaly, registers.origins)
+            for anomaly in verdict.anomalies
+            if token_of(anomaly.key) not in registers.uncertain
+        )
         if verdict.anomalies and not anomalies:
             reason = "only an indeterminate transaction can explain a group's offsets, and its answer names none."
             return Verdict(self.info.name, "unknown", "Undecided.", reason=reason)
@@ -76,39 +69,68 @@ class OffsetConsistency:
         return replace(verdict, checker=self.info.name, anomalies=anomalies)
 
 
-def _as_registers(history: History) -> tuple[History, list[int], set[Token]]:
-    """Translate a history.
+class _OffsetRegisters(NamedTuple):
+    """A history of registers that stands for the commits and the reads of offsets.
 
-    Returns:
-        The history of the registers; for each of its events, the index of the original; and the tokens of the
-        registers that a transaction may have written without naming its offsets.
+    Attributes:
+        origins: For each of its events, the index of the original one.
+        uncertain: The tokens of the registers that a transaction may have written without naming its offsets.
     """
-    parts: list[tuple[int, Op]] = []
-    groups: dict[Any, Any] = {}  # by process, the name of the group that it joined
-    vague_groups = set()
+
+    history: History
+    origins: list[int]
+    uncertain: set[Token]
+
+
+def _translate_history(history: History) -> _OffsetRegisters:
+    translated: list[tuple[int, Op]] = []  # each event with the index of its original
+    group_of_process: dict[Any, Any] = {}
+    uncertain_groups = set()
     reads = []
     for call, end in zip(calls_of(history), history.operations.completion.tolist(), strict=True):
-        if call.f in ("subscribe", "assign") and call.ok:
-            groups[call.process] = call.key if call.f == "subscribe" else None
-        group = groups.get(call.process) if call.key is None else call.key
+        if call.f == "subscribe" and call.ok:
+            group_of_process[call.process] = call.key
+        elif call.f == "assign" and call.ok:
+            group_of_process.pop(call.process, None)
+        group = group_of_process.get(call.process) if call.key is None else call.key
         if call.f == "committed" and call.ok:
             reads.append((call, end, group))
         elif call.f in ("commit", "txn"):
-            steps = call.result if call.f == "txn" and shapes.fits(shapes.LOG_ANSWERED, call.result) else []
-            offsets = list_commits(call, steps)
+            has_answer = call.f == "txn" and shapes.fits(shapes.LOG_ANSWERED, call.result)
+            offsets = list_commits(call, call.result if has_answer else [])
             if offsets:
-                parts += _split(history, call, end, group, "write", offsets)
+                translated += _split_by_log(history, call, end, group, "write", offsets)
             elif call.f == "txn" and call.indeterminate and any(step[0] == "commit" for step in call.argument):
-                vague_groups.add(token_of(group))
-    vague: set[Token] = set()
-    for call, end, group in reads:
-        parts += _split(history, call, end, group, "read", {log: call.result.get(log) for log in call.argument})
-        if token_of(group) in vague_groups:
-            vague.update(token_of(_name_register(group, log)) for log in call.argument)
+                uncertain_groups.add(token_of(group))
 
-    parts.sort(key=itemgetter(0))
-    events = [replace(event, index=index) for index, (_, event) in enumerate(parts)]
-    return History(Header(model="register"), events), [origin for origin, _ in parts], vague
+    uncertain: set[Token] = set()
+    for call, end, group in reads:
+        offsets_read = {log: call.result.get(log) for log in call.argument}
+        translated += _split_by_log(history, call, end, group, "read", offsets_read)
+        if token_of(group) in uncertain_groups:
+            uncertain.update(token_of(_name_register(group, log)) for log in call.argument)
+
+    translated.sort(key=itemgetter(0))
+    events = [replace(event, index=index) for index, (_, event) in enumerate(translated)]
+    return _OffsetRegisters(
+        history=History(Header(model="register"), events),
+        origins=[origin for origin, _ in translated],
+        uncertain=uncertain,
+    )
+
+
+def _translate_anomaly(anomaly: Anomaly, origins: list[int]) -> Anomaly:
+    """Restate the anomaly of a register in terms of the original history."""
+    return replace(
+        anomaly,
+        name=WRONG_OFFSET.name,
+        guarantee="offset-consistency",
+        sentence=f"No order of the commits explains the offset that {_describe_register(anomaly.key)}.",
+        before="",
+        ops=tuple(sorted({origins[index] for index in anomaly.ops})),
+        culprit=None if anomaly.culprit is None else origins[anomaly.culprit],
+        certificate={name: getattr(anomaly, name) for name in _ORIGINAL_FIELDS},
+    )
 
 
 def _name_register(group: Any, log: str) -> Any:
@@ -122,16 +144,21 @@ def _describe_register(register: Any) -> str:
     return f"group {format_plain(group)} was told for log {format_plain(log)}"
 
 
-def _split(
+def _split_by_log(
     history: History, call: Call, end: int, group: Any, f: str, offsets: Mapping[str, int | None]
 ) -> Iterator[tuple[int, Op]]:
-    """Yield the events of a call once for each of its logs, with the index of the original."""
-    for origin in (call.invoke, end) if end >= 0 else (call.invoke,):
+    """Yield the events of a call once for each of its logs, with the index of the original. `end` may be -1."""
+    origins = [call.invoke, end] if end >= 0 else [call.invoke]
+    for origin in origins:
         event = history.events[origin]
+        has_value = f == "write" or event.type != "invoke"
         for log in sorted(offsets):
-            key = _name_register(group, log)
-            value = None if (f, event.type) == ("read", "invoke") else offsets[log]
-            yield (
-                origin,
-                Op(time=event.time, process=f"{call.invoke}/{log}", type=event.type, f=f, key=key, value=value),
+            register_event = Op(
+                time=event.time,
+                process=f"{call.invoke}/{log}",  # the parts of one call overlap, so each needs a process of its own
+                type=event.type,
+                f=f,
+                key=_name_register(group, log),
+                value=offsets[log] if has_value else None,
             )
+            yield origin, register_event

@@ -2,16 +2,18 @@
 
     put a → revision 2, delete a → timeout, delete a → "no such key" at revision 3     the first delete got revision 3
 
-Most writes are fixed: their answer tells their revision. The others are floating. The search places a floating write
-only to reach a goal, and there are three kinds of goals:
+Most writes are *fixed*: their answer tells their revision. The others are *floating*. The search places a floating
+write only to reach a goal, and there are three kinds of goal:
 
     a revision      an event shows it, so some write must have got it
     a `Write`       it was acknowledged without a revision, so it must have happened somewhere
     a `Fact`        a key had a certain state at some point, so the last write before that must have left it
 
-A placed write can bring new facts and disturb old ones. At a dead end, the search undoes the latest placement that has
-a share in it, and skips those between (Prosser's conflict-directed backjumping). So unrelated timeouts cost nothing.
-Takes O(n log n), plus a search that is exponential at worst in the number of floating writes that compete.
+A placed write can bring new facts and disturb old ones. At a dead end, the search undoes the latest placement that
+contributed to it, and skips the placements in between. So unrelated timeouts cost nothing.
+
+Cost: O(n log n), plus a search that is exponential at worst in the number of floating writes that compete.
+Source: conflict-directed backjumping is from Prosser, Computational Intelligence, 1993.
 """
 
 from __future__ import annotations
@@ -77,8 +79,8 @@ class Change(msgspec.Struct, gc=False, eq=False):
     call: Call
 
     def __str__(self) -> str:
-        what = "the deletion of" if self.state is ABSENT else f"the put of {format_value(self.value)} to"
-        return f"{what} {format_plain(self.key)} at revision {self.revision}"
+        action = "the deletion of" if self.state is ABSENT else f"the put of {format_value(self.value)} to"
+        return f"{action} {format_plain(self.key)} at revision {self.revision}"
 
 
 class KeyEffect(NamedTuple):
@@ -97,7 +99,8 @@ class Write(msgspec.Struct, gc=False, eq=False):
     """A put, delete or txn that did not fail.
 
     Attributes:
-        revision: The revision in its answer.
+        effects: What it does to each key.
+        revision: The revision in its answer, if any.
         floor: The highest revision that any client had seen when it began.
         ceiling: For a floating write, the first position of a fixed write that began after it had ended.
         position: None while it is not placed.
@@ -105,7 +108,7 @@ class Write(msgspec.Struct, gc=False, eq=False):
     """
 
     call: Call
-    steps: dict[str, KeyEffect]
+    effects: dict[str, KeyEffect]
     revision: int | None
     floor: int = -1
     ceiling: Position = LAST
@@ -115,14 +118,19 @@ class Write(msgspec.Struct, gc=False, eq=False):
     @property
     def is_change(self) -> bool:
         """Whether it certainly changes a key, if it happens."""
-        return any(step.is_change for step in self.steps.values())
+        return any(effect.is_change for effect in self.effects.values())
+
+    @property
+    def found_nothing(self) -> bool:
+        """Whether it only deletes, and its answer says that none of its keys existed."""
+        return all(effect.existed is False for effect in self.effects.values())
 
 
 class Fact(msgspec.Struct, gc=False, eq=False):
     """The state of a key just before a position.
 
     Attributes:
-        state: A token, ABSENT or PRESENT. The token None also stands for ABSENT, as a previous value does.
+        state: A token, ABSENT or PRESENT. An event's previous value null, the token None, may also mean ABSENT.
         source: The write whose placement implies it, or the event that tells it.
         value: The previous value in that event.
     """
@@ -140,7 +148,7 @@ class Fact(msgspec.Struct, gc=False, eq=False):
         return bool(state == self.state) or (self.state is None and state is ABSENT)
 
 
-class Version(NamedTuple):
+class KeyVersion(NamedTuple):
     """The state of a key from a position on. Its source is None for the empty store."""
 
     position: Position
@@ -162,11 +170,13 @@ class DeadEnd(NamedTuple):
     """
 
     goal: Goal
-    before: Version | None
+    before: KeyVersion | None
     rivals: list[Write]
 
 
 class _Placement(NamedTuple):
+    """A position for a floating write. An idle write changes nothing, and so uses up no revision."""
+
     write: Write
     position: Position
     is_idle: bool = False
@@ -177,8 +187,10 @@ class _ChoicePoint:
     """A goal, and the ways to reach it that are left.
 
     Attributes:
-        blame: The earlier placements because of which the goal exists, or one of its options failed.
+        rest: The goals that were left when this one was taken.
+        blame: The placed writes that created the goal, or that made one of its options fail.
         write: The write of the option that is being tried.
+        dead_end: What to report if all options fail: the dead end to which the first one led.
     """
 
     goal: Goal
@@ -190,37 +202,42 @@ class _ChoicePoint:
 
 
 class _FloatingWrites:
-    """Floating writes, which are added in order of invocation. So their floors grow."""
+    """Floating writes. They are added in order of invocation, so their floors grow."""
 
     def __init__(self) -> None:
         self.acknowledged: list[Write] = []
         self.indeterminate: list[Write] = []
-        self._ceilings: list[Position] = []  # for each acknowledged write, the highest ceiling so far
+        self._highest_ceilings: list[Position] = []  # for each prefix of `acknowledged`
 
     def add(self, write: Write) -> None:
-        if write.call.ok:
-            self.acknowledged.append(write)
-            self._ceilings.append(max([write.ceiling, *self._ceilings[-1:]]))
-        else:
+        if not write.call.ok:
             self.indeterminate.append(write)
+            return
+        self.acknowledged.append(write)
+        highest = write.ceiling
+        if self._highest_ceilings:
+            highest = max(highest, self._highest_ceilings[-1])
+        self._highest_ceilings.append(highest)
 
     def list_between(self, after: Position, before: Position) -> Iterator[Write]:
         """Yield those that real time may allow there: first the acknowledged, then the others from the latest on."""
-        first = bisect_left(self._ceilings, after)
-        yield from self.acknowledged[first : bisect_right(self.acknowledged, before[0], key=_floor)]
-        yield from reversed(self.indeterminate[: bisect_right(self.indeterminate, before[0], key=_floor)])
+        last_revision, _ = before
+        first = bisect_left(self._highest_ceilings, after)
+        yield from self.acknowledged[first : bisect_right(self.acknowledged, last_revision, key=_floor)]
+        yield from reversed(self.indeterminate[: bisect_right(self.indeterminate, last_revision, key=_floor)])
 
 
 @dataclass
 class _KeyTimeline:
-    """The versions of a key and the facts about it, both by position."""
+    """The versions of a key and the facts about it, both sorted by position, and its floating writes."""
 
-    versions: list[Version] = field(default_factory=lambda: [Version(FIRST, ABSENT, None)])
+    versions: list[KeyVersion] = field(default_factory=lambda: [KeyVersion(FIRST, ABSENT, None)])
     facts: list[Fact] = field(default_factory=list)
     floating: _FloatingWrites = field(default_factory=_FloatingWrites)
 
-    def version_before(self, position: Position) -> Version:
-        return self.versions[max(1, bisect_left(self.versions, position, key=_position)) - 1]
+    def find_version_before(self, position: Position) -> KeyVersion:
+        earlier_count = bisect_left(self.versions, position, key=_position)
+        return self.versions[max(0, earlier_count - 1)]
 
 
 class StoreSearch:
@@ -231,7 +248,7 @@ class StoreSearch:
         known: The known changes, by revision and key.
         facts: What the events tell.
         is_watched: Whether a stream would have delivered a change of this key at this revision.
-        edges: The revisions after which a stream begins or ends.
+        stream_bounds: The revisions after which a stream begins or ends.
     """
 
     def __init__(
@@ -240,109 +257,118 @@ class StoreSearch:
         known: Mapping[int, Mapping[str, Change]],
         facts: Iterable[Fact],
         is_watched: Callable[[str, int], bool],
-        edges: Iterable[int],
+        stream_bounds: Iterable[int],
     ) -> None:
         self._writes = writes
         self._known = known
         self._is_watched = is_watched
-        self._edges = edges
+        self._stream_bounds = stream_bounds
         self._floating = [write for write in writes if write.position is None]
-        self._keys: defaultdict[str, _KeyTimeline] = defaultdict(_KeyTimeline)
-        self._makers: defaultdict[tuple[str, Token], _FloatingWrites] = defaultdict(_FloatingWrites)
-        self._owned: set[int] = set()  # the revisions of fixed writes
-        self._by_position: list[Write] = []  # the floating writes that are placed
-        self._by_invoke: list[Write] = []  # the same
+        self._floating_ends = sorted(write.call.response for write in self._floating if write.call.ok)
+        self._fixed_revisions: set[int] = set()
+        self._timelines: defaultdict[str, _KeyTimeline] = defaultdict(_KeyTimeline)
+        # The floating writes that would leave a key in a state.
+        self._candidates: defaultdict[tuple[str, Token], _FloatingWrites] = defaultdict(_FloatingWrites)
+        # The floating writes that are placed, sorted in two ways.
+        self._placed_by_position: list[Write] = []
+        self._placed_by_invoke: list[Write] = []
 
         for revision, changes in with_checkpoints(known.items()):
             for change in changes.values():
-                self._keys[change.key].versions.append(Version((revision, AT), change.state, change))
+                self._timelines[change.key].versions.append(KeyVersion((revision, AT), change.state, change))
         for fact in facts:
-            self._keys[fact.key].facts.append(fact)
+            self._timelines[fact.key].facts.append(fact)
         self._set_ceilings()
         self._index_writes()
-        for key in self._keys.values():
-            key.versions.sort(key=_position)
-            key.facts.sort(key=_position)
-        self._ends = sorted(write.call.response for write in self._floating if write.call.ok)
-
-    def _index_writes(self) -> None:
-        """Note the effects of the fixed writes, and index the floating ones."""
-        for write in with_checkpoints(self._writes):
-            if write.position is None:
-                for name, step in write.steps.items():
-                    self._keys[name].floating.add(write)
-                    self._makers[name, step.state].add(write)
-                continue
-            if not write.is_idle:
-                self._owned.add(write.position[0])
-            for name, version in self._list_versions(write):
-                self._keys[name].versions.append(version)
-            for fact in self._list_facts(_Placement(write, write.position, write.is_idle)):
-                self._keys[fact.key].facts.append(fact)
+        for timeline in self._timelines.values():
+            timeline.versions.sort(key=_position)
+            timeline.facts.sort(key=_position)
 
     def _set_ceilings(self) -> None:
-        ceiling = LAST
         fixed = [write for write in self._writes if write.position is not None]
+        ceiling = LAST
+        # Invariant: `ceiling` is the lowest position among the fixed writes that began after this write had ended.
         for write in sorted(self._floating, key=attrgetter("call.response"), reverse=True):
             while fixed and fixed[-1].call.invoke > write.call.response:
                 ceiling = min(ceiling, _position(fixed.pop()))
             write.ceiling = ceiling
 
+    def _index_writes(self) -> None:
+        """Note the effects of the fixed writes, and index the floating ones."""
+        for write in with_checkpoints(self._writes):
+            if write.position is None:
+                for key, effect in write.effects.items():
+                    self._timelines[key].floating.add(write)
+                    self._candidates[key, effect.state].add(write)
+                continue
+            if not write.is_idle:
+                revision, _ = write.position
+                self._fixed_revisions.add(revision)
+            for key, version in self._list_versions(write):
+                self._timelines[key].versions.append(version)
+            for fact in self._list_facts(_Placement(write, write.position, write.is_idle)):
+                self._timelines[fact.key].facts.append(fact)
+
     def search(self) -> DeadEnd | None:
         """Place the floating writes that are needed. Returns None if every goal is reached."""
-        goals: list[Goal] = [*(self._known.keys() - self._owned)]
+        goals: list[Goal] = list(self._known.keys() - self._fixed_revisions)
         goals += [write for write in self._floating if write.call.ok]
-        goals += [fact for key in self._keys.values() for fact in key.facts if not self._is_reached(fact)]
-        agenda = _push(sorted(goals, key=_find_end), None)
+        for timeline in self._timelines.values():
+            goals += [fact for fact in timeline.facts if not self._is_reached(fact)]
+        agenda = _push(sorted(goals, key=_find_last_position), None)
         choices: list[_ChoicePoint] = []
+        # Invariant: each choice has placed one write, and every goal that is not reached is on the agenda.
         while agenda:
             goal, agenda = agenda
             if self._is_reached(goal):
                 continue
             blame: set[Write] = set()
             choices.append(_ChoicePoint(goal=goal, rest=agenda, options=self._list_options(goal, blame), blame=blame))
-            while (placement := next(choices[-1].options, None)) is None:
+            placement = next(choices[-1].options, None)
+            while placement is None:
                 dead_end = self._jump_back(choices)
                 if not choices:
                     return dead_end
+                placement = next(choices[-1].options, None)
             choices[-1].write = placement.write
             agenda = _push(self._place(placement), choices[-1].rest)
         return None
 
     def list_execution(self) -> list[list[int]]:
-        """After a search that succeeded: [invocation, revision] of each write that happened, in order."""
+        """After a search that succeeded, return [invocation, revision] of each write that happened, in order."""
+        happened = [write for write in self._writes if write.position is not None]
         execution = []
         revision = -1
-        for write in sorted((write for write in self._writes if write.position is not None), key=_position):
-            base, rank = _position(write)
-            revision = max(revision, base)
-            if rank > IDLE and not write.is_idle:
+        for write in sorted(happened, key=_position):
+            base_revision, rank = _position(write)
+            revision = max(revision, base_revision)
+            if rank > IDLE and not write.is_idle:  # it takes the next unused revision
                 revision += 1
             execution.append([write.call.invoke, revision])
         return execution
 
-    def list_makers(self, change: Change) -> list[Write]:
-        """The floating writes that would leave a key as this change did."""
-        pool = self._makers[change.key, change.state]
-        return [*reversed(pool.indeterminate), *reversed(pool.acknowledged)]
+    def list_candidates(self, change: Change) -> list[Write]:
+        """Return the floating writes that would leave a key as this change did."""
+        candidates = self._candidates[change.key, change.state]
+        return [*reversed(candidates.indeterminate), *reversed(candidates.acknowledged)]
 
     def find_misfit(self, write: Write, revision: int) -> str | None:
         """Name a key whose events rule out that a write got this revision."""
         changes = self._known.get(revision, {})
-        for name, change in changes.items():
-            step = write.steps.get(name)
-            if step is None or step.state != change.state or step.existed is False:
-                return name
-        for name, step in write.steps.items():
-            if step.is_change and name not in changes and self._is_watched(name, revision):
-                return name
+        for key, change in changes.items():
+            effect = write.effects.get(key)
+            if effect is None or effect.state != change.state or effect.existed is False:
+                return key
+        for key, effect in write.effects.items():
+            if effect.is_change and key not in changes and self._is_watched(key, revision):
+                return key
         return None
 
     # ── choices ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _is_reached(self, goal: Goal) -> bool:
         if isinstance(goal, Fact):
-            return goal.allows(self._keys[goal.key].version_before(goal.position).state)
+            return goal.allows(self._timelines[goal.key].find_version_before(goal.position).state)
         if isinstance(goal, Write):
             return goal.position is not None
         return bool(self._list_placed((goal, AT), (goal, IDLE)))
@@ -351,70 +377,79 @@ class StoreSearch:
         """Drop the last choice, which has no option left, and undo all up to the latest placement that it blames."""
         checkpoint()
         failed = choices.pop()
-        dead_end = failed.dead_end
-        if dead_end is None:
-            goal = failed.goal
-            before = self._keys[goal.key].version_before(goal.position) if isinstance(goal, Fact) else None
-            dead_end = DeadEnd(goal=goal, before=before, rivals=sorted(failed.blame, key=_invoke))
+        dead_end = failed.dead_end or self._build_dead_end(failed)
         while choices:
             choice = choices[-1]
             assert choice.write is not None
             self._remove(choice.write)
-            if choice.write in failed.blame:
-                choice.blame |= failed.blame - {choice.write}
-                # If a write was only tried to explain a fact, the report is about that fact and not about the write.
-                is_own = isinstance(dead_end.goal, Fact) and dead_end.goal.source is choice.write
-                if choice.dead_end is None and not (is_own and isinstance(choice.goal, Fact)):
-                    choice.dead_end = dead_end
-                break
-            choices.pop()
+            if choice.write not in failed.blame:
+                choices.pop()
+                continue
+            choice.blame |= failed.blame - {choice.write}
+            # If a write was only tried to explain a fact, the report is about that fact and not about the write.
+            fails_by_own_fact = isinstance(dead_end.goal, Fact) and dead_end.goal.source is choice.write
+            if choice.dead_end is None and not (fails_by_own_fact and isinstance(choice.goal, Fact)):
+                choice.dead_end = dead_end
+            break
         return dead_end
+
+    def _build_dead_end(self, choice: _ChoicePoint) -> DeadEnd:
+        goal = choice.goal
+        before = None
+        if isinstance(goal, Fact):
+            before = self._timelines[goal.key].find_version_before(goal.position)
+        return DeadEnd(goal=goal, before=before, rivals=sorted(choice.blame, key=_invoke))
 
     def _list_options(self, goal: Goal, blame: set[Write]) -> Iterator[_Placement]:
         """Yield each placement that would reach a goal, and add to `blame` what rules out the others."""
-        writes: Iterable[Write]
-        if isinstance(goal, Fact):
-            key = self._keys[goal.key]
-            version = key.version_before(goal.position)
-            for source in (goal.source, version.source):
-                if isinstance(source, Write) and source in self._floating_set:
-                    blame.add(source)
-            after = version.position
-            before = goal.position
-            pool = key.floating if goal.state in (PRESENT, None) else self._makers[goal.key, goal.state]
-            writes = (write for write in pool.list_between(after, before) if goal.allows(write.steps[goal.key].state))
-        elif isinstance(goal, Write):
-            writes = [goal]
-            after = FIRST
-            before = LAST
-        else:
-            change = next(iter(self._known[goal].values()))
-            after = (goal - 1, NEVER)
-            before = (goal, IDLE)
-            writes = self._makers[change.key, change.state].list_between(after, before)
-
+        writes, after, before = self._find_candidates(goal, blame)
         tried = set()
         for write in writes:
             if write.ceiling < after:
                 continue
-            if write.position is not None:
+            if write.position is not None:  # it is used elsewhere
                 blame.add(write)
                 continue
             placements = self._list_placements(write, after, before, may_be_idle=write is goal)
             for placement in self._put_easy_first(placements):
                 checkpoint()
                 # Of indeterminate writes that are alike, try only the latest: the others fit wherever it does.
-                alike = (self._classify(write), placement.position, placement.is_idle)
-                if alike in tried:
+                signature = (self._classify(write), placement.position, placement.is_idle)
+                if signature in tried:
                     continue
                 rivals = self._list_rivals(placement)
                 blame.update(rivals)
                 if not rivals:
-                    tried.add(alike)
+                    tried.add(signature)
                     yield placement
 
+    def _find_candidates(self, goal: Goal, blame: set[Write]) -> tuple[Iterable[Write], Position, Position]:
+        """Return the writes that could reach a goal, and the positions between which one must lie.
+
+        The placed writes that created the goal are added to `blame`.
+        """
+        if isinstance(goal, Write):
+            return [goal], FIRST, LAST
+        if isinstance(goal, Fact):
+            timeline = self._timelines[goal.key]
+            version = timeline.find_version_before(goal.position)
+            for source in (goal.source, version.source):
+                if isinstance(source, Write) and source in self._floating_set:
+                    blame.add(source)
+            allows_several_states = goal.state in (PRESENT, None)
+            candidates = timeline.floating if allows_several_states else self._candidates[goal.key, goal.state]
+            in_time = candidates.list_between(version.position, goal.position)
+            writes = (write for write in in_time if goal.allows(write.effects[goal.key].state))
+            return writes, version.position, goal.position
+
+        # The goal is a revision. Only (goal, AT) lies between these two positions.
+        after = (goal - 1, NEVER)
+        before = (goal, IDLE)
+        change = next(iter(self._known[goal].values()))
+        return self._candidates[change.key, change.state].list_between(after, before), after, before
+
     def _put_easy_first(self, placements: Iterable[_Placement]) -> Iterator[_Placement]:
-        """Hold back the placements that need further writes, lest they use up one that is needed elsewhere."""
+        """Hold back the placements that need further writes, since they may use up one that is needed elsewhere."""
         hard = []
         for placement in placements:
             if all(map(self._is_reached, self._list_facts(placement))):
@@ -424,19 +459,21 @@ class StoreSearch:
         yield from hard
 
     def _classify(self, write: Write) -> object:
+        """Return equal values for indeterminate writes that have the same effects and follow the same floating ones."""
         if write.call.ok:
             return write
-        return frozenset(write.steps.items()), bisect_left(self._ends, write.call.invoke)
+        return frozenset(write.effects.items()), bisect_left(self._floating_ends, write.call.invoke)
 
     def _list_placements(
         self, write: Write, after: Position, before: Position, *, may_be_idle: bool
     ) -> Iterator[_Placement]:
         """Yield the placements strictly between two positions that the fixed writes and the streams allow."""
-        lowest = max(write.floor, after[0])
-        if write.revision is not None:
-            lowest = max(lowest, write.revision - 1)
+        after_revision, _ = after
+        lowest_cut = max(write.floor, after_revision)
+        if write.revision is not None:  # it either got that revision, or was idle at it
+            lowest_cut = max(lowest_cut, write.revision - 1)
             before = min(before, (write.revision, IDLE + 1))
-        for index in range(bisect_left(self._cuts, lowest), len(self._cuts) - 1):
+        for index in range(bisect_left(self._cuts, lowest_cut), len(self._cuts) - 1):
             cut = self._cuts[index]
             if (cut, AT) >= min(before, write.ceiling):
                 return
@@ -448,18 +485,18 @@ class StoreSearch:
                     yield placement
 
     def _list_changes_after(self, write: Write, cut: int) -> list[_Placement]:
+        """Return the placements between this cut and the next at which a write changes the store."""
         revision = cut + 1
-        if revision in self._owned or write.revision not in (None, revision):
+        if revision in self._fixed_revisions or write.revision not in (None, revision):
             return []
-        if all(step.existed is False for step in write.steps.values()):
-            return []
-        if self.find_misfit(write, revision) is not None:
+        if write.found_nothing or self.find_misfit(write, revision) is not None:
             return []
         if revision in self._known:
             return [_Placement(write, (revision, AT))]
         return [_Placement(write, position) for position in self._list_openings(cut)]
 
     def _list_idles_after(self, write: Write, cut: int) -> list[_Placement]:
+        """Return the placements between this cut and the next at which a write changes nothing."""
         positions: list[Position] = []
         if write.revision in (None, cut):
             positions.append((cut, IDLE))
@@ -468,33 +505,42 @@ class StoreSearch:
         return [_Placement(write, position, is_idle=True) for position in positions]
 
     def _list_openings(self, cut: int) -> list[Position]:
-        """The positions before, between and after the writes in the unused revisions that follow a cut."""
-        ranks = [_position(write)[1] for write in self._list_placed((cut, IDLE), (cut + 1, AT))]
-        bounds = [IDLE, *(rank for rank in ranks if rank > IDLE), IDLE + 1]
-        return [(cut, Fraction(low + high, 2)) for low, high in pairwise(bounds)]
+        """Return the positions before, between and after the writes in the unused revisions that follow a cut.
+
+        Their ranks are fractions between IDLE and IDLE + 1. With one write at rank 3/2, they are 5/4 and 7/4.
+        """
+        placed = self._list_placed((cut, IDLE), (cut + 1, AT))
+        ranks = [rank for _, rank in map(_position, placed) if rank > IDLE]
+        return [(cut, Fraction(low + high, 2)) for low, high in pairwise([IDLE, *ranks, IDLE + 1])]
 
     def _list_rivals(self, placement: _Placement) -> list[Write]:
-        """The placed writes that rule a placement out: by real time, or because they use up the revisions."""
+        """Return placed writes that rule a placement out: by real time, or because they use up the revisions."""
         call = placement.write.call
         position = placement.position
-        for write in self._by_position[bisect_right(self._by_position, position, key=_position) :]:
+        first_behind = bisect_right(self._placed_by_position, position, key=_position)
+        for write in self._placed_by_position[first_behind:]:
             if write.call.response < call.invoke:
                 return [write]
-        for write in self._by_invoke[bisect_right(self._by_invoke, call.response, key=_invoke) :]:
+        first_invoked_later = bisect_right(self._placed_by_invoke, call.response, key=_invoke)
+        for write in self._placed_by_invoke[first_invoked_later:]:
             if _position(write) < position:
                 return [write]
+
         if placement.is_idle:
             return []
-        cut, rank = position
+        revision, rank = position
         if rank == AT:
-            return self._list_placed(position, (cut, IDLE))
-        users = [write for write in self._list_placed((cut, IDLE), (cut + 1, AT)) if not write.is_idle]
-        room = self._cuts[bisect_right(self._cuts, cut)] - cut
-        return users if len(users) >= room else []
+            return self._list_placed(position, (revision, IDLE))
+        neighbours = self._list_placed((revision, IDLE), (revision + 1, AT))
+        changers = [write for write in neighbours if not write.is_idle]
+        unused_count = self._cuts[bisect_right(self._cuts, revision)] - revision
+        return changers if len(changers) >= unused_count else []
 
     def _list_placed(self, first: Position, before: Position) -> list[Write]:
-        start = bisect_left(self._by_position, first, key=_position)
-        return self._by_position[start : bisect_left(self._by_position, before, key=_position)]
+        """Return the floating writes that are placed from one position up to, but not at, another."""
+        start = bisect_left(self._placed_by_position, first, key=_position)
+        stop = bisect_left(self._placed_by_position, before, key=_position)
+        return self._placed_by_position[start:stop]
 
     @cached_property
     def _floating_set(self) -> frozenset[Write]:
@@ -502,64 +548,73 @@ class StoreSearch:
 
     @cached_property
     def _cuts(self) -> list[int]:
-        """The revisions after which something changes for a floating write. Between two cuts, all are alike."""
-        cuts = {-1, NEVER, *self._edges, *(write.floor for write in self._floating)}
-        for revision in [*self._known, *(write.revision for write in self._writes)]:
-            if revision is not None:
-                cuts.update((revision - 1, revision))
+        """The revisions after which something changes for a floating write. All between two cuts are alike."""
+        cuts = {-1, NEVER, *self._stream_bounds}
+        cuts.update(write.floor for write in self._floating)
+        answered = [write.revision for write in self._writes if write.revision is not None]
+        for revision in (*self._known, *answered):
+            cuts.update((revision - 1, revision))
         return sorted(cut for cut in cuts if cut >= -1)
 
     # ── placing and removing ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def _list_versions(self, write: Write) -> Iterator[tuple[str, Version]]:
-        """Yield the versions that a placed write adds to the known changes."""
+    def _list_versions(self, write: Write) -> Iterator[tuple[str, KeyVersion]]:
+        """Yield the versions that a placed write adds to the known changes, each with its key."""
+        if write.is_idle:
+            return
         position: Position = _position(write)
-        known = self._known.get(position[0], {}) if position[1] == AT else {}
-        for name, step in write.steps.items():
-            if not write.is_idle and name not in known and step.existed is not False:
-                yield name, Version(position, step.state, write)
+        revision, rank = position
+        known = self._known.get(revision, {}) if rank == AT else {}
+        for key, effect in write.effects.items():
+            if key not in known and effect.existed is not False:
+                yield key, KeyVersion(position, effect.state, write)
 
     def _list_facts(self, placement: _Placement) -> Iterator[Fact]:
         """Yield what the deletes of a write imply about their keys."""
         write, position, is_idle = placement
-        revision = position[0] if position[1] == AT else position[0] + 1
-        for name, step in write.steps.items():
-            if step.state is not ABSENT:
+        revision, rank = position
+        if rank != AT:
+            revision += 1  # the first unused one; the others up to the next cut are alike
+        for key, effect in write.effects.items():
+            if effect.state is not ABSENT:
                 continue
-            if step.existed:
-                yield Fact(name, position, PRESENT, write)
-            elif step.existed is False or is_idle:
-                yield Fact(name, position, ABSENT, write)
-            elif name not in self._known.get(revision, {}) and self._is_watched(name, revision):
-                yield Fact(name, position, ABSENT, write)  # else there would be an event
+            if effect.existed:
+                yield Fact(key, position, PRESENT, write)
+            elif effect.existed is False or is_idle:
+                yield Fact(key, position, ABSENT, write)
+            elif key not in self._known.get(revision, {}) and self._is_watched(key, revision):
+                yield Fact(key, position, ABSENT, write)  # otherwise the deletion would have an event
 
     def _place(self, placement: _Placement) -> list[Goal]:
         """Place a write, and return the facts that it adds or may disturb."""
         write = placement.write
         write.position = placement.position
         write.is_idle = placement.is_idle
-        insort(self._by_position, write, key=_position)
-        insort(self._by_invoke, write, key=_invoke)
+        insort(self._placed_by_position, write, key=_position)
+        insort(self._placed_by_invoke, write, key=_invoke)
         goals: list[Goal] = []
         for fact in self._list_facts(placement):
-            insort(self._keys[fact.key].facts, fact, key=_position)
+            insort(self._timelines[fact.key].facts, fact, key=_position)
             goals.append(fact)
-        for name, version in self._list_versions(write):
-            key = self._keys[name]
-            index = bisect_left(key.versions, version.position, key=_position)
-            until = key.versions[index].position if index < len(key.versions) else LAST
-            key.versions.insert(index, version)
-            first = bisect_right(key.facts, version.position, key=_position)
-            goals += key.facts[first : bisect_right(key.facts, until, key=_position)]
+        for key, version in self._list_versions(write):
+            timeline = self._timelines[key]
+            index = bisect_left(timeline.versions, version.position, key=_position)
+            next_position = timeline.versions[index].position if index < len(timeline.versions) else LAST
+            timeline.versions.insert(index, version)
+            # The facts up to the next version now speak about this one.
+            start = bisect_right(timeline.facts, version.position, key=_position)
+            stop = bisect_right(timeline.facts, next_position, key=_position)
+            goals += timeline.facts[start:stop]
         return goals
 
     def _remove(self, write: Write) -> None:
-        for name in write.steps:
-            _remove_from(self._keys[name].versions, write)
-            _remove_from(self._keys[name].facts, write)
-        first = bisect_left(self._by_position, _position(write), key=_position)
-        del self._by_position[self._by_position.index(write, first)]
-        del self._by_invoke[bisect_left(self._by_invoke, write.call.invoke, key=_invoke)]
+        """Undo `_place`."""
+        for key in write.effects:
+            _remove_from(self._timelines[key].versions, write)
+            _remove_from(self._timelines[key].facts, write)
+        first_at_position = bisect_left(self._placed_by_position, _position(write), key=_position)
+        del self._placed_by_position[self._placed_by_position.index(write, first_at_position)]
+        del self._placed_by_invoke[bisect_left(self._placed_by_invoke, write.call.invoke, key=_invoke)]
         write.position = None
         write.is_idle = False
 
@@ -571,8 +626,8 @@ def _remove_from(items: list[Any], write: Write) -> None:
     items[first:end] = [item for item in items[first:end] if item.source is not write]
 
 
-def _find_end(goal: Goal) -> Position:
-    """The last position that a goal concerns. The search takes goals in this order, so related ones are close."""
+def _find_last_position(goal: Goal) -> Position:
+    """Return the last position that a goal concerns. Goals are taken in this order, so related ones are close."""
     if isinstance(goal, Fact):
         return goal.position
     if isinstance(goal, Write):
@@ -581,6 +636,7 @@ def _find_end(goal: Goal) -> Position:
 
 
 def _push(goals: Sequence[Goal], agenda: Agenda) -> Agenda:
+    """Put goals on top of an agenda, with the first one uppermost."""
     for goal in reversed(goals):
         agenda = (goal, agenda)
     return agenda

@@ -3,8 +3,10 @@
     put a → revision 2, put a → 3, put a → 4, a stream delivers 2 and 4        the event of 3 is lost
 
 The guarantees are those of etcd's documentation. The true changes are taken from the answers to writes and from all
-streams together, so no access to disks is needed. This module compares each stream with them, in O(n log n). If all
-agree, `store.py` searches for an execution of the writes, which is the certificate of a valid verdict.
+streams together, so no access to disks is needed. This module compares each stream with them. If all agree, `store`
+searches for an execution of the writes, which is the certificate of a valid verdict.
+
+Cost: O(n log n) for each stream, plus that search.
 
 Limits: the store begins empty, and every change comes from a write of the history, not from an expired lease. Each
 kind of anomaly is reported at most once for each stream, and the search reports one anomaly.
@@ -35,7 +37,7 @@ from splitbrain.checkers.delivery.store import (
     Fact,
     KeyEffect,
     StoreSearch,
-    Version,
+    KeyVersion,
     Write,
 )
 from splitbrain.checkers.finding import finding, verdict_of
@@ -51,7 +53,10 @@ from splitbrain.harness.history.operations import FAIL, NEVER
 from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
 RIVALS_MAX: Final = 3
-"""How many of the indeterminate writes that have a share in an anomaly are shown."""
+"""How many of the floating writes that contribute to an anomaly are shown."""
+_WRITES: Final = ("put", "delete", "txn")
+_PREVIOUS_VALUE: Final = 4
+"""Where an event has the previous value of its key, if it has one."""
 
 _revision: Final = attrgetter("revision")
 
@@ -182,19 +187,21 @@ class WatchConsistency:
     def check(self, history: History, budget: Budget) -> Verdict:
         analysis = _WatchAnalysis(history)
         analysis.run()
-        streams = len(analysis.streams)
-        events = sum(len(stream.seen) for stream in analysis.streams)
-        counts = {"streams": streams, "events": events, "changes": sum(map(len, analysis.known.values()))}
+        stream_count = len(analysis.streams)
+        event_count = sum(len(stream.delivered) for stream in analysis.streams)
+        counts = {"streams": stream_count, "events": event_count, "changes": sum(map(len, analysis.known.values()))}
         summary = (
-            f"{format_count(streams, 'stream')} delivered {format_count(events, 'event')}; none was lost, repeated or"
-            " out of order, and one order of the writes explains them all."
+            f"{format_count(stream_count, 'stream')} delivered {format_count(event_count, 'event')}; "
+            "none was lost, repeated or out of order, and one order of the writes explains them all."
         )
-        undecided = analysis.describe_lag() or ("" if events else "no stream delivered an event.")
-        anomalies = [*analysis.anomalies.values()]
+        undecided = analysis.describe_lag()
+        if not undecided and not event_count:
+            undecided = "no stream delivered an event."
+        anomalies = list(analysis.anomalies.values())
         return verdict_of(self.info.name, anomalies, counts, summary, undecided, writes=analysis.execution)
 
 
-class _Sight(NamedTuple):
+class _RevisionSeen(NamedTuple):
     """A call that showed that the store had reached a revision."""
 
     revision: int
@@ -203,46 +210,56 @@ class _Sight(NamedTuple):
 
 @dataclass
 class _StreamState:
-    """One stream.
+    """What one stream asked for, and what it delivered.
 
     Attributes:
+        watch: The call that opened it.
+        start: The first revision that it should deliver.
         batches: Its successful calls of `events`.
-        seen: The call that delivered each change, in order of arrival. The changes are those of `_WatchAnalysis.known`.
+        delivered: The call that delivered each change, in order of arrival. The changes are those of `known`.
         progress: The highest revision of an event or bookmark after each batch.
     """
 
     watch: Call
     start: int
     batches: list[Call] = field(default_factory=list)
-    seen: dict[Change, Call] = field(default_factory=dict)
+    delivered: dict[Change, Call] = field(default_factory=dict)
     progress: list[int] = field(default_factory=list)
 
     @property
     def reached(self) -> int:
-        return max([self.start - 1, *self.progress[-1:]])
+        """The revision up to which it must be complete."""
+        if not self.progress:
+            return self.start - 1
+        return max(self.start - 1, self.progress[-1])
 
     def wants(self, key: str) -> bool:
-        asked = self.watch.argument
-        return bool(key == asked["key"] if "key" in asked else key.startswith(asked["prefix"]))
+        request = self.watch.argument
+        if "key" in request:
+            return bool(key == request["key"])
+        return key.startswith(request["prefix"])
 
     def find_batch(self, revision: int) -> Call:
-        """The call with which it reached a revision."""
+        """Return the call with which it reached a revision."""
         return self.batches[bisect_left(self.progress, revision)]
 
 
 def _list_steps(call: Call) -> list[Any]:
-    """The steps of a write, such as ["put", key, value], with the answers to its deletes if it succeeded."""
+    """Return the steps of a write: ["put", key, value], ["delete", key], or ["delete", key, whether it existed]."""
     if call.f == "txn":
         return list(call.result if call.ok else call.argument)
     if not isinstance(call.key, str):
         raise HistoryError(f"the {call.f} of event {call.invoke} needs a string as its key.")
-    return [[call.f, call.key, call.argument if call.f == "put" else call.result]]
+    if call.f == "put":
+        return [["put", call.key, call.argument]]
+    return [["delete", call.key, call.result]]
 
 
 class _WatchAnalysis:
     """The passes over one history.
 
     Attributes:
+        anomalies: By name, and by the invocation of the stream or write that they are about.
         known: The changes in the answers to writes and in streams, by revision and key.
         execution: The certificate, if there is no anomaly.
     """
@@ -253,24 +270,25 @@ class _WatchAnalysis:
         self.known: defaultdict[int, dict[str, Change]] = defaultdict(dict)
         self.execution: list[list[int]] = []
         self._history = history
-        self._final = _find_final_phase(history)
-        self._final_streams: dict[Any, _StreamState | None] = {}
+        self._final_phase = _find_final_phase(history)
+        self._final_streams: dict[Any, _StreamState | None] = {}  # by process, for those that watch in that phase
         self._writes: list[Write] = []
-        self._failed: list[Call] = []
-        self._owners: dict[int, Write] = {}  # by revision, the write that was acknowledged with it
-        self._sights: list[_Sight] = []  # after `_check_real_time`: by completion, each higher than all before
+        self._failed_writes: list[Call] = []
+        self._write_at: dict[int, Write] = {}  # by revision, the write that was acknowledged with it
+        self._revisions_seen: list[_RevisionSeen] = []
+        self._records: list[_RevisionSeen] = []  # by completion, those that were higher than all before
         self._facts: dict[tuple[Change, Token], Fact] = {}  # what events tell of the state before them, once each
-        self._ordered: defaultdict[str | None, list[Change]] = defaultdict(list)  # by key; None has them all
-        self._watchers: dict[str, list[tuple[int, _StreamState]]] = {}
+        self._changes_by_key: defaultdict[str | None, list[Change]] = defaultdict(list)  # in order; None has them all
+        self._watchers_by_key: dict[str, list[tuple[int, _StreamState]]] = {}  # a cache of `_list_watchers`
 
     def run(self) -> None:
         self._read_calls()
         for stream in self.streams:
-            self._walk(stream)
+            self._check_order(stream)
         for revision in sorted(self.known):
             for change in self.known[revision].values():
-                self._ordered[None].append(change)
-                self._ordered[change.key].append(change)
+                self._changes_by_key[None].append(change)
+                self._changes_by_key[change.key].append(change)
         for stream in self.streams:
             checkpoint()
             self._check_complete(stream)
@@ -283,10 +301,13 @@ class _WatchAnalysis:
         for process, stream in self._final_streams.items():
             if stream is None:
                 return f"{process_name(process)} could not open a stream after the faults had ended."
-            for change in self._missing(stream, stream.reached + 1, NEVER):
-                if change.call.response <= self._final:
+            for change in self._list_missing(stream, stream.reached + 1, NEVER):
+                if change.call.response <= self._final_phase:
                     return f"the stream of {process_name(process)} had not reached {change} when the run ended."
         return ""
+
+    def _get_any_change(self, revision: int) -> Change:
+        return next(iter(self.known[revision].values()))
 
     def _report(
         self,
@@ -300,11 +321,11 @@ class _WatchAnalysis:
         stream: _StreamState | None = None,
     ) -> None:
         """Note an anomaly, once for each stream or write. The culprit's process is the subject of the sentence."""
-        first = stream.watch if stream else culprit
-        if (name, first.invoke) not in self.anomalies:
+        origin = stream.watch if stream else culprit
+        if (name, origin.invoke) not in self.anomalies:
             sentence = f"{process_name(culprit.process)} {sentence}."
-            anomaly = finding(name, "watch-consistency", [first, *others], culprit, sentence, revision=revision)
-            self.anomalies[name, first.invoke] = msgspec.structs.replace(anomaly, key=key)
+            anomaly = finding(name, "watch-consistency", [origin, *others], culprit, sentence, revision=revision)
+            self.anomalies[name, origin.invoke] = msgspec.structs.replace(anomaly, key=key)
 
     def _report_change(
         self,
@@ -314,6 +335,7 @@ class _WatchAnalysis:
         others: Iterable[Call | None],
         stream: _StreamState | None = None,
     ) -> None:
+        """Note an anomaly whose culprit is the call that revealed a change."""
         self._report(
             name, change.call, sentence, key=change.key, revision=change.revision, others=others, stream=stream
         )
@@ -321,57 +343,66 @@ class _WatchAnalysis:
     # ── which changes there were ─────────────────────────────────────────────────────────────────────────────────────
 
     def _read_calls(self) -> None:
-        current: dict[Any, _StreamState] = {}
-        for call, revision in zip(calls_of(self._history), self._history.operations.log_index.tolist(), strict=True):
-            has_revision = call.ok and revision >= 0
-            if has_revision and call.f in ("put", "delete", "txn", "watch"):
-                self._sights.append(_Sight(revision, call))
-            if call.f in ("put", "delete", "txn"):
-                self._note_write(call, revision if has_revision else None)
-            if call.f not in ("watch", "events"):
-                continue
-            if call.indeterminate:  # the client may have dropped events
-                current.pop(call.process, None)
-            elif call.ok and call.f == "watch":
-                if not (start := call.argument.get("from") or revision + 1):
+        open_streams: dict[Any, _StreamState] = {}  # by process
+        for call, log_index in zip(calls_of(self._history), self._history.operations.log_index.tolist(), strict=True):
+            revision = log_index if call.ok and log_index >= 0 else None
+            if revision is not None and (call.f in _WRITES or call.f == "watch"):
+                self._revisions_seen.append(_RevisionSeen(revision, call))
+            if call.f in _WRITES:
+                self._note_write(call, revision)
+            elif call.f in ("watch", "events"):
+                self._note_stream_call(call, revision, open_streams)
+                if call.invoke > self._final_phase:
+                    self._final_streams[call.process] = open_streams.get(call.process)
+
+    def _note_stream_call(self, call: Call, revision: int | None, open_streams: dict[Any, _StreamState]) -> None:
+        if call.indeterminate:  # the client may have dropped events
+            open_streams.pop(call.process, None)
+        elif call.ok and call.f == "watch":
+            start = call.argument.get("from")
+            if not start:
+                if revision is None:
                     raise HistoryError(f'the watch of event {call.response} needs "from" in its value, or a version.')
-                current[call.process] = _StreamState(call, start)
-                self.streams.append(current[call.process])
-            elif call.ok:
-                if call.process not in current:
-                    raise HistoryError(f"event {call.response} delivers events to a process that has no open watch.")
-                current[call.process].batches.append(call)
-            if call.invoke > self._final:
-                self._final_streams[call.process] = current.get(call.process)
+                start = revision + 1
+            stream = _StreamState(watch=call, start=start)
+            open_streams[call.process] = stream
+            self.streams.append(stream)
+        elif call.ok:
+            if call.process not in open_streams:
+                raise HistoryError(f"event {call.response} delivers events to a process that has no open watch.")
+            open_streams[call.process].batches.append(call)
 
     def _note_write(self, call: Call, revision: int | None) -> None:
+        """Note a write. If its answer tells its position, fix it there."""
         if call.status == FAIL:
-            self._failed.append(call)
+            self._failed_writes.append(call)
             return
-        steps: dict[str, KeyEffect] = {}
+        effects: dict[str, KeyEffect] = {}
         values = {}
         for kind, key, *rest in _list_steps(call):
             if kind == "put":
-                steps[key] = KeyEffect(token_of(rest[0]))
+                effects[key] = KeyEffect(token_of(rest[0]))
                 values[key] = rest[0]
-            elif call.ok and rest and key not in steps:
-                steps[key] = KeyEffect(ABSENT, existed=rest[0])
+            elif call.ok and rest and key not in effects:
+                effects[key] = KeyEffect(ABSENT, existed=rest[0])
             else:  # no answer, or one about an earlier step of this transaction
-                steps[key] = KeyEffect(ABSENT)
-        write = Write(call, steps, revision)
+                effects[key] = KeyEffect(ABSENT)
+        write = Write(call, effects, revision)
         self._writes.append(write)
         if revision is None:
             return
 
-        changes = [Change(key, values.get(key), step.state, revision, call) for key, step in steps.items()]
-        changes = [change for change in changes if steps[change.key].is_change]
+        changes = []
+        for key, effect in effects.items():
+            if effect.is_change:
+                changes.append(Change(key, values.get(key), effect.state, revision, call))
         if changes:
             write.position = (revision, AT)
-            if self._owners.setdefault(revision, write) is not write:
-                self._report_divergence(changes[0], next(iter(self.known[revision].values())))
+            if self._write_at.setdefault(revision, write) is not write:
+                self._report_divergence(changes[0], self._get_any_change(revision))
             for change in changes:
                 self.known[revision].setdefault(change.key, change)
-        elif all(step.existed is False for step in steps.values()):
+        elif write.found_nothing:
             write.position = (revision, IDLE)
             write.is_idle = True
 
@@ -383,9 +414,12 @@ class _WatchAnalysis:
             if known.state != change.state:
                 self._report_divergence(change, known, stream)
             return known
-        owner = self._owners.get(change.revision)
-        if owner is not None and (change.state is not ABSENT or owner.steps.get(change.key) != KeyEffect(ABSENT)):
-            self._report_divergence(change, next(iter(changes.values())), stream)
+        # The answer to this revision's write tells all its changes, except for deletes that have no answer.
+        write = self._write_at.get(change.revision)
+        if write is not None:
+            is_unanswered_delete = change.state is ABSENT and write.effects.get(change.key) == KeyEffect(ABSENT)
+            if not is_unanswered_delete:
+                self._report_divergence(change, self._get_any_change(change.revision), stream)
         changes[change.key] = change
         return change
 
@@ -395,119 +429,145 @@ class _WatchAnalysis:
 
     def _check_real_time(self) -> None:
         """Give each write its floor, and check that its revision is not below it."""
-        by_completion = sorted(self._sights, key=attrgetter("call.response"))
-        self._sights = []
-        for sight in by_completion:
-            if not self._sights or sight.revision > self._sights[-1].revision:
-                self._sights.append(sight)
-        ends = [sight.call.response for sight in self._sights]
+        for seen in sorted(self._revisions_seen, key=attrgetter("call.response")):
+            if not self._records or seen.revision > self._records[-1].revision:
+                self._records.append(seen)
+        record_ends = [record.call.response for record in self._records]
         for write in with_checkpoints(self._writes):
-            earlier = bisect_left(ends, write.call.invoke)
-            if not earlier:
+            earlier_count = bisect_left(record_ends, write.call.invoke)
+            if not earlier_count:
                 continue
-            write.floor = self._sights[earlier - 1].revision
+            write.floor = self._records[earlier_count - 1].revision
             if write.revision is None or write.revision > write.floor:
                 continue
-            if write.revision < write.floor or write.is_change:
+            if write.revision < write.floor or write.is_change:  # only an idle write may stay at the floor
                 self._report_going_back(write, write.revision, write.call, f"got revision {write.revision} for a write")
 
-    def _report_going_back(self, write: Write, revision: int, culprit: Call, did: str) -> None:
-        sight = self._sights[bisect_left(self._sights, write.floor, key=_revision)]
-        sentence = f"{did} that began after {process_name(sight.call.process)} had already seen revision {write.floor}"
-        others = [write.call, sight.call]
+    def _report_going_back(self, write: Write, revision: int, culprit: Call, opening: str) -> None:
+        observer = self._records[bisect_left(self._records, write.floor, key=_revision)].call
+        observer_name = process_name(observer.process)
+        sentence = f"{opening} that began after {observer_name} had already seen revision {write.floor}"
+        others = [write.call, observer]
         self._report("revision-goes-back", culprit, sentence, key=None, revision=revision, others=others)
 
     # ── what each stream delivered ───────────────────────────────────────────────────────────────────────────────────
 
-    def _walk(self, stream: _StreamState) -> None:
+    def _check_order(self, stream: _StreamState) -> None:
         """Check each response against the earlier ones. A response is a list of events, or a bookmark's revision."""
-        newest = _Sight(-NEVER, stream.watch)  # of the events
+        # The highest revision so far among the events, and among the bookmarks.
+        newest = _RevisionSeen(-NEVER, stream.watch)
         bookmark = newest
         wants = cache(stream.wants)
+
+        def report(name: str, change: Change, problem: str, other: Call) -> None:
+            self._report_change(name, change, f"got {change}, {problem}", [other], stream)
+
         for call in with_checkpoints(stream.batches):
             for response in call.result:
                 if isinstance(response, int):
-                    self._check_bookmark(stream, _Sight(response, call), max(newest, bookmark, key=_revision))
-                    bookmark = max(bookmark, _Sight(response, call), key=_revision)
+                    new_bookmark = _RevisionSeen(response, call)
+                    self._check_bookmark(stream, new_bookmark, furthest=max(newest, bookmark, key=_revision))
+                    bookmark = max(bookmark, new_bookmark, key=_revision)
                     continue
-                earlier = newest  # of the responses before this one
+                before_response = newest
                 for event in response:
                     change = _parse_event(event, call)
                     revision = change.revision
                     known = self._learn(stream, change)
-                    problem = None
                     if revision < stream.start or not wants(change.key):
-                        problem = "wrong-filter", "which it had not asked for", call
-                    elif known in stream.seen:
-                        problem = "repeated-event", "which it had got before", stream.seen[known]
+                        report("wrong-filter", change, "which it had not asked for", call)
+                    elif known in stream.delivered:
+                        report("repeated-event", change, "which it had got before", stream.delivered[known])
                     elif revision <= bookmark.revision:
-                        problem = "bad-bookmark", f"after a bookmark at revision {bookmark.revision}", bookmark.call
+                        problem = f"after a bookmark at revision {bookmark.revision}"
+                        report("bad-bookmark", change, problem, bookmark.call)
                     elif revision < newest.revision:
-                        problem = "unordered-event", f"after revision {newest.revision}", newest.call
-                    elif revision == earlier.revision:
-                        problem = "split-revision", "but a part of that revision came in another response", earlier.call
-                    if problem:
-                        self._report_change(problem[0], change, f"got {change}, {problem[1]}", [problem[2]], stream)
-                    stream.seen[known] = call
+                        report("unordered-event", change, f"after revision {newest.revision}", newest.call)
+                    elif revision == before_response.revision:
+                        problem = "but a part of that revision came in another response"
+                        report("split-revision", change, problem, before_response.call)
+                    stream.delivered[known] = call
                     if revision > newest.revision:
-                        newest = _Sight(revision, call)
-                    if change.state is ABSENT and known is change:  # an acknowledged delete says so itself
-                        self._facts[known, PRESENT] = Fact(change.key, (revision, AT), PRESENT, change)
-                    if len(event) > 4 and (known, previous := token_of(event[4])) not in self._facts:
-                        self._facts[known, previous] = Fact(change.key, (revision, AT), previous, change, event[4])
-            stream.progress.append(max(newest.revision, bookmark.revision))
-            self._sights.append(_Sight(stream.progress[-1], call))
+                        newest = _RevisionSeen(revision, call)
 
-    def _check_bookmark(self, stream: _StreamState, bookmark: _Sight, ahead: _Sight) -> None:
-        least = max(ahead.revision, stream.start - 1)
-        if bookmark.revision < least:
-            sentence = f"got a bookmark at revision {bookmark.revision}, but its stream was already at {least}"
+                    # A deletion shows that its key existed. If the change was known before, that is noted already.
+                    if change.state is ABSENT and known is change:
+                        self._facts[known, PRESENT] = Fact(change.key, (revision, AT), PRESENT, change)
+                    if len(event) > _PREVIOUS_VALUE:
+                        previous = event[_PREVIOUS_VALUE]
+                        state = token_of(previous)
+                        if (known, state) not in self._facts:
+                            self._facts[known, state] = Fact(change.key, (revision, AT), state, change, previous)
+            stream.progress.append(max(newest.revision, bookmark.revision))
+            self._revisions_seen.append(_RevisionSeen(stream.progress[-1], call))
+
+    def _check_bookmark(self, stream: _StreamState, bookmark: _RevisionSeen, furthest: _RevisionSeen) -> None:
+        """Check that a bookmark is not behind the furthest event or bookmark so far, or behind the stream's start."""
+        reached = max(furthest.revision, stream.start - 1)
+        if bookmark.revision < reached:
+            sentence = f"got a bookmark at revision {bookmark.revision}, but its stream was already at {reached}"
             self._report(
                 "bad-bookmark",
                 bookmark.call,
                 sentence,
                 key=None,
                 revision=bookmark.revision,
-                others=[ahead.call],
+                others=[furthest.call],
                 stream=stream,
             )
 
-    def _missing(self, stream: _StreamState, first: int, last: int) -> list[Change]:
-        """The known changes from revision `first` to `last` that a stream asked for and did not deliver."""
-        changes = self._ordered[stream.watch.argument.get("key")]
-        within = changes[bisect_left(changes, first, key=_revision) : bisect_right(changes, last, key=_revision)]
-        return [change for change in filterfalse(stream.seen.__contains__, within) if stream.wants(change.key)]
+    def _list_missing(self, stream: _StreamState, first: int, last: int) -> list[Change]:
+        """Return the known changes from revision `first` to `last` that a stream asked for and did not deliver."""
+        changes = self._changes_by_key[stream.watch.argument.get("key")]  # all of them, if it watches a prefix
+        start = bisect_left(changes, first, key=_revision)
+        stop = bisect_right(changes, last, key=_revision)
+        undelivered = filterfalse(stream.delivered.__contains__, changes[start:stop])
+        return [change for change in undelivered if stream.wants(change.key)]
 
     def _check_complete(self, stream: _StreamState) -> None:
         """Report missing changes. Those before the first event of a resumed stream are a gap; the others are lost."""
-        resumed = next(iter(stream.seen)).revision if stream.seen and stream.watch.argument.get("from") else 0
-        missing = self._missing(stream, stream.start, stream.reached)
-        gap = bisect_left(missing, resumed, key=_revision)
-        for name, changes in (("resume-gap", missing[:gap]), ("lost-event", missing[gap:])):
-            if not changes:
-                continue
-            change = changes[0]
-            reached = stream.progress[bisect_left(stream.progress, change.revision)]
-            sentence = f"watched from revision {stream.start} and reached {reached} without {change}"
-            if len(changes) > 1:
-                sentence += f". Its stream lacks {format_count(len(changes), 'change')} in all"
-            missed = msgspec.structs.replace(change, call=stream.find_batch(change.revision))
-            self._report_change(name, missed, sentence, [change.call], stream)
+        resumed_at = 0
+        if stream.delivered and stream.watch.argument.get("from"):
+            resumed_at = next(iter(stream.delivered)).revision
+        missing = self._list_missing(stream, stream.start, stream.reached)
+        gap_length = bisect_left(missing, resumed_at, key=_revision)
+        self._report_missing("resume-gap", stream, missing[:gap_length])
+        self._report_missing("lost-event", stream, missing[gap_length:])
+
+    def _report_missing(self, name: str, stream: _StreamState, changes: list[Change]) -> None:
+        if not changes:
+            return
+        first = changes[0]
+        reached = stream.progress[bisect_left(stream.progress, first.revision)]
+        sentence = f"watched from revision {stream.start} and reached {reached} without {first}"
+        if len(changes) > 1:
+            sentence += f". Its stream lacks {format_count(len(changes), 'change')} in all"
+        culprit = stream.find_batch(first.revision)
+        self._report(
+            name, culprit, sentence, key=first.key, revision=first.revision, others=[first.call], stream=stream
+        )
 
     def _find_watcher(self, key: str, revision: int) -> _StreamState | None:
-        """A stream that would have delivered a change of this key at this revision."""
-        if key not in self._watchers:
-            streams = sorted((stream for stream in self.streams if stream.wants(key)), key=attrgetter("start"))
-            # With each start goes the stream that gets furthest among those that have started by then.
-            self._watchers[key] = []
-            for stream in streams:
-                earlier = [furthest for _, furthest in self._watchers[key][-1:]]
-                self._watchers[key].append((stream.start, max([*earlier, stream], key=attrgetter("reached"))))
-        started = bisect_right(self._watchers[key], revision, key=itemgetter(0))
-        if not started:
+        """Find a stream that would have delivered a change of this key at this revision."""
+        if key not in self._watchers_by_key:
+            self._watchers_by_key[key] = self._list_watchers(key)
+        watchers = self._watchers_by_key[key]
+        started_count = bisect_right(watchers, revision, key=itemgetter(0))
+        if not started_count:
             return None
-        _, stream = self._watchers[key][started - 1]
+        _, stream = watchers[started_count - 1]
         return stream if revision <= stream.reached else None
+
+    def _list_watchers(self, key: str) -> list[tuple[int, _StreamState]]:
+        """Return the starts of a key's streams in order, each with the furthest-reaching stream started by then."""
+        streams = [stream for stream in self.streams if stream.wants(key)]
+        watchers = []
+        furthest = None
+        for stream in sorted(streams, key=attrgetter("start")):
+            if furthest is None or stream.reached > furthest.reached:
+                furthest = stream
+            watchers.append((stream.start, furthest))
+        return watchers
 
     # ── whether the writes form a store ──────────────────────────────────────────────────────────────────────────────
 
@@ -517,7 +577,7 @@ class _WatchAnalysis:
             known=self.known,
             facts=self._facts.values(),
             is_watched=lambda key, revision: self._find_watcher(key, revision) is not None,
-            edges=[edge for stream in self.streams for edge in (stream.start - 1, stream.reached)],
+            stream_bounds=[bound for stream in self.streams for bound in (stream.start - 1, stream.reached)],
         )
         dead_end = store.search()
         if dead_end is None:
@@ -532,13 +592,16 @@ class _WatchAnalysis:
     def _report_revision(self, revision: int, dead_end: DeadEnd, store: StoreSearch) -> None:
         """Say why no write can have got the revision of an event."""
         changes = self.known[revision]
-        change = next(iter(changes.values()))
-        makers = [write for write in store.list_makers(change) if write.call.invoke < change.call.response]
+        change = self._get_any_change(revision)
         if dead_end.rivals:
             sentence = f"got {change}, but each write that can have made it is needed at another revision"
             self._report_change("invented-event", change, sentence, _list_rivals(dead_end))
             return
-        for write in makers:
+
+        # A floating write could have made the change, but something else about it does not fit.
+        for write in store.list_candidates(change):
+            if write.call.invoke >= change.call.response:
+                continue
             key = store.find_misfit(write, revision)
             if key is not None and key not in changes:
                 self._report_partial(write, key, change)
@@ -552,23 +615,24 @@ class _WatchAnalysis:
                 self._report_going_back(write, revision, change.call, f"got {change}, from a write")
                 return
 
-        alike = [write.call for write in self._writes if _does(write.call, change)]
-        begun = [call for call in alike if call.invoke < change.call.response]
+        # Otherwise every write that asks for the change has another revision, began too late, or failed.
+        matching = [write.call for write in self._writes if _asks_for(write.call, change)]
+        begun = [call for call in matching if call.invoke < change.call.response]
         if begun:
             sentence = f"got {change}, but the answer to every such write rules out that revision"
             self._report_change("divergent-event", change, sentence, begun[-1:])
             return
-        failed = [call for call in self._failed if _does(call, change)]
+        failed = [call for call in self._failed_writes if _asks_for(call, change)]
         sentence = f"got {change}, but no such write had happened"
-        self._report_change("invented-event", change, sentence, (failed + alike)[:1])
+        self._report_change("invented-event", change, sentence, (failed + matching)[:1])
 
-    def _report_partial(self, write: Write, key: str, change: Change, before: Call | None = None) -> None:
+    def _report_partial(self, write: Write, key: str, change: Change, previous_call: Call | None = None) -> None:
         """Report that a transaction made `change`, but that a stream lacks what it did to `key`."""
         stream = self._find_watcher(key, change.revision)
         assert stream is not None
-        what = "deletion of" if write.steps[key].state is ABSENT else "put to"
+        action = "deletion of" if write.effects[key].state is ABSENT else "put to"
         sentence = (
-            f"never got the {what} {format_plain(key)} of {process_name(write.call.process)}'s transaction, although"
+            f"never got the {action} {format_plain(key)} of {process_name(write.call.process)}'s transaction, although"
             f" {change} shows that the transaction happened"
         )
         self._report(
@@ -577,70 +641,84 @@ class _WatchAnalysis:
             sentence,
             key=key,
             revision=change.revision,
-            others=[write.call, change.call, before],
+            others=[write.call, change.call, previous_call],
             stream=stream,
         )
 
     def _report_write(self, write: Write, dead_end: DeadEnd) -> None:
         """Report an acknowledged write that has no place."""
         sentence = "had a write acknowledged, but the streams and the other writes leave no revision for it"
-        key = next(iter(write.steps), None)
+        key = next(iter(write.effects), None)
         others = _list_rivals(dead_end)
         self._report("missing-event", write.call, sentence, key=key, revision=write.floor, others=others)
 
     def _report_fact(self, fact: Fact, dead_end: DeadEnd) -> None:
         """Report a state of a key that no write can have left."""
-        assert dead_end.before is not None
+        version = dead_end.before
+        assert version is not None
         source = fact.source
-        revision = fact.position[0]
-        before = dead_end.before.source
-        before_call = before.call if before else None
-        others = [before_call, *_list_rivals(dead_end)]
-        truth = _describe_version(dead_end.before)
+        revision, rank = fact.position
+        previous_call = version.source.call if version.source else None
+        others = [previous_call, *_list_rivals(dead_end)]
+        truth = _describe_version(version)
         key = format_plain(fact.key)
         stream = None
         if fact.state is PRESENT:
             name = "resurrected-key"
-            did = f"got {source}" if isinstance(source, Change) else f"deleted {key} and was told that it existed"
-            sentence = f"{did}, but {truth}, and no put can have come in between"
+            action = f"got {source}" if isinstance(source, Change) else f"deleted {key} and was told that it existed"
+            sentence = f"{action}, but {truth}, and no put can have come in between"
         elif isinstance(source, Change):
             name = "wrong-previous"
             sentence = f"got {source} with the previous value {format_value(fact.value)}, but {truth}"
             hidden = self._find_hidden_write(fact)
-            stream = self._find_watcher(fact.key, dead_end.before.position[0] + 1)
-            if hidden and stream and stream.reached >= revision > dead_end.before.position[0] + 1:
+            if hidden:
+                stream = self._find_watcher_between(version, fact)
+            if hidden and stream:
                 name = "missing-event"
                 sentence += f". So the write of {process_name(hidden.process)} came in between, but it has no event"
                 others.append(hidden)
-            else:
-                stream = None
-        elif source.steps[fact.key].existed is None and fact.position[1] == AT:
-            self._report_partial(source, fact.key, next(iter(self.known[revision].values())), before_call)
+        elif source.effects[fact.key].existed is None and rank == AT:
+            # The key existed, so the transaction deleted it, and that should have an event.
+            self._report_partial(source, fact.key, self._get_any_change(revision), previous_call)
             return
         else:
             name = "vanished-key"
             sentence = f"tried to delete {key} and found no such key, but {truth}, and no deletion can have followed"
         self._report(name, source.call, sentence, key=fact.key, revision=revision, others=others, stream=stream)
 
+    def _find_watcher_between(self, version: KeyVersion, fact: Fact) -> _StreamState | None:
+        """Find a stream that covers all revisions between a version and a fact, if there are any such revisions."""
+        version_revision, _ = version.position
+        fact_revision, _ = fact.position
+        stream = self._find_watcher(fact.key, version_revision + 1)
+        if stream and version_revision + 1 < fact_revision <= stream.reached:
+            return stream
+        return None
+
     def _find_hidden_write(self, fact: Fact) -> Call | None:
-        """A write without a revision that would explain a previous value, if only it had an event."""
-        shown = {change.state for change in self._ordered[fact.key]}
+        """Find a write without a revision that would explain a previous value, if only it had an event."""
+        revision, _ = fact.position
+        states_with_event = {change.state for change in self._changes_by_key[fact.key]}
         for write in self._writes:
-            step = write.steps.get(fact.key)
-            if step is None or step.state in shown or write.revision is not None:
+            effect = write.effects.get(fact.key)
+            if effect is None or effect.state in states_with_event or write.revision is not None:
                 continue
-            if write.floor < fact.position[0] - 1 and fact.allows(step.state):
+            if write.floor < revision - 1 and fact.allows(effect.state):
                 return write.call
         return None
 
 
 def _parse_event(event: list[Any], call: Call) -> Change:
+    """Parse ["put" or "delete", key, value, revision]. The previous value may follow."""
+    key = event[1]
+    revision = event[3]
     if event[0] == "put":
-        return Change(event[1], event[2], token_of(event[2]), event[3], call)
-    return Change(event[1], None, ABSENT, event[3], call)
+        value = event[2]
+        return Change(key, value, token_of(value), revision, call)
+    return Change(key, None, ABSENT, revision, call)
 
 
-def _does(call: Call, change: Change) -> bool:
+def _asks_for(call: Call, change: Change) -> bool:
     """Whether a write asks for this change."""
     for kind, key, *rest in _list_steps(call):
         state = token_of(rest[0]) if kind == "put" else ABSENT
@@ -653,17 +731,17 @@ def _list_rivals(dead_end: DeadEnd) -> list[Call]:
     return [write.call for write in dead_end.rivals[-RIVALS_MAX:]]
 
 
-def _describe_version(version: Version) -> str:
+def _describe_version(version: KeyVersion) -> str:
     if version.source is None:
         return "the key had never been put"
     if isinstance(version.source, Change):
         return f"the change before it was {version.source}"
-    did = "deleted" if version.state is ABSENT else "put"
-    return f"{process_name(version.source.call.process)} had {did} it"
+    verb = "deleted" if version.state is ABSENT else "put"
+    return f"{process_name(version.source.call.process)} had {verb} it"
 
 
 def _find_final_phase(history: History) -> int:
-    """The index after which streams must catch up: that of FINAL_READS, or before the first call marked final."""
+    """Return the event after which streams must catch up: FINAL_READS, or the one before the first final call."""
     for op in history.events:
         if op.f == FINAL_READS:
             return op.index

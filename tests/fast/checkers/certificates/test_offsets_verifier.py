@@ -26,8 +26,8 @@ def history_that_reads(offset):
 @pytest.mark.parametrize("recorded", [3, 5])
 @pytest.mark.parametrize("translated", [3, 5])
 def test_only_a_verdict_from_a_wrong_translation_is_refuted(recorded, translated, monkeypatch):
-    registers = offsets._as_registers(history_that_reads(translated))
-    monkeypatch.setattr(offsets, "_as_registers", lambda _: registers)
+    registers = offsets._translate_history(history_that_reads(translated))
+    monkeypatch.setattr(offsets, "_translate_history", lambda _: registers)
     history = history_that_reads(recorded)
     checker = offsets.OffsetConsistency()
     verdict = checker.check(history, Budget(600))
