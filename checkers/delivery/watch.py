@@ -36,8 +36,8 @@ from splitbrain.checkers.delivery.store import (
     DeadEnd,
     Fact,
     KeyEffect,
-    StoreSearch,
     KeyVersion,
+    StoreSearch,
     Write,
 )
 from splitbrain.checkers.finding import finding, verdict_of
