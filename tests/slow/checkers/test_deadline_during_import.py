@@ -8,7 +8,7 @@ import sys
 from contextlib import suppress
 
 from splitbrain import Budget, Header, History, Op
-from splitbrain.checkers.compose import checked
+from splitbrain.checkers.compose import run_checker
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.base import deadline
 
@@ -33,7 +33,7 @@ deadline.now_ns = now_ns
 with suppress(deadline.TimeIsUp), deadline.deadline_after(0.05):
     Transactions().check(history, Budget(60))
 assert now_ns() > 0, "the check did not import networkx"
-print(checked(history, Transactions(), Budget(60)).answer)
+print(run_checker(history, Transactions(), Budget(60)).answer)
 """
 
 
