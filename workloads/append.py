@@ -1,7 +1,7 @@
 """Appends unique elements to lists and reads whole lists, which reveals the order of all writes.
 
-A list shows every append before the read, in order. So one read says more than a hundred reads of a register: which
-elements are missing, repeated, reordered or were never appended.
+A read of a list shows every earlier append, in order. So it reveals far more than a read of a register: which elements
+are missing, repeated, reordered or were never appended.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ WORKLOAD = ObjectWorkload(
     summary="appends to lists and reads of whole lists; judged for lost, duplicated or reordered elements",
     model="list",
     change="append",
-    options=object_options("key", 200, Option("reads", 0.4, "share of reads")),
-    judges=lambda: (AppendOnly(),),
+    options=object_options("key", ops_per_key=200, reads=Option("reads", 0.4, "share of reads")),
+    create_checkers=lambda: (AppendOnly(),),
     has_impatient_clients=True,
 )

@@ -17,6 +17,6 @@ WORKLOAD = ObjectWorkload(
     model="counter",
     change="increment",
     value=1,
-    options=object_options("counter", 400, Option("reads", 0.3, "share of reads")),
-    judges=lambda: (LinearizableCounter(),),
+    options=object_options("counter", ops_per_key=400, reads=Option("reads", 0.3, "share of reads")),
+    create_checkers=lambda: (LinearizableCounter(),),
 )

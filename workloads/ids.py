@@ -33,7 +33,6 @@ class IdsWorkload(Workload):
     options: tuple[Option, ...] = ()
 
     def header(self, plan: Plan) -> Header:
-        """A counter that starts at zero."""
         return Header(splitbrain=1, model="counter", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:

@@ -1,8 +1,8 @@
 """Half of the clients send unique messages to four logs, and the others poll them. At the end, every log is drained.
 
-A consumer first takes its logs: it assigns some to itself and reads them from the beginning, or it subscribes to all
-and lets its group decide. Now and then it starts over, which makes a group rebalance. Members of a group commit what
-they have read. With transactions, they poll, send and commit in one, which Kafka promises to do exactly once.
+A consumer first gets its logs: it assigns two to itself and reads them from the beginning, or it subscribes to all and
+lets its group decide. Now and then it starts over, which makes a group rebalance. Members of a group commit what they
+have read. With transactions, they poll, send and commit in one transaction, which Kafka promises to apply exactly once.
 """
 
 from __future__ import annotations
@@ -26,9 +26,14 @@ from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import once_per_node
 
 STEPS_MAX: Final = 4
+"""The most messages that one transaction sends."""
+LOGS_ASSIGNED: Final = 2
 NEW_CONSUMER_SHARE: Final = 0.002
+"""The chance that a consumer starts over instead of polling."""
 COMMIT_SHARE: Final = 0.3
+"""The chance that a member of a group commits, if it has uncommitted offsets."""
 DRAIN_S: Final = 45.0
+RETRY_PAUSE_S: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,9 +43,9 @@ class LogOps:
     Attributes:
         consumers: The workers that poll.
         in_transactions, in_group: Whether producers use transactions, and whether consumers subscribe.
-        reading: The processes that have taken their logs.
+        reading: The processes that have been assigned logs, or have subscribed.
         uncommitted: For each member, the offsets that it would commit.
-        sent: The value of the next message; it grows so that all differ.
+        next_value: The value of the next message. Every operation reserves STEPS_MAX values, so that all differ.
     """
 
     consumers: range
@@ -48,58 +53,72 @@ class LogOps:
     in_group: bool
     reading: frozenset[int | str] = frozenset()
     uncommitted: Mapping[int | str, Mapping[str, int]] = field(default_factory=dict)
-    sent: int = 0
+    next_value: int = 0
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator]:
         thread = ctx.free_thread()
         if thread is None:
             return BUSY, self
         process = ctx.process(thread)
-        fields = self._consume(process, ctx.random) if thread in self.consumers else self._produce(ctx.random)
-        return Op(process=process, time=ctx.time_ns, **fields), replace(self, sent=self.sent + STEPS_MAX)
+        if thread in self.consumers:
+            f, value = self._choose_consumer_op(process, ctx.random)
+        else:
+            f, value = self._choose_producer_op(ctx.random)
+        op = Op(process=process, time=ctx.time_ns, f=f, value=value)
+        return op, replace(self, next_value=self.next_value + STEPS_MAX)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         process = event.process
         if event.f == "poll" and event.type == "ok" and self.in_group:
-            offsets = _follow(self.uncommitted.get(process, {}), event.value)
+            offsets = _advance_offsets(self.uncommitted.get(process, {}), event.value)
             return replace(self, uncommitted={**self.uncommitted, process: offsets})
         if event.f not in ("assign", "subscribe", "commit"):
             return self
+
+        # A consumer that commits or starts over forgets its offsets, however that operation ends.
         uncommitted = {member: offsets for member, offsets in self.uncommitted.items() if member != process}
         if event.f == "commit":
             return replace(self, uncommitted=uncommitted)
-        reading = self.reading | {process} if event.type == "ok" else self.reading - {process}
-        return replace(self, reading=reading, uncommitted=uncommitted)
+        if event.type == "ok":
+            return replace(self, uncommitted=uncommitted, reading=self.reading | {process})
+        return replace(self, uncommitted=uncommitted, reading=self.reading - {process})
 
-    def _produce(self, random: Random) -> dict[str, Any]:
+    def _choose_producer_op(self, random: Random) -> tuple[str, Any]:
+        """Return (f, value)."""
         if self.in_transactions:
-            return {"f": "txn", "value": self._draw_sends(random.randint(1, STEPS_MAX), random)}
-        return {"f": "send", "value": self._draw_sends(1, random)}
+            return "txn", self._draw_sends(random.randint(1, STEPS_MAX), random)
+        return "send", self._draw_sends(1, random)
 
-    def _draw_sends(self, count: int, random: Random) -> list[list[Any]]:
-        return [["send", random.choice(KAFKA_KEYS), self.sent + number] for number in range(count)]
-
-    def _consume(self, process: int | str, random: Random) -> dict[str, Any]:
+    def _choose_consumer_op(self, process: int | str, random: Random) -> tuple[str, Any]:
+        """Return (f, value). The value of "subscribe" and "assign" maps each log to the offset to start from."""
         if process not in self.reading or random.random() < NEW_CONSUMER_SHARE:
             if self.in_group:
-                return {"f": "subscribe", "value": dict.fromkeys(KAFKA_KEYS, 0)}
-            return {"f": "assign", "value": dict.fromkeys(sorted(random.sample(KAFKA_KEYS, 2)), 0)}
+                return "subscribe", dict.fromkeys(KAFKA_KEYS, 0)
+            logs = sorted(random.sample(KAFKA_KEYS, LOGS_ASSIGNED))
+            return "assign", dict.fromkeys(logs, 0)
         if self.in_group and self.in_transactions:
-            return {"f": "txn", "value": [["poll"], *self._draw_sends(1, random), ["commit"]]}
+            return "txn", [["poll"], *self._draw_sends(1, random), ["commit"]]
         if self.uncommitted.get(process) and random.random() < COMMIT_SHARE:
-            return {"f": "commit", "value": self.uncommitted[process]}
-        return {"f": "poll", "value": [["poll"]]}
+            return "commit", self.uncommitted[process]
+        return "poll", [["poll"]]
+
+    def _draw_sends(self, count: int, random: Random) -> list[list[Any]]:
+        return [["send", random.choice(KAFKA_KEYS), self.next_value + number] for number in range(count)]
 
 
-def _follow(offsets: Mapping[str, int], steps: Sequence[Any]) -> dict[str, int]:
-    """The next offset in each log that a member has read and still owns, after the answer to a poll."""
-    after = dict(offsets)
-    for word, logs in steps:
-        if word == "rebalance":
-            after = {key: offset for key, offset in after.items() if key not in logs}
-        else:
-            after |= {key: records[-1][0] + 1 for key, records in logs.items() if records}
-    return after
+def _advance_offsets(offsets: Mapping[str, int], steps: Sequence[Any]) -> dict[str, int]:
+    """Apply the answer to a poll. Returns the next offset in each log that the member has read and still owns."""
+    advanced = dict(offsets)
+    for kind, logs in steps:
+        if kind == "rebalance":
+            for log in logs:
+                advanced.pop(log, None)
+            continue
+        for log, records in logs.items():
+            if records:
+                last_offset = records[-1][0]
+                advanced[log] = last_offset + 1
+    return advanced
 
 
 @dataclass(frozen=True)
@@ -129,8 +148,11 @@ class KafkaWorkload(Workload):
         return Header(splitbrain=1, model="kafka", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
-        options = plan.options
-        return LogOps(range(plan.concurrency // 2), bool(options["transactions"]), bool(options["consumer_group"]))
+        return LogOps(
+            consumers=range(plan.concurrency // 2),
+            in_transactions=bool(plan.options["transactions"]),
+            in_group=bool(plan.options["consumer_group"]),
+        )
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Drain all logs in one operation, so that none can be left out, until that succeeds. Then drain every node.
@@ -138,9 +160,9 @@ class KafkaWorkload(Workload):
         Only now are the group's offsets read: during a partition, a coordinator that was replaced may still answer.
         """
         drain = Op(f="drain", value=list(KAFKA_KEYS))
-        phases = [_insist(drain), once_per_node(plan, [drain])]
+        phases = [_retry_until_ok(drain), once_per_node(plan, [drain])]
         if plan.options["consumer_group"]:
-            phases.append(_insist(Op(f="committed", value=list(KAFKA_KEYS))))
+            phases.append(_retry_until_ok(Op(f="committed", value=list(KAFKA_KEYS))))
         return gen.on_threads(frozenset({0}), gen.phases(*phases))
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
@@ -149,8 +171,9 @@ class KafkaWorkload(Workload):
         return (LogConsistency(),)
 
 
-def _insist(op: Op) -> Generator:
-    return gen.time_limit(DRAIN_S, gen.until_ok(gen.delay(0.5, gen.repeat(op))))
+def _retry_until_ok(op: Op) -> Generator:
+    attempts = gen.delay(RETRY_PAUSE_S, gen.repeat(op))
+    return gen.time_limit(DRAIN_S, gen.until_ok(attempts))
 
 
 WORKLOAD = KafkaWorkload()

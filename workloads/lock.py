@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from typing import Final
 
 from splitbrain.checkers.datatypes import FencedLock
 from splitbrain.checkers.protocol import Checker
@@ -19,20 +20,28 @@ from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.workloads.keys import keys_of
+from splitbrain.workloads.keys import list_keys
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import once_per_node
 
+OWN_LOCK_SHARE: Final = 0.7
+"""The chance that a worker which holds a lock turns to that one, instead of a random one."""
+
 
 @dataclass(frozen=True, slots=True)
-class Held:
-    """One lock in use: the operations `left` for it, its holder and token, and a stale token (`past`)."""
+class LiveLock:
+    """What the generator knows of a lock that is in use.
+
+    Attributes:
+        holder, token: The process that holds it, if any, and the token of the latest acquire.
+        stale_token: The token that was released last.
+    """
 
     key: str
-    left: int
-    process: int | str | None = None
+    operations_left: int
+    holder: int | str | None = None
     token: int = 0
-    past: int | None = None
+    stale_token: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,67 +49,70 @@ class LockOps:
     """Generator of acquires and releases.
 
     Attributes:
-        locks: The locks in use.
-        limit: The operations that a new lock gets.
-        made: How many locks were created so far.
+        limit: How many operations a new lock gets.
+        created: How many locks were created so far.
         intruders: The share of operations that try to release with a stale token.
     """
 
-    locks: tuple[Held, ...]
+    locks: tuple[LiveLock, ...]
     limit: int
-    made: int
+    created: int
     intruders: float
 
-    @classmethod
-    def of(cls, count: int, limit: int, intruders: float) -> LockOps:
-        """Start with `count` free locks. `limit` and `intruders` are as in the attributes."""
-        return cls(tuple(Held(f"k{number}", limit) for number in range(count)), limit, count, intruders)
-
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator]:
-        """An acquire of some lock, or a release: by the holder, or by an intruder."""
         thread = ctx.free_thread()
         if thread is None:
             return BUSY, self
         process = ctx.process(thread)
-        own = [lock for lock in self.locks if lock.process == process]
-        share = ctx.random.random()
-        lock = own[0] if own and share < 0.7 else self.locks[ctx.random.randrange(len(self.locks))]
-        f, value = self._choose_operation(process, lock, share >= 1 - self.intruders)
-        op = Op(process=process, time=ctx.time_ns, f=f, key=lock.key, value=value)
-        return op, self._replace_lock(lock.key, replace(lock, left=lock.left - 1))
 
-    def _choose_operation(self, process: int | str, lock: Held, intrudes: bool) -> tuple[str, str | int]:
-        """Return (f, value) of the process's next operation on the lock."""
-        if intrudes and lock.past is not None:
-            return "release", lock.past
-        if lock.process == process:
-            return "release", lock.token
-        return "acquire", str(process)
+        # One draw decides both: low numbers choose the worker's own lock, and high ones an intrusion.
+        draw = ctx.random.random()
+        own_locks = [lock for lock in self.locks if lock.holder == process]
+        if own_locks and draw < OWN_LOCK_SHARE:
+            lock = own_locks[0]
+        else:
+            lock = self.locks[ctx.random.randrange(len(self.locks))]
+        intrudes = draw >= 1 - self.intruders
+
+        if intrudes and lock.stale_token is not None:
+            op = Op(process=process, time=ctx.time_ns, f="release", key=lock.key, value=lock.stale_token)
+        elif lock.holder == process:
+            op = Op(process=process, time=ctx.time_ns, f="release", key=lock.key, value=lock.token)
+        else:
+            op = Op(process=process, time=ctx.time_ns, f="acquire", key=lock.key, value=str(process))
+        return op, self._replace_lock(lock.key, replace(lock, operations_left=lock.operations_left - 1))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         """Track who holds each lock, and retire a lock that is used up or whose holder is unknown."""
         if event.process == NEMESIS or event.type == "invoke":
             return self
         if event.type == "info":
-            return self._retire([lock for lock in self.locks if event.key == lock.key or event.process == lock.process])
+            return self._retire([lock for lock in self.locks if event.key == lock.key or event.process == lock.holder])
         lock = next((lock for lock in self.locks if lock.key == event.key), None)
-        if lock is None or lock.left <= 0:
-            return self._retire([lock] if lock else [])
-        if event.type == "ok" and event.f == "acquire":
-            return self._replace_lock(lock.key, replace(lock, process=event.process, token=event.value))
-        if event.type == "ok" and event.value == lock.token:
-            return self._replace_lock(lock.key, replace(lock, process=None, past=lock.token))
+        if lock is None:
+            return self  # it was retired while the operation ran
+        if lock.operations_left <= 0:
+            return self._retire([lock])
+        if event.type != "ok":
+            return self
+        if event.f == "acquire":
+            return self._replace_lock(lock.key, replace(lock, holder=event.process, token=event.value))
+        if event.value == lock.token:
+            return self._replace_lock(lock.key, replace(lock, holder=None, stale_token=lock.token))
         return self
 
-    def _retire(self, gone: Sequence[Held]) -> LockOps:
+    def _retire(self, locks: Sequence[LiveLock]) -> LockOps:
         """Replace these locks with new ones."""
-        after = self
-        for lock in gone:
-            after = replace(after._replace_lock(lock.key, Held(f"k{after.made}", self.limit)), made=after.made + 1)
-        return after
+        state = self
+        for lock in locks:
+            new_lock = LiveLock(key=f"k{state.created}", operations_left=self.limit)
+            state = state._replace_lock(lock.key, new_lock)
+            state = replace(state, created=state.created + 1)
+        return state
 
-    def _replace_lock(self, key: str, changed: Held) -> LockOps:
-        return replace(self, locks=tuple(changed if lock.key == key else lock for lock in self.locks))
+    def _replace_lock(self, key: str, new_lock: LiveLock) -> LockOps:
+        locks = tuple(new_lock if lock.key == key else lock for lock in self.locks)
+        return replace(self, locks=locks)
 
 
 @dataclass(frozen=True)
@@ -117,21 +129,20 @@ class LockWorkload(Workload):
     )
 
     def header(self, plan: Plan) -> Header:
-        """A lock that starts free; an acquire returns its token, a release names it."""
         return Header(splitbrain=1, model="lock", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
-        """Acquires and releases in turn."""
-        options = plan.options
-        return LockOps.of(int(options["keys"]), int(options["ops-per-key"]), float(options["intruders"]))
+        count = int(plan.options["keys"])
+        limit = int(plan.options["ops-per-key"])
+        locks = tuple(LiveLock(key=f"k{number}", operations_left=limit) for number in range(count))
+        return LockOps(locks=locks, limit=limit, created=count, intruders=float(plan.options["intruders"]))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """One more acquire of every lock at every node: at most one gets it."""
-        acquires = [Op(f="acquire", key=key, value="final") for key in keys_of(events, ("acquire",))]
+        """Try to acquire every lock at every node. At most one of these attempts may succeed."""
+        acquires = [Op(f="acquire", key=key, value="final") for key in list_keys(events, ("acquire",))]
         return once_per_node(plan, acquires)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
-        """One holder at a time, with tokens that grow."""
         return (FencedLock(),)
 
 

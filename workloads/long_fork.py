@@ -21,13 +21,13 @@ from splitbrain.workloads.read_back import ask_every_node
 
 
 @dataclass(frozen=True, slots=True)
-class Groups:
-    """Generator: writes of all keys of a group and as many reads of the whole group, then the next group.
+class GroupOps:
+    """Generator that writes each key of a group, reads the whole group as many times, and goes on to the next group.
 
     Attributes:
-        size: Keys in a group.
-        group: Number of the group in use.
-        writes, reads: Operations on it so far.
+        size: The number of keys in a group.
+        group: The number of the group in use.
+        writes, reads: How many of each it has had so far.
     """
 
     size: int
@@ -36,19 +36,22 @@ class Groups:
     reads: int = 0
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator]:
-        """A write of the next key, or a read of all."""
         thread = ctx.free_thread()
         if thread is None:
             return BUSY, self
-        after = self if self.writes + self.reads < 2 * self.size else Groups(self.size, self.group + 1)
-        keys = [f"g{after.group}-{number}" for number in range(self.size)]
+        writes_left = self.size - self.writes
+        reads_left = self.size - self.reads
+        if writes_left + reads_left == 0:
+            return GroupOps(size=self.size, group=self.group + 1).op(ctx)
+
+        keys = [f"g{self.group}-{number}" for number in range(self.size)]
         # Write with probability (writes left) / (operations left), which shuffles the group's writes and reads.
-        if ctx.random.randrange(2 * self.size - after.writes - after.reads) < self.size - after.writes:
-            steps = [["w", keys[after.writes], 1]]
-            after = replace(after, writes=after.writes + 1)
+        if ctx.random.randrange(writes_left + reads_left) < writes_left:
+            steps = [["w", keys[self.writes], 1]]
+            after = replace(self, writes=self.writes + 1)
         else:
             steps = [["r", key, None] for key in keys]
-            after = replace(after, reads=after.reads + 1)
+            after = replace(self, reads=self.reads + 1)
         return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=steps), after
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -65,15 +68,15 @@ class LongForkWorkload(Workload):
     options: tuple[Option, ...] = (Option("group", 8, "how many keys are read together", most=100),)
 
     def header(self, plan: Plan) -> Header:
-        """Keys that are null until they are written, once each."""
         return Header(splitbrain=1, model="long-fork", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
-        return Groups(int(plan.options["group"]))
+        return GroupOps(size=int(plan.options["group"]))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Repeat the last read of a group at every node."""
-        reads = [op for op in events if op.f == "txn" and op.type == "invoke" and op.value[0][0] == "r"]
+        transactions = [op for op in events if op.f == "txn" and op.type == "invoke"]
+        reads = [op for op in transactions if op.value[0][0] == "r"]  # a step is [f, key, value]
         return ask_every_node(plan, [Op(f="txn", value=read.value) for read in reads[-1:]])
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:

@@ -11,7 +11,7 @@ from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.workloads.keys import RotatingKeys, reads_of
+from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import ask_every_node
 from splitbrain.workloads.roles import Roles, assign_roles
@@ -22,11 +22,9 @@ class ObjectOps:
     """Generator of changes and reads over rotating keys.
 
     Attributes:
-        keys: The objects in use.
-        change, read: The two operations; "read" is "dequeue" for a queue.
-        reads: Share of reads.
-        value: Argument of every change; None for a new element each time.
-        next_element: The next new element.
+        change, read: The functions of the two operations, such as "enqueue" and "dequeue".
+        reads: The share of reads.
+        value: The argument of every change; None for a new element each time.
     """
 
     keys: RotatingKeys
@@ -37,7 +35,6 @@ class ObjectOps:
     next_element: int = 1
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator]:
-        """Change or read one of the objects in use."""
         thread = ctx.free_thread()
         if thread is None:
             return BUSY, self
@@ -53,13 +50,13 @@ class ObjectOps:
         return self
 
 
-def object_options(noun: str, ops_per_key: int, reads: Option) -> tuple[Option, ...]:
-    """Options of a workload on objects of one kind.
+def object_options(noun: str, *, ops_per_key: int, reads: Option) -> tuple[Option, ...]:
+    """Declare the three options that `ObjectWorkload` expects, in their order.
 
     Args:
-        noun: What a key holds: "queue".
-        ops_per_key: Default number of operations on an object.
-        reads: The option for the share of reads.
+        noun: What a key holds, such as "queue".
+        ops_per_key: The default number of operations on one object.
+        reads: The option for the share of reads, whose name varies.
     """
     return (
         Option("keys", 2, f"how many {noun}s are in use at a time", most=1000),
@@ -75,10 +72,9 @@ class ObjectWorkload(Workload):
     Attributes:
         model: The model that the history is judged by.
         change: The operation that changes an object.
-        judges: Creates the checkers.
         read, value: As in `ObjectOps`.
-        has_impatient_clients: Only where a read shows whether an indeterminate change happened. On a counter, each such
-            change would make more values possible.
+        has_impatient_clients: Set this only if a read shows whether an indeterminate change happened. On a counter,
+            each such change would only make more values possible.
     """
 
     name: str
@@ -86,7 +82,7 @@ class ObjectWorkload(Workload):
     model: str
     change: str
     options: tuple[Option, ...]
-    judges: Callable[[], Sequence[Checker]]
+    create_checkers: Callable[[], Sequence[Checker]]
     read: str = "read"
     value: int | None = None
     has_impatient_clients: bool = False
@@ -99,14 +95,21 @@ class ObjectWorkload(Workload):
         return Header(splitbrain=1, model=self.model, workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
+        keys, reads = self.parse_options(plan)
+        return ObjectOps(keys=keys, change=self.change, read=self.read, reads=reads, value=self.value)
+
+    def parse_options(self, plan: Plan) -> tuple[RotatingKeys, float]:
+        """Return the keys and the share of reads that the plan's `object_options` ask for."""
         count, limit, reads = (plan.options[option.name] for option in self.options)
-        return ObjectOps(RotatingKeys.of(int(count), int(limit)), self.change, self.read, float(reads), self.value)
+        return RotatingKeys.of(int(count), int(limit)), float(reads)
 
     def roles(self, plan: Plan) -> Roles:
-        return assign_roles(plan, with_readers=False) if self.has_impatient_clients else Roles()
+        if self.has_impatient_clients:
+            return assign_roles(plan, with_readers=False)
+        return Roles()
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        return ask_every_node(plan, reads_of(events, (self.change,)))
+        return ask_every_node(plan, list_reads(events, (self.change,)))
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
-        return self.judges()
+        return self.create_checkers()

@@ -33,7 +33,7 @@ class Bursts:
 
     Attributes:
         size: The number of Nodes in a burst.
-        gap_ns: From the end of one burst to the next.
+        gap_ns: The time from the end of one burst to the start of the next.
         created: The number of Nodes so far.
         next_ns: The earliest time of the next Node.
     """
@@ -60,7 +60,7 @@ class Bursts:
 
 @dataclass(frozen=True)
 class PodNetworksWorkload(Workload):
-    """Takes the pod network of each new Node for an id."""
+    """Treats the pod network of each new Node as an ID that must be unique."""
 
     name: str = "pod-networks"
     summary: str = "new Nodes of Kubernetes; judged for pod networks that were given out twice"
@@ -72,14 +72,14 @@ class PodNetworksWorkload(Workload):
         return Header(splitbrain=1, model="unique-ids", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
-        """Bursts with one Node for each client, so that the plan's rate is their average."""
+        """A burst has one Node for each client. The gaps make the average equal to the plan's rate."""
         return Bursts(size=plan.concurrency, gap_ns=round(plan.concurrency / plan.rate * 1e9))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Ask for the Nodes that may exist but whose network is unknown. Then create a Node at every API server."""
-        unknown = [Op(f=GENERATE, key=op.key) for op in events if op.f == GENERATE and op.type == "info"]
-        last = [Op(f=GENERATE, key=f"last-{node}", node=node) for node in plan.node_names()]
-        return time_limit(READ_BACK_S, [*unknown, *last])
+        lookups = [Op(f=GENERATE, key=op.key) for op in events if op.f == GENERATE and op.type == "info"]
+        creations = [Op(f=GENERATE, key=f"last-{node}", node=node) for node in plan.node_names()]
+        return time_limit(READ_BACK_S, [*lookups, *creations])
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (UniqueIds(f=GENERATE),)

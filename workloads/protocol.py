@@ -31,8 +31,8 @@ class Workload:
     """A way to use the system, together with the promises that it tests. Each workload is a subclass.
 
     Attributes:
-        name: As registered.
-        summary: One line for a list.
+        name: The name for `--workload`.
+        summary: One line for `splitbrain list workloads`.
         operations: The `f` values that it can send.
         optional_operations: Those of them that it can do without. It leaves out what a system lacks, and the run's
             report says so. A system that lacks one of the others is refused.
@@ -54,7 +54,7 @@ class Workload:
     reads_ranges: bool = False
 
     def find_needed(self, plan: Plan) -> frozenset[str]:
-        """The operations that a system must have to run this plan."""
+        """Find the operations that a system must have to run this plan."""
         return self.operations - self.optional_operations
 
     def without(self, operations: frozenset[str]) -> Self:
@@ -64,28 +64,30 @@ class Workload:
         return changed
 
     def header(self, plan: Plan) -> Header:
-        """What the operations mean: goes into the history's first line."""
+        """Build the first line of the history, which says what the operations mean."""
         raise NotImplementedError
 
     def generator(self, plan: Plan) -> Generator:
-        """Client operations of the main phase. `paced` applies the rate, and the controller the time limit."""
+        """Generate the main phase's operations. `paced` applies the rate, and the controller the time limit."""
         raise NotImplementedError
 
     def roles(self, plan: Plan) -> Roles:
-        """Which workers are impatient, or only read. By default, all are patient."""
+        """Say which workers are impatient, or only read. By default, all are patient."""
         return Roles()
 
     def paced(self, plan: Plan) -> Generator:
-        """The operations of `generator` at the plan's rate. The result is also told the events of the nemesis."""
+        """Run `generator` at the plan's rate. The result also receives the events of the nemesis."""
         work = self.generator(plan)
-        return clients(work if self.sets_pace else stagger(1.0 / plan.rate, work))
+        if not self.sets_pace:
+            work = stagger(1.0 / plan.rate, work)
+        return clients(work)
 
     def find_latest_write(self, events: Sequence[Op]) -> Question | None:
-        """A read that shows whether a node has caught up, so that the quiet period can end early; None if unknown."""
+        """Find a read that shows whether a node has caught up, so that the quiet period can end early."""
         return None
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Reads after everything is healed and quiet, without which a lost update stays invisible."""
+        """Generate the reads for when everything is healed and quiet. Without them, a lost write stays invisible."""
         raise NotImplementedError
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:

@@ -18,7 +18,7 @@ from splitbrain.harness.generator import BUSY, Context, Generator, Pending, phas
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.workloads.keys import keys_of
+from splitbrain.workloads.keys import list_keys
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 from splitbrain.workloads.read_back import once_per_node
 
@@ -34,10 +34,10 @@ class Drain:
     checker, so draining stops there.
 
     Attributes:
-        keys: queues that are not empty yet.
-        enqueued: per queue how many elements were put in, at most.
-        taken: elements that came out of the first queue.
-        failures: dequeues of the first queue that got no answer, in a row.
+        keys: The queues that are not empty yet. The first is being drained.
+        enqueued: For each queue, the most elements that can have been put in.
+        taken: How many elements came out of the first queue.
+        failures: How many of its dequeues in a row got no answer.
     """
 
     keys: tuple[Any, ...]
@@ -46,7 +46,6 @@ class Drain:
     failures: int = 0
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
-        """A dequeue at the first queue that may have something."""
         if not self.keys:
             return None
         thread = ctx.free_thread()
@@ -63,8 +62,11 @@ class Drain:
             done = after.taken > self.enqueued[event.key]
         else:
             after = replace(self, failures=self.failures + 1)
-            done = event.type == "ok" or event.error == "empty" or after.failures == PATIENCE
-        return Drain(self.keys[1:], self.enqueued) if done else after
+            is_empty = event.type == "ok" or event.error == "empty"
+            done = is_empty or after.failures == PATIENCE
+        if done:
+            return Drain(keys=self.keys[1:], enqueued=self.enqueued)
+        return after
 
 
 class QueueWorkload(ObjectWorkload):
@@ -73,8 +75,10 @@ class QueueWorkload(ObjectWorkload):
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Dequeue until nothing is left. Then ask every node whether it has more."""
         enqueued = Counter(op.key for op in events if op.f == "enqueue" and op.type == "invoke")
-        keys = keys_of(events, ("enqueue",))
-        return phases(Drain(tuple(keys), enqueued), once_per_node(plan, [Op(f="dequeue", key=key) for key in keys]))
+        keys = list_keys(events, ("enqueue",))
+        drain = Drain(keys=tuple(keys), enqueued=enqueued)
+        dequeues = [Op(f="dequeue", key=key) for key in keys]
+        return phases(drain, once_per_node(plan, dequeues))
 
 
 WORKLOAD = QueueWorkload(
@@ -84,8 +88,8 @@ WORKLOAD = QueueWorkload(
     change="enqueue",
     read="dequeue",
     options=object_options(
-        "queue", 400, Option("dequeues", 0.45, "share of dequeues; with fewer than half, queues grow")
+        "queue", ops_per_key=400, reads=Option("dequeues", 0.45, "share of dequeues; with fewer than half, queues grow")
     ),
     # The order of a queue is judged where that needs no search, and does not decide the run.
-    judges=lambda: (TotalQueue(), Extra(linearizable_queue())),
+    create_checkers=lambda: (TotalQueue(), Extra(linearizable_queue())),
 )

@@ -35,7 +35,8 @@ class RangeOps:
         thread = ctx.free_thread()
         if thread is None:
             return BUSY, self
-        steps = [self._draw_step(ctx.random) for _ in range(1 + ctx.random.randrange(self.steps))]
+        step_count = 1 + ctx.random.randrange(self.steps)
+        steps = [self._draw_step(ctx.random) for _ in range(step_count)]
         return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=steps), self
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -43,12 +44,15 @@ class RangeOps:
 
     def _draw_step(self, random: Random) -> list[Any]:
         if random.random() >= self.reads:
-            value = None if random.random() < self.deletes else 1 + random.randrange(self.values)
+            is_delete = random.random() < self.deletes
+            value = None if is_delete else 1 + random.randrange(self.values)
             return ["w", self._draw_key(random), value]
         if random.random() < self.predicates:
             # Only two predicates: the checker tracks every key once for each predicate in the history.
-            return ["rp", [random.choice(("<=", ">")), self.values // 2], None]
-        return ["rr", sorted([self._draw_key(random), self._draw_key(random)]), None]
+            comparison = random.choice(("<=", ">"))
+            return ["rp", [comparison, self.values // 2], None]
+        bounds = sorted([self._draw_key(random), self._draw_key(random)])
+        return ["rr", bounds, None]
 
     def _draw_key(self, random: Random) -> str:
         return f"k{random.randrange(self.keys):02}"  # equal lengths, so that every collation sorts them alike

@@ -29,7 +29,7 @@ ROUNDS_MAX: Final = 6
 ROUNDS_IF_ANSWERED: Final = 3
 """How often a node is asked that fails while another one has answered."""
 UNANSWERED_MAX: Final = 10
-"""After so many questions in a row that no node answered, the cluster counts as dead."""
+"""After this many questions in a row that no node answered, the cluster counts as dead."""
 
 Thread = int | str
 Place = str | None
@@ -69,7 +69,7 @@ class ReadBack:
 
     Attributes:
         begun: How many of the questions were begun.
-        asking: By thread, the questions in progress.
+        in_progress: By thread, the question that it is busy with.
         silent: The nodes that kept failing while others answered.
         favourites: By thread, the place that gave the last expected answer. It is asked first.
         unanswered: How many questions in a row no node has answered.
@@ -79,7 +79,7 @@ class ReadBack:
     questions: tuple[Question, ...]
     nodes: tuple[str, ...]
     begun: int = 0
-    asking: Mapping[Thread, PendingRead] = field(default_factory=dict)
+    in_progress: Mapping[Thread, PendingRead] = field(default_factory=dict)
     silent: frozenset[str] = frozenset()
     favourites: Mapping[Thread, Place] = field(default_factory=dict)
     unanswered: int = 0
@@ -87,92 +87,108 @@ class ReadBack:
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
         if self.end_ns is None:
-            return replace(self, end_ns=ctx.time_ns + round(READ_BACK_S * 1e9)).op(ctx)
-        left = len(self.questions) - self.begun
-        may_begin = left > 0 and self.unanswered < UNANSWERED_MAX
+            started = replace(self, end_ns=ctx.time_ns + round(READ_BACK_S * 1e9))
+            return started.op(ctx)
+
+        remaining = len(self.questions) - self.begun
+        may_begin = remaining > 0 and self.unanswered < UNANSWERED_MAX
         if may_begin and ctx.time_ns >= self.end_ns:
-            reason = f"{left:,} of {len(self.questions):,} were not begun within {READ_BACK_S:g} s"
-            cut = Op(process=NEMESIS, time=ctx.time_ns, type="info", f=READS_CUT, value=reason)
-            return cut, replace(self, begun=len(self.questions))
-        pauses_ns = []
+            # Drop the remaining questions, and record that in the history for the checkers.
+            reason = f"{remaining:,} of {len(self.questions):,} were not begun within {READ_BACK_S:g} s"
+            marker = Op(process=NEMESIS, time=ctx.time_ns, type="info", f=READS_CUT, value=reason)
+            return marker, replace(self, begun=len(self.questions))
+
+        pause_ends_ns = []
         for thread in ctx.free:
-            if thread in self.asking:
-                if self.asking[thread].due_ns <= ctx.time_ns:
-                    return self._ask(ctx, thread), self
-                pauses_ns.append(self.asking[thread].due_ns)
+            if thread in self.in_progress:
+                due_ns = self.in_progress[thread].due_ns
+                if due_ns <= ctx.time_ns:
+                    return self._build_op(ctx, thread), self
+                pause_ends_ns.append(due_ns)
             elif may_begin:
-                after = self._begin(thread)
-                return after._ask(ctx, thread), after
-        if pauses_ns:
-            return Pending(min(pauses_ns)), self
-        return (BUSY, self) if self.asking or may_begin else None
+                after = self._begin_question(thread)
+                return after._build_op(ctx, thread), after
+        if pause_ends_ns:
+            return Pending(min(pause_ends_ns)), self
+        if self.in_progress or may_begin:
+            return BUSY, self
+        return None
 
     def update(self, ctx: Context, event: Op) -> Generator:
         thread = ctx.thread(event.process)
-        asking = self.asking.get(thread)
-        if asking is None or event.type == "invoke":
+        read = self.in_progress.get(thread)
+        if read is None or event.type == "invoke":
             return self
-        place = asking.places[0]
-        asking = replace(asking, places=asking.places[1:])
+        place = read.places[0]
+        read = replace(read, places=read.places[1:])
         after = self
         if event.type == "ok":
-            expected = asking.question.expected
+            expected = read.question.expected
             if expected is not None and event.value == expected:
-                return replace(self._end(thread), favourites={**self.favourites, thread: place}, unanswered=0)
-            asking = replace(asking, is_answered=True)
+                favourites = {**self.favourites, thread: place}
+                return replace(self._end_question(thread), favourites=favourites, unanswered=0)
+            read = replace(read, is_answered=True)
             after = replace(self, silent=self.silent - {place}, unanswered=0)
         elif place is not None:
-            asking = replace(asking, failed=(*asking.failed, place))
-        if asking.places:
-            return after._continue(thread, asking)
-        return after._end_round(thread, asking, ctx.time_ns)
+            read = replace(read, failed=(*read.failed, place))
+        if read.places:
+            return after._with_read(thread, read)
+        return after._end_round(thread, read, ctx.time_ns)
 
-    def _ask(self, ctx: Context, thread: Thread) -> Op:
-        asking = self.asking[thread]
+    def _build_op(self, ctx: Context, thread: Thread) -> Op:
+        read = self.in_progress[thread]
         process = ctx.process(thread)
-        return msgspec.structs.replace(asking.question.op, process=process, time=ctx.time_ns, node=asking.places[0])
+        return msgspec.structs.replace(read.question.op, process=process, time=ctx.time_ns, node=read.places[0])
 
-    def _begin(self, thread: Thread) -> ReadBack:
+    def _begin_question(self, thread: Thread) -> ReadBack:
         question = self.questions[self.begun]
         first = self.begun % len(self.nodes)  # so that the workers don't all ask the same node
-        rotated = self.nodes[first:] + self.nodes[:first]
-        places: list[Place] = [node for node in rotated if node not in self.silent] or [*rotated]
+        nodes = self.nodes[first:] + self.nodes[:first]
+        places: list[Place] = [node for node in nodes if node not in self.silent]
+        if not places:
+            places = list(nodes)
         if question.expected is not None:
             favourite = self.favourites.get(thread)
-            places = [favourite, *(place for place in places if place != favourite)]
-        return replace(self._continue(thread, PendingRead(question, tuple(places))), begun=self.begun + 1)
+            others = [place for place in places if place != favourite]
+            places = [favourite, *others]
+        read = PendingRead(question=question, places=tuple(places))
+        return replace(self._with_read(thread, read), begun=self.begun + 1)
 
-    def _end_round(self, thread: Thread, asking: PendingRead, now_ns: int) -> ReadBack:
+    def _end_round(self, thread: Thread, read: PendingRead, now_ns: int) -> ReadBack:
         """Ask the nodes that failed again after a pause, or give up on them."""
-        if asking.is_answered:
-            again = tuple(node for node in asking.failed if node not in self.silent)
-            if not again or asking.round >= ROUNDS_IF_ANSWERED:
-                return replace(self._end(thread), silent=self.silent | set(again))
+        if read.is_answered:
+            to_retry = tuple(node for node in read.failed if node not in self.silent)
+            if not to_retry or read.round >= ROUNDS_IF_ANSWERED:
+                return replace(self._end_question(thread), silent=self.silent | set(to_retry))
         else:
-            again = self.nodes  # a silent node may have become the leader
-            if asking.round >= ROUNDS_MAX:
-                return replace(self._end(thread), unanswered=self.unanswered + 1)
+            to_retry = self.nodes  # a silent node may have become the leader
+            if read.round >= ROUNDS_MAX:
+                return replace(self._end_question(thread), unanswered=self.unanswered + 1)
         due_ns = now_ns + round(PAUSE_S * 1e9)
-        return self._continue(thread, replace(asking, places=again, failed=(), round=asking.round + 1, due_ns=due_ns))
+        next_round = replace(read, places=to_retry, failed=(), round=read.round + 1, due_ns=due_ns)
+        return self._with_read(thread, next_round)
 
-    def _continue(self, thread: Thread, asking: PendingRead) -> ReadBack:
-        return replace(self, asking={**self.asking, thread: asking})
+    def _with_read(self, thread: Thread, read: PendingRead) -> ReadBack:
+        return replace(self, in_progress={**self.in_progress, thread: read})
 
-    def _end(self, thread: Thread) -> ReadBack:
-        return replace(self, asking={other: asking for other, asking in self.asking.items() if other != thread})
+    def _end_question(self, thread: Thread) -> ReadBack:
+        in_progress = dict(self.in_progress)
+        del in_progress[thread]
+        return replace(self, in_progress=in_progress)
 
 
 def read_back(plan: Plan, questions: Iterable[Question]) -> Generator:
     """Ask the plan's nodes these questions, beginning with the first."""
-    return ReadBack(tuple(questions), plan.node_names())
+    return ReadBack(questions=tuple(questions), nodes=plan.node_names())
 
 
 def ask_for_latest(events: Iterable[Op]) -> Question | None:
-    """The read of the last acknowledged write to a register among these events; None if there is none."""
+    """Build the read that should return the last acknowledged write among these events; None if there is none."""
     acknowledged = [op for op in events if op.type == "ok" and op.f == "write"]
     if not acknowledged:
         return None
-    return Question(Op(f="read", key=acknowledged[-1].key), expected=acknowledged[-1].value)
+    latest = acknowledged[-1]
+    return Question(Op(f="read", key=latest.key), expected=latest.value)
 
 
 def ask_every_node(plan: Plan, reads: Iterable[Op]) -> Generator:

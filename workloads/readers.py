@@ -37,14 +37,17 @@ LAST_WRITES: Final = 3
 """How many of the last writes before a fault are read back. If the end of a log is lost, these are."""
 RECENT_WRITES: Final = 12
 OLD_WRITES: Final = 5
+"""How many of the writes since the last read-back, and how many of those before it, are read back."""
 LATE_NS: Final = 200_000_000
+"""A write that takes this long is read back at once."""
 BACKLOG_MAX: Final = 60
 REMEMBERED_MAX: Final = 256
+"""The most keys in each list of `WrittenKeys`."""
 
 Keys = tuple[Any, ...]
 
 
-class Written(msgspec.Struct, frozen=True):
+class WrittenKeys(msgspec.Struct, frozen=True):
     """What the readers remember of the acknowledged writes.
 
     Attributes:
@@ -81,7 +84,7 @@ class WithReaders(msgspec.Struct, frozen=True):
     is_write_once: Callable[[Any], bool]
     spread_ns: int
     next_ns: int = 0
-    written: Written = Written()
+    written: WrittenKeys = WrittenKeys()
     begun_ns: Mapping[int | str, int] = {}
     backlogs: Mapping[int, Keys] = {}
     reading_back: frozenset[int] = frozenset()
@@ -89,14 +92,15 @@ class WithReaders(msgspec.Struct, frozen=True):
     def op(self, ctx: Context) -> Next:
         for reader in sorted(self.reading_back):
             if ctx.is_free(reader):
-                return self._read(ctx, reader, self.backlogs[reader][0]), self
+                return self._build_read(ctx, reader, self.backlogs[reader][0]), self
         if ctx.time_ns < self.next_ns:
             return Pending(self.next_ns), self
         for thread in ctx.free:
             if thread in self.writers:
                 return self._ask_work(ctx)
-            if isinstance(thread, int) and self.written.latest is not None:
-                return self._read(ctx, thread, self._choose_key(ctx)), self._paced(ctx, self.work)
+            if isinstance(thread, int) and self.written.latest is not None:  # a reader, not the nemesis
+                read = self._build_read(ctx, thread, self._choose_key(ctx))
+                return read, self._schedule_next(ctx, self.work)
         return BUSY, self
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -104,10 +108,12 @@ class WithReaders(msgspec.Struct, frozen=True):
             return self._note_fault(ctx, event)
         thread = ctx.thread(event.process)
         if isinstance(thread, int) and thread in self.nodes:
-            return self if event.type == "invoke" else self._note_read(thread, event)
+            return self._note_read(thread, event)
         work = tell(self.work, ctx.restrict(self.writers), event)
         after = self if work is self.work else replace(self, work=work)
-        return after if event.f == "read" else after._note_write(thread, event, ctx.time_ns)
+        if event.f == "read":
+            return after
+        return after._note_write(thread, event, ctx.time_ns)
 
     def _ask_work(self, ctx: Context) -> Next:
         step = ask(self.work, ctx.restrict(self.writers))
@@ -116,13 +122,13 @@ class WithReaders(msgspec.Struct, frozen=True):
         op, work = step
         if isinstance(op, Pending):
             return op, replace(self, work=work)
-        return op, self._paced(ctx, work)
+        return op, self._schedule_next(ctx, work)
 
-    def _paced(self, ctx: Context, work: Generator) -> WithReaders:
+    def _schedule_next(self, ctx: Context, work: Generator) -> WithReaders:
         gap_ns = int(ctx.random.random() * self.spread_ns)
         return replace(self, work=work, next_ns=ctx.time_ns + gap_ns)
 
-    def _read(self, ctx: Context, reader: int, key: Any) -> Op:
+    def _build_read(self, ctx: Context, reader: int, key: Any) -> Op:
         return Op(process=ctx.process(reader), time=ctx.time_ns, f="read", key=key, node=self.nodes[reader])
 
     def _choose_key(self, ctx: Context) -> Any:
@@ -140,7 +146,7 @@ class WithReaders(msgspec.Struct, frozen=True):
         written = replace(self.written, latest=event.key)
         if not is_write_once:
             return replace(self, written=written)
-        written = replace(written, recent=_thin((*written.recent, event.key)))
+        written = replace(written, recent=_thin_out((*written.recent, event.key)))
         if now_ns - self.begun_ns[worker] < LATE_NS:
             return replace(self, written=written)
         return replace(self, written=written, backlogs=self._put_first((event.key,)))
@@ -149,36 +155,40 @@ class WithReaders(msgspec.Struct, frozen=True):
         """Return the backlogs with these keys in front."""
         backlogs = {}
         for reader in self.nodes:
-            without_repeats = dict.fromkeys((*keys, *self.backlogs.get(reader, ())))
+            backlog = keys + self.backlogs.get(reader, ())
+            without_repeats = dict.fromkeys(backlog)
             backlogs[reader] = tuple(without_repeats)[:BACKLOG_MAX]
         return backlogs
 
     def _note_read(self, reader: int, event: Op) -> WithReaders:
         backlog = self.backlogs.get(reader)
-        if not backlog:
+        if event.type == "invoke" or not backlog:
             return self
         if event.type != "ok":
             return replace(self, reading_back=self.reading_back - {reader})
-        left = tuple(key for key in backlog if key != event.key)
-        reading_back = self.reading_back | {reader} if left else self.reading_back - {reader}
-        return replace(self, backlogs={**self.backlogs, reader: left}, reading_back=reading_back)
+        backlog = tuple(key for key in backlog if key != event.key)
+        if backlog:
+            reading_back = self.reading_back | {reader}
+        else:
+            reading_back = self.reading_back - {reader}
+        return replace(self, backlogs={**self.backlogs, reader: backlog}, reading_back=reading_back)
 
     def _note_fault(self, ctx: Context, event: Op) -> WithReaders:
         written = self.written
         if event.type in ("invoke", "fail"):
             return self
         if event.f.startswith("start-"):
-            last = written.recent[-LAST_WRITES:]
-            return replace(self, written=replace(written, before_faults=_thin((*written.before_faults, *last))))
+            before_faults = _thin_out(written.before_faults + written.recent[-LAST_WRITES:])
+            return replace(self, written=replace(written, before_faults=before_faults))
         if not event.f.startswith("stop-"):
             return self
-        keys = (
-            *reversed(written.before_faults),
-            *_spread(written.recent, RECENT_WRITES),
-            *(written.old[ctx.random.randrange(len(written.old))] for _ in written.old[:OLD_WRITES]),
-        )
-        afterwards = Written(latest=written.latest, old=_thin((*written.old, *written.recent)))
-        return replace(self, written=afterwards, backlogs=self._put_first(keys), reading_back=frozenset())
+
+        # A fault was lifted, so a read-back begins.
+        keys = [*reversed(written.before_faults), *_sample_evenly(written.recent, RECENT_WRITES)]
+        for _ in range(min(OLD_WRITES, len(written.old))):
+            keys.append(written.old[ctx.random.randrange(len(written.old))])
+        written = WrittenKeys(latest=written.latest, old=_thin_out(written.old + written.recent))
+        return replace(self, written=written, backlogs=self._put_first(tuple(keys)), reading_back=frozenset())
 
 
 def with_readers(
@@ -186,7 +196,7 @@ def with_readers(
 ) -> Generator:
     """Run `work` on the other workers. Together they keep to the plan's rate, apart from the read-back.
 
-    The result must be told the events of the nemesis, too.
+    The result must receive the events of the nemesis, too.
     """
     return WithReaders(
         work=work,
@@ -197,7 +207,7 @@ def with_readers(
     )
 
 
-def _thin(keys: Keys) -> Keys:
+def _thin_out(keys: Keys) -> Keys:
     """Bound the memory: of too many keys, drop every other one from the older half."""
     while len(keys) > REMEMBERED_MAX:
         half = len(keys) // 2
@@ -205,10 +215,10 @@ def _thin(keys: Keys) -> Keys:
     return keys
 
 
-def _spread(keys: Sequence[Any], count: int) -> Sequence[Any]:
+def _sample_evenly(keys: Sequence[Any], count: int) -> Sequence[Any]:
     """Pick at most `count` keys at even distances, beginning with the last.
 
-    >>> _spread("abcdefg", 3)
+    >>> _sample_evenly("abcdefg", 3)
     'gda'
     """
     step = max(1, math.ceil(len(keys) / count))

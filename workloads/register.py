@@ -26,7 +26,7 @@ from splitbrain.harness.history.validate import is_pair
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.workloads.keys import RotatingKeys, reads_of
+from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import Question, ask_for_latest, read_back
 from splitbrain.workloads.readers import with_readers
@@ -40,9 +40,11 @@ WRITE_ONCE: Final = "w"
 """The prefix of write-once keys."""
 READS: Final = 0.5
 READS_BESIDE_READERS: Final = 0.25
-"""The share of reads in the operations of the other clients."""
+"""The share of reads: without dedicated readers, and in the operations of the other clients if there are some."""
 REFUSED_MAX: Final = 50
 """How many failed writes are read back."""
+_NOT_OBSERVED: Final = object()
+"""None cannot stand for this, because it is the value of an empty register."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,12 +52,11 @@ class RegisterOps:
     """Generator of reads, writes and compare-and-sets over rotating keys.
 
     Attributes:
-        keys: the keys in use.
-        reads, writes: their shares of all operations; the rest are compare-and-sets.
-        write_once: the share of the writes and compare-and-sets that write a write-once key instead.
-        values: if positive, written values are drawn from 0..values-1.
-        next_value: the next unique value.
-        seen: per live key, the value last seen.
+        reads, writes: Their shares of all operations; the rest are compare-and-sets.
+        write_once: The share of the writes and compare-and-sets that write a write-once key instead.
+        values: If positive, written values are drawn from 0 to `values` - 1.
+        next_value: The next unique value.
+        seen: (key, value) for each live key, with the value that a client saw last.
     """
 
     keys: RotatingKeys
@@ -72,40 +73,44 @@ class RegisterOps:
             return BUSY, self
         process = ctx.process(thread)
         key, keys = self.keys.take(ctx.random)
-        share = ctx.random.random()
-        if share < self.reads:
+        draw = ctx.random.random()
+        if draw < self.reads:
             return Op(process=process, time=ctx.time_ns, f="read", key=key), replace(self, keys=keys)
-        new = ctx.random.randrange(self.values) if self.values else self.next_value
-        after = replace(self, keys=keys, next_value=self.next_value + 1)
-        # Spread evenly and without a random draw: the option then changes no other choice of a seed.
-        value = self.next_value
-        if int(value * self.write_once) > int((value - 1) * self.write_once):
-            return Op(process=process, time=ctx.time_ns, f="write", key=f"{WRITE_ONCE}{value}", value=value), after
-        if share < self.reads + self.writes:
-            return Op(process=process, time=ctx.time_ns, f="write", key=key, value=new), after
-        old = dict(self.seen).get(key)
-        return Op(process=process, time=ctx.time_ns, f="cas", key=key, value=[old, new]), after
+
+        unique = self.next_value
+        new = ctx.random.randrange(self.values) if self.values else unique
+        # With a share of 0.25, this is true for every fourth value. It draws no random number, so the option changes
+        # no other choice of a seed.
+        is_write_once = int(unique * self.write_once) > int((unique - 1) * self.write_once)
+        if is_write_once:
+            op = Op(process=process, time=ctx.time_ns, f="write", key=f"{WRITE_ONCE}{unique}", value=unique)
+        elif draw < self.reads + self.writes:
+            op = Op(process=process, time=ctx.time_ns, f="write", key=key, value=new)
+        else:
+            expected = dict(self.seen).get(key)
+            op = Op(process=process, time=ctx.time_ns, f="cas", key=key, value=[expected, new])
+        return op, replace(self, keys=keys, next_value=unique + 1)
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        """Remember the value last seen of a live key."""
-        seen = _observed_value(event)
-        if seen is None or event.key not in self.keys.live:
+        """Remember the value that was last seen of a live key."""
+        observed = _find_observed_value(event)
+        if observed is _NOT_OBSERVED or event.key not in self.keys.live:
             return self
-        others = tuple((key, value) for key, value in self.seen if key != event.key and key in self.keys.live)
-        return replace(self, seen=(*others, (event.key, seen[0])))
+        others = [(key, value) for key, value in self.seen if key != event.key and key in self.keys.live]
+        return replace(self, seen=(*others, (event.key, observed)))
 
 
-def _observed_value(event: Op) -> tuple[int | None] | None:
-    """Return the key's value according to a completion, in a tuple since it may be None; None if it shows none."""
+def _find_observed_value(event: Op) -> Any:
+    """Return the key's value according to a completion, or _NOT_OBSERVED."""
     if event.process == NEMESIS:
-        return None
-    if event.type == "ok":
-        if event.f == "cas":  # its answer need not repeat [old, new]
-            return (event.value[1],) if is_pair(event.value) else None
-        return (event.value,)
+        return _NOT_OBSERVED
+    if event.type == "ok" and event.f != "cas":
+        return event.value
+    if event.type == "ok" and is_pair(event.value):  # the answer to a cas need not repeat [expected, new]
+        return event.value[1]
     if event.type == "fail" and event.error == "mismatch" and isinstance(event.value, list) and len(event.value) == 3:
-        return (event.value[2],)
-    return None
+        return event.value[2]  # [expected, new, current]
+    return _NOT_OBSERVED
 
 
 def _is_write_once(key: Any) -> bool:
@@ -114,32 +119,34 @@ def _is_write_once(key: Any) -> bool:
 
 def _list_questions(events: Sequence[Op], nodes: int) -> Iterator[Question]:
     """Order the final reads so that they are a fair sample of the run if the time is too short for all."""
-    values = {op.key: op.value for op in events if op.type == "invoke" and op.key == f"{WRITE_ONCE}{op.value}"}
-    acknowledged = [op.key for op in events if op.f == "write" and op.type == "ok" and op.key in values]
+    value_of = {op.key: op.value for op in events if op.type == "invoke" and op.key == f"{WRITE_ONCE}{op.value}"}
+    acknowledged = [op.key for op in events if op.f == "write" and op.type == "ok" and op.key in value_of]
     # The order of hashes spreads the keys over the whole run, and draws no random number.
     acknowledged.sort(key=lambda key: zlib.crc32(key.encode()))
-    waiting = deque(Question(Op(f="read", key=key), expected=values[key]) for key in acknowledged)
-    hot = [op for op in events if op.key not in values]
-    for read in reads_of(hot, ("write", "cas")):
+    write_once_questions = deque(Question(Op(f="read", key=key), expected=value_of[key]) for key in acknowledged)
+
+    # A hot key costs one read for each node. After each, spend as many reads on write-once keys.
+    hot_events = [op for op in events if op.key not in value_of]
+    for read in list_reads(hot_events, ("write", "cas")):
         yield Question(read)
-        for _ in range(min(nodes, len(waiting))):  # a hot key costs as many reads as there are nodes
-            yield waiting.popleft()
-    yield from waiting
+        for _ in range(min(nodes, len(write_once_questions))):
+            yield write_once_questions.popleft()
+    yield from write_once_questions
 
 
 def _list_refused(events: Sequence[Op]) -> list[Question]:
-    """The reads of write-once keys whose write has failed. The slowest failures are the likeliest to be wrong."""
+    """List reads of write-once keys whose write failed. The slowest failures are the likeliest to be wrong."""
     begun_ns = {}
-    waits_ns = {}
+    latencies_ns = {}
     for op in events:
         if op.f != "write" or not _is_write_once(op.key):
             continue
         if op.type == "invoke":
             begun_ns[op.key] = op.time or 0
         elif op.type == "fail":
-            waits_ns[op.key] = (op.time or 0) - begun_ns[op.key]
-    slowest = sorted(waits_ns, key=lambda key: -waits_ns[key])[:REFUSED_MAX]
-    return [Question(Op(f="read", key=key)) for key in slowest]
+            latencies_ns[op.key] = (op.time or 0) - begun_ns[op.key]
+    slowest_first = sorted(latencies_ns, key=lambda key: latencies_ns[key], reverse=True)
+    return [Question(Op(f="read", key=key)) for key in slowest_first[:REFUSED_MAX]]
 
 
 @dataclass(frozen=True)
@@ -159,22 +166,30 @@ class RegisterWorkload(Workload):
     )
 
     def header(self, plan: Plan) -> Header:
-        """A register that starts empty; a failed compare-and-set returns what it saw instead."""
+        """Registers start empty, and a failed compare-and-set returns the value that it found."""
         return Header(splitbrain=1, model="cas-register", fail_cas="returned", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
-        """The mix of a register: about half reads, and as many writes as compare-and-sets."""
-        keys = RotatingKeys.of(int(plan.options["keys"]), int(plan.options["ops-per-key"]))
+        """What is not a read is a write or a compare-and-set, with equal chances."""
+        options = plan.options
         reads = READS_BESIDE_READERS if self.roles(plan).readers else READS
-        has_cas = plan.options["cas"] and "cas" not in self.left_out
-        writes = (1 - reads) / 2 if has_cas else 1 - reads
-        write_once = float(plan.options["write-once"])
-        return RegisterOps(keys, reads=reads, writes=writes, write_once=write_once, values=int(plan.options["values"]))
+        writes = 1 - reads
+        if options["cas"] and "cas" not in self.left_out:
+            writes /= 2
+        return RegisterOps(
+            keys=RotatingKeys.of(int(options["keys"]), int(options["ops-per-key"])),
+            reads=reads,
+            writes=writes,
+            write_once=float(options["write-once"]),
+            values=int(options["values"]),
+        )
 
     def roles(self, plan: Plan) -> Roles:
-        """Repeated values need a search, which each indeterminate write makes slower. So only readers give up then."""
         roles = assign_roles(plan, with_readers=True)
-        return replace(roles, impatient=frozenset(roles.readers)) if plan.options["values"] else roles
+        if plan.options["values"]:
+            # Repeated values need a search, which each indeterminate write makes slower. So writers stay patient.
+            return replace(roles, impatient=frozenset(roles.readers))
+        return roles
 
     def paced(self, plan: Plan) -> Generator:
         readers = self.roles(plan).readers
@@ -198,13 +213,12 @@ class RegisterWorkload(Workload):
         return read_back(plan, questions)
 
     def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
-        """Linearizability, while it runs."""
         from splitbrain.checkers.streaming import StreamingRegister
 
         return (StreamingRegister(self.header(plan)),)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
-        """Linearizability, and durability, which names the lost writes."""
+        """Durability follows from linearizability, but its checker names and counts the lost writes."""
         from splitbrain.checkers.durability import Durability
         from splitbrain.checkers.linearizability import Linearizability
 

@@ -18,7 +18,7 @@ from typing import Final
 from splitbrain.harness.plan import Plan
 
 WRITERS_MIN: Final = 4
-"""Two patient and two impatient clients: those of one kind must not all have the same node."""
+"""Roles need two patient and two impatient clients, so that each kind uses more than one node."""
 
 
 @dataclass(frozen=True)
@@ -41,10 +41,11 @@ def assign_roles(plan: Plan, *, with_readers: bool) -> Roles:
     {4: 'n2', 5: 'n3', 6: 'n1'}
     """
     nodes = plan.node_names()
-    writers = plan.concurrency - len(nodes) if with_readers else plan.concurrency
     if plan.concurrency < len(nodes) + WRITERS_MIN:
         return Roles()
-    patient = writers - writers // 2
-    # This is the node that the worker's clients connect to anyway.
-    readers = {worker: nodes[worker % len(nodes)] for worker in range(writers, plan.concurrency)}
-    return Roles(impatient=frozenset(range(patient, plan.concurrency)), readers=readers)
+    reader_count = len(nodes) if with_readers else 0
+    writer_count = plan.concurrency - reader_count
+    patient_count = writer_count - writer_count // 2
+    # A reader gets the node that its worker's clients connect to anyway.
+    readers = {worker: nodes[worker % len(nodes)] for worker in range(writer_count, plan.concurrency)}
+    return Roles(impatient=frozenset(range(patient_count, plan.concurrency)), readers=readers)

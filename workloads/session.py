@@ -29,7 +29,7 @@ from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.workloads.keys import RotatingKeys, reads_of
+from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import Question, ask_every_node, ask_for_latest
 from splitbrain.workloads.roles import Roles, assign_roles
@@ -43,12 +43,12 @@ READS_MAX: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """A visit in progress: how many reads are left, and which node answered last."""
+    """A visit in progress. `last_node` is the node that answered its latest operation."""
 
     process: int | str
     key: str
-    left: int
-    node: str | None = None
+    reads_left: int
+    last_node: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,12 +56,11 @@ class SessionOps:
     """Generator of visits; see the module docstring.
 
     Attributes:
-        keys: the keys in use.
-        nodes: the nodes to read from.
-        gap_ns: the mean time between the starts of visits.
-        next_value: the next unique value.
-        next_ns: the earliest start of the next visit.
-        visits: the visit in progress, by thread.
+        nodes: The nodes to read from.
+        gap_ns: The mean time between the starts of visits.
+        next_value: The next unique value.
+        next_ns: The earliest start of the next visit.
+        visits: The visit in progress, by thread.
     """
 
     keys: RotatingKeys
@@ -72,49 +71,51 @@ class SessionOps:
     visits: Mapping[int | str, Visit] = field(default_factory=dict)
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator]:
-        """The next read of a visit whose last operation has ended; else another visit, when it is time."""
+        """Continue a visit whose last operation has ended. Otherwise begin a new one, when it is time."""
         for visitor, visit in self.visits.items():
             if ctx.is_free(visitor) and ctx.process(visitor) == visit.process:
-                read = Op(
-                    process=visit.process,
-                    time=ctx.time_ns,
-                    f="read",
-                    key=visit.key,
-                    node=self._pick_node(ctx, visit.node),
-                )
-                return read, self._with_visit(visitor, replace(visit, left=visit.left - 1))
+                node = self._pick_node(ctx, avoid=visit.last_node)
+                read = Op(process=visit.process, time=ctx.time_ns, f="read", key=visit.key, node=node)
+                return read, self._with_visit(visitor, replace(visit, reads_left=visit.reads_left - 1))
         thread = ctx.free_thread()
         if thread is None:
             return BUSY, self
         if ctx.time_ns < self.next_ns:
             return Pending(self.next_ns), self
-        process = ctx.process(thread)
-        key, keys = self.keys.take(ctx.random)
-        begun = self._with_visit(thread, Visit(process, key, 1 + ctx.random.randrange(READS_MAX)))
-        begun = replace(begun, keys=keys, next_ns=ctx.time_ns + int(ctx.random.random() * 2 * self.gap_ns))
-        if ctx.random.random() < WRITING_VISITS:
-            write = Op(process=process, time=ctx.time_ns, f="write", key=key, value=self.next_value)
-            return write, replace(begun, next_value=self.next_value + 1)
-        return Op(process=process, time=ctx.time_ns, f="read", key=key, node=self._pick_node(ctx)), begun
-
-    def _pick_node(self, ctx: Context, last: str | None = None) -> str:
-        """Any node but the one that answered last."""
-        others = [node for node in self.nodes if node != last] or self.nodes
-        return others[ctx.random.randrange(len(others))]
-
-    def _with_visit(self, thread: int | str, visit: Visit) -> SessionOps:
-        visits = {**self.visits, thread: visit}
-        if not visit.left:
-            del visits[thread]
-        return replace(self, visits=visits)
+        return self._begin_visit(ctx, thread)
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        """Remember which node answered. A process whose operation ended `info` is retired, and its visit with it."""
+        """Remember which node answered."""
         thread = ctx.thread(event.process)
         visit = self.visits.get(thread)
         if visit is None or event.type == "invoke" or visit.process != event.process:
             return self
-        return self._with_visit(thread, replace(visit, node=event.node, left=0 if event.type == "info" else visit.left))
+        if event.type == "info":  # the process is retired, and its visit with it
+            return self._with_visit(thread, replace(visit, reads_left=0))
+        return self._with_visit(thread, replace(visit, last_node=event.node))
+
+    def _begin_visit(self, ctx: Context, thread: int | str) -> tuple[Op, SessionOps]:
+        process = ctx.process(thread)
+        key, keys = self.keys.take(ctx.random)
+        visit = Visit(process=process, key=key, reads_left=1 + ctx.random.randrange(READS_MAX))
+        next_ns = ctx.time_ns + int(ctx.random.random() * 2 * self.gap_ns)
+        after = replace(self._with_visit(thread, visit), keys=keys, next_ns=next_ns)
+        if ctx.random.random() < WRITING_VISITS:
+            write = Op(process=process, time=ctx.time_ns, f="write", key=key, value=self.next_value)
+            return write, replace(after, next_value=self.next_value + 1)
+        return Op(process=process, time=ctx.time_ns, f="read", key=key, node=self._pick_node(ctx)), after
+
+    def _pick_node(self, ctx: Context, avoid: str | None = None) -> str:
+        """Pick a random node other than `avoid`, unless there is no other."""
+        candidates = [node for node in self.nodes if node != avoid] or self.nodes
+        return candidates[ctx.random.randrange(len(candidates))]
+
+    def _with_visit(self, thread: int | str, visit: Visit) -> SessionOps:
+        """Store a thread's visit, or drop it if it is over."""
+        visits = {**self.visits, thread: visit}
+        if not visit.reads_left:
+            del visits[thread]
+        return replace(self, visits=visits)
 
 
 @dataclass(frozen=True)
@@ -132,14 +133,14 @@ class SessionWorkload(Workload):
     )
 
     def header(self, plan: Plan) -> Header:
-        """A register that starts empty."""
         return Header(splitbrain=1, model="register", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
-        """Visits of two to four operations, begun so that the plan's rate is the average of all operations."""
+        """Space the visits so that their operations, on average, have the plan's rate."""
         keys = RotatingKeys.of(int(plan.options["keys"]), int(plan.options["ops-per-key"]))
-        operations = 1 + (1 + READS_MAX) / 2
-        return SessionOps(keys, plan.node_names(), operations / plan.rate * 1e9)
+        mean_reads = (1 + READS_MAX) / 2
+        operations_per_visit = 1 + mean_reads
+        return SessionOps(keys=keys, nodes=plan.node_names(), gap_ns=operations_per_visit / plan.rate * 1e9)
 
     def roles(self, plan: Plan) -> Roles:
         """Patient sessions outlive a fault and remember what they saw. Impatient ones go on writing during it."""
@@ -150,16 +151,15 @@ class SessionWorkload(Workload):
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Read every key that was written from every node."""
-        return ask_every_node(plan, reads_of(events, ("write",)))
+        return ask_every_node(plan, list_reads(events, ("write",)))
 
     def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
-        """Both session guarantees of the pattern, while it runs: by versions, and by real time for systems without."""
+        """Check the two guarantees by versions, and by real time for systems that report no versions."""
         header = self.header(plan)
         by_time = [StreamingSessionsByTime(header, guarantee) for guarantee in GUARANTEES]
         return (StreamingSessions(header, GUARANTEES), *by_time)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
-        """Both session guarantees of the pattern, lost acknowledged writes, tokens, and how stale reads are."""
         return (Sessions(GUARANTEES), Durability(), Extra(Token()), Extra(Staleness()))
 
 

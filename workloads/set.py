@@ -15,7 +15,7 @@ WORKLOAD = ObjectWorkload(
     summary="adds to sets and reads of whole sets; judged for lost elements and stale reads",
     model="set",
     change="add",
-    options=object_options("key", 200, Option("reads", 0.4, "share of reads")),
-    judges=lambda: (SetFull(),),
+    options=object_options("key", ops_per_key=200, reads=Option("reads", 0.4, "share of reads")),
+    create_checkers=lambda: (SetFull(),),
     has_impatient_clients=True,
 )

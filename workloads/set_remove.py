@@ -34,8 +34,10 @@ class ElementOps:
         if thread is None:
             return BUSY, self
         key, keys = self.keys.take(ctx.random)
-        f = "contains" if ctx.random.random() < self.reads else ctx.random.choice(CHANGES)
-        op = Op(process=ctx.process(thread), time=ctx.time_ns, f=f, key=key, value=ctx.random.randrange(ELEMENTS))
+        is_lookup = ctx.random.random() < self.reads
+        f = "contains" if is_lookup else ctx.random.choice(CHANGES)
+        element = ctx.random.randrange(ELEMENTS)
+        op = Op(process=ctx.process(thread), time=ctx.time_ns, f=f, key=key, value=element)
         return op, replace(self, keys=keys)
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -50,8 +52,8 @@ class SetRemoveWorkload(ObjectWorkload):
         return frozenset({*CHANGES, "contains"})
 
     def generator(self, plan: Plan) -> Generator:
-        count, limit, reads = (plan.options[option.name] for option in self.options)
-        return ElementOps(RotatingKeys.of(int(count), int(limit)), float(reads))
+        keys, reads = self.parse_options(plan)
+        return ElementOps(keys=keys, reads=reads)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         changed = sorted({(op.key, op.value) for op in events if op.f in CHANGES and op.type == "invoke"})
@@ -63,6 +65,6 @@ WORKLOAD = SetRemoveWorkload(
     summary="adds, removes and lookups of elements of sets; judged for linearizability",
     model="set",
     change="add",
-    options=object_options("key", 200, Option("reads", 0.5, "share of lookups")),
-    judges=lambda: (Linearizability("set"),),
+    options=object_options("key", ops_per_key=200, reads=Option("reads", 0.5, "share of lookups")),
+    create_checkers=lambda: (Linearizability("set"),),
 )

@@ -24,7 +24,7 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.scans import WRITES
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.workloads.keys import RotatingKeys
+from splitbrain.workloads.keys import RotatingKeys, sort_naturally
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import ask_every_node
 from splitbrain.workloads.roles import Roles, assign_roles
@@ -35,7 +35,6 @@ class TxnOps:
     """Generates transactions over rotating keys.
 
     Attributes:
-        keys: The keys in use.
         steps: The maximum number of steps in a transaction.
         reads: The share of steps that read.
         writes: The share of steps that use a register instead of a list.
@@ -56,22 +55,33 @@ class TxnOps:
         thread = ctx.free_thread()
         if thread is None:
             return BUSY, self
-        generator = self
+        after = self
         steps: list[list[Any]] = []
-        for _ in range(1 + ctx.random.randrange(self.steps)):
-            drawn, generator = generator._draw_steps(ctx)
-            steps += drawn
-        return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=steps), generator
+        step_count = 1 + ctx.random.randrange(self.steps)
+        for _ in range(step_count):
+            new_steps, after = after._draw_steps(ctx)
+            steps += new_steps
+        return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=steps), after
 
     def _draw_steps(self, ctx: Context) -> tuple[list[list[Any]], TxnOps]:
+        """Draw one step, or the two of an update. Returns them and the generator after them."""
         key, keys = self.keys.take(ctx.random)
-        f, name = ("w", f"register-{key}") if ctx.random.random() < self.writes else ("append", key)
+        is_register = ctx.random.random() < self.writes
+        if is_register:
+            key = f"register-{key}"
         if ctx.random.random() < self.reads:
-            return [["r", name, None]], replace(self, keys=keys)
-        value = 1 + ctx.random.randrange(self.values) if self.values else self.next_value
-        steps = [[f, name, value]]
-        if f == "w" and self.updates and ctx.random.random() < self.updates:
-            steps.insert(0, ["r", name, None])
+            return [["r", key, None]], replace(self, keys=keys)
+
+        value = self.next_value
+        if self.values:
+            value = 1 + ctx.random.randrange(self.values)
+        steps: list[list[Any]]
+        if not is_register:
+            steps = [["append", key, value]]
+        elif self.updates and ctx.random.random() < self.updates:
+            steps = [["r", key, None], ["w", key, value]]
+        else:
+            steps = [["w", key, value]]
         return steps, replace(self, keys=keys, next_value=self.next_value + 1)
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -80,7 +90,7 @@ class TxnOps:
 
 @dataclass(frozen=True)
 class TxnWorkload(Workload):
-    """Implements `Workload` and `Streamed`."""
+    """Transactions on rotating keys, judged by the plan's isolation level."""
 
     name: str = "txn"
     summary: str = "transactions of reads and appends on several lists; judged by an isolation level"
@@ -100,27 +110,30 @@ class TxnWorkload(Workload):
 
     def generator(self, plan: Plan) -> Generator:
         options = plan.options
-        keys = RotatingKeys.of(int(options["keys"]), int(options["ops-per-key"]))
-        reads, writes, updates = (float(options[name]) for name in ("reads", "writes", "updates"))
         values = int(options["values"])
-        return TxnOps(keys, int(options["steps"]), reads, 1.0 if values else writes, updates, values)
+        register_share = 1.0 if values else float(options["writes"])  # the elements of a list must be unique
+        return TxnOps(
+            keys=RotatingKeys.of(int(options["keys"]), int(options["ops-per-key"])),
+            steps=int(options["steps"]),
+            reads=float(options["reads"]),
+            writes=register_share,
+            updates=float(options["updates"]),
+            values=values,
+        )
 
     def roles(self, plan: Plan) -> Roles:
-        """Registers need a search, which each indeterminate transaction makes slower. Lists don't."""
-        has_registers = plan.options["values"] or plan.options["writes"]
-        return Roles() if has_registers else assign_roles(plan, with_readers=False)
+        if plan.options["values"] or plan.options["writes"]:
+            return Roles()  # registers need a search, which each indeterminate transaction makes slower
+        return assign_roles(plan, with_readers=False)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Read every key that was written from every node."""
-        changed = {
-            step[1]
-            for op in events
-            if op.process != NEMESIS and op.type == "invoke" and op.f == "txn"
-            for step in op.value
-            if step[0] in WRITES
-        }
-        ordered = sorted(changed, key=lambda key: (len(key), key))
-        return ask_every_node(plan, [Op(f="txn", value=[["r", key, None]]) for key in ordered])
+        written_keys: set[str] = set()
+        for op in events:
+            if op.process != NEMESIS and op.type == "invoke" and op.f == "txn":
+                written_keys.update(step[1] for step in op.value if step[0] in WRITES)  # a step is [f, key, value]
+        reads = [Op(f="txn", value=[["r", key, None]]) for key in sort_naturally(written_keys)]
+        return ask_every_node(plan, reads)
 
     def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
         return (StreamingTransactions(self.header(plan)),)

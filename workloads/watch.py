@@ -11,8 +11,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import reduce
 from typing import Any, Final
+
+import msgspec
 
 from splitbrain.checkers.delivery.watch import WatchConsistency
 from splitbrain.checkers.protocol import Checker
@@ -26,9 +27,18 @@ from splitbrain.workloads.protocol import Workload
 
 KEYS: Final = tuple(f"k{number}" for number in range(10))
 CATCH_UP_S: Final = 30.0
+CATCH_UP_PAUSE_S: Final = 0.01
 NEW_STREAM_SHARE: Final = 0.02
+"""The chance that a watcher opens a new stream instead of reading on."""
+ONE_KEY_SHARE: Final = 0.2
+"""The share of new streams that watch one key instead of all."""
+PAST_REVISIONS: Final = 50
+FUTURE_REVISIONS: Final = 100
+"""How far a new stream may start before, or after, the position of the old one."""
 COMPACT_EVERY: Final = 60
-"""Revisions between two compactions."""
+"""The least number of revisions between two compactions."""
+COMPACT_TURN: Final = 10
+"""Only every tenth write may be a compaction, so that the writers don't all compact at once."""
 STARTS: Final = Option(
     "starts",
     "usual",
@@ -45,13 +55,13 @@ class WatcherStream:
     position: int = 1
     is_open: bool = False
 
-    def next_op(self) -> dict[str, Any]:
-        """The fields of the operation that continues the stream, or resumes it."""
-        return {"f": "events"} if self.is_open else _watch(self.key, self.position)
 
-
-def _watch(key: str | None, start: int | None) -> dict[str, Any]:
-    return {"f": "watch", "value": ({"key": key} if key else {"prefix": "k"}) | ({"from": start} if start else {})}
+def _build_watch(key: str | None, start: int | None) -> Op:
+    """Build the operation that opens a stream. Without `start`, it begins at the present."""
+    request: dict[str, Any] = {"key": key} if key else {"prefix": "k"}
+    if start:
+        request["from"] = start
+    return Op(f="watch", value=request)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +75,7 @@ class WatchOps:
         left_out: The operations that the system lacks.
         latest: By key, the highest revision that any client has seen.
         compactable, compacted: The revision of the next compaction, and of the last.
-        writes: How many there were; makes the values differ.
+        writes: How many writes were sent. It is also the next value, so that all differ.
         is_final: Whether only the watchers go on, until they have caught up.
     """
 
@@ -80,80 +90,124 @@ class WatchOps:
     is_final: bool = False
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
-        threads = [worker for worker in self.streams if self._lags(worker)] if self.is_final else ctx.threads
+        threads = ctx.threads
+        if self.is_final:
+            threads = [worker for worker in self.streams if self._is_behind(worker)]
         if not threads:
             return None
         thread = next((thread for thread in ctx.free if thread in threads), None)
         if thread is None:
             return BUSY, self
-        stream = self.streams.get(thread)
-        after = self
-        if stream is None:
-            fields = self._write(ctx.random)
-            after = replace(self, writes=self.writes + 1)
-        elif stream.is_open and not self.is_final and ctx.random.random() < NEW_STREAM_SHARE:
-            starts = [None, max(1, stream.position - ctx.random.randrange(50))]
-            if self.starts != "usual":
-                starts += [self.compacted, stream.position + 100 if self.starts == "edges" else self.compacted]
-            fields = _watch(ctx.random.choice(KEYS) if ctx.random.random() < 0.2 else None, ctx.random.choice(starts))
+
+        if thread in self.streams:
+            op = self._choose_watcher_op(self.streams[thread], ctx.random)
+            after = self
         else:
-            fields = stream.next_op()
-        return Op(process=ctx.process(thread), time=ctx.time_ns, **fields), after
+            op = self._choose_write(ctx.random)
+            after = replace(self, writes=self.writes + 1)
+        return msgspec.structs.replace(op, process=ctx.process(thread), time=ctx.time_ns), after
+
+    def _choose_watcher_op(self, stream: WatcherStream, random: Random) -> Op:
+        if not stream.is_open:
+            return _build_watch(stream.key, stream.position)
+        if self.is_final or random.random() >= NEW_STREAM_SHARE:
+            return Op(f="events")
+
+        past = max(1, stream.position - random.randrange(PAST_REVISIONS))
+        starts = [None, past]
+        if self.starts == "compactions":
+            starts += [self.compacted, self.compacted]
+        elif self.starts == "edges":
+            starts += [self.compacted, stream.position + FUTURE_REVISIONS]
+        key = random.choice(KEYS) if random.random() < ONE_KEY_SHARE else None
+        return _build_watch(key, random.choice(starts))
+
+    def _choose_write(self, random: Random) -> Op:
+        may_compact = self.writes % COMPACT_TURN == 0 and "compact" not in self.left_out
+        if may_compact and self.compactable > self.compacted + COMPACT_EVERY:
+            return Op(f="compact", value=self.compactable)
+        first, second, third = random.sample(KEYS, 3)
+        steps = [["put", first, self.writes], ["delete", second], ["put", third, self.writes]]
+        steps = [step for step in steps if step[0] not in self.left_out]
+        put = Op(f="put", key=first, value=self.writes)
+        candidates = [put, put, Op(f="delete", key=first), Op(f="txn", value=steps)]
+        return random.choice([op for op in candidates if op.f not in self.left_out])
+
+    def _is_behind(self, worker: int) -> bool:
+        """Whether a watcher has yet to receive a revision that some client has seen."""
+        stream = self.streams[worker]
+        if not stream.is_open:
+            return True
+        watched_revisions = [revision for key, revision in self.latest.items() if stream.key in (None, key)]
+        return max(watched_revisions, default=0) >= stream.position
 
     def update(self, ctx: Context, event: Op) -> Generator:
         return self.after(event)
 
     def after(self, event: Op) -> WatchOps:
-        """The state after an event of the history."""
+        """Return the state after an event of the history."""
         if event.type == "invoke" or not isinstance(event.process, int):
             return self
-        if (worker := event.process % self.workers) in self.streams:
+        worker = event.process % self.workers
+        if worker in self.streams:
             return self._after_watching(worker, event)
-        if event.type == "ok" and event.f == "compact":
+        if event.type == "ok":
+            return self._after_write(event)
+        return self
+
+    def _after_write(self, event: Op) -> WatchOps:
+        if event.f == "compact":
             return replace(self, compacted=event.value)
-        if event.type != "ok" or event.version is None or event.value is False:
+        if event.version is None or event.value is False:  # a delete returns false if it changed nothing
             return self
-        keys = [step[1] for step in event.value if step[-1] is not False] if event.f == "txn" else [event.key]
-        state = self._having_seen([(key, event.version[1]) for key in keys])
-        is_compactable = event.f == ("put" if self.starts == "usual" else "delete")
-        return replace(state, compactable=event.version[1]) if is_compactable else state
+        _, revision = event.version
+        keys = [event.key]
+        if event.f == "txn":
+            keys = [step[1] for step in event.value if step[-1] is not False]
+        after = self._with_changes([(key, revision) for key in keys])
+        compact_at = "put" if self.starts == "usual" else "delete"
+        if event.f == compact_at:
+            return replace(after, compactable=revision)
+        return after
 
     def _after_watching(self, worker: int, event: Op) -> WatchOps:
         stream = self.streams[worker]
-        changes = []
-        word, _, detail = (event.error or "").partition(": ")
+        changes: list[tuple[str, int]] = []
+        error_code, _, error_detail = (event.error or "").partition(": ")
+        was_silent = event.f == "events" and event.type == "fail" and error_code == "timeout"
         if event.type == "ok" and event.f == "watch":
-            start = event.value.get("from") or (event.version or (0, 0))[1] + 1
-            stream = WatcherStream(event.value.get("key"), start, is_open=True)
+            _, present = event.version or (0, 0)
+            start = event.value.get("from") or present + 1
+            stream = WatcherStream(key=event.value.get("key"), position=start, is_open=True)
         elif event.type == "ok":
-            changes = [(one[1], one[3]) for response in event.value if isinstance(response, list) for one in response]
-            revisions = [*(at for _, at in changes), *(one for one in event.value if isinstance(one, int))]
-            stream = replace(stream, position=max(stream.position, max(revisions, default=0) + 1))
-        elif word == "compacted" and detail.isdecimal():
-            stream = WatcherStream(stream.key, int(detail))
-        elif (event.f, event.type, word) != ("events", "fail", "timeout"):
+            changes, last_revision = _parse_responses(event.value)
+            stream = replace(stream, position=max(stream.position, last_revision + 1))
+        elif error_code == "compacted" and error_detail.isdecimal():
+            stream = WatcherStream(key=stream.key, position=int(error_detail))
+        elif not was_silent:
             stream = replace(stream, is_open=False)
-        return replace(self._having_seen(changes), streams={**self.streams, worker: stream})
+        return replace(self._with_changes(changes), streams={**self.streams, worker: stream})
 
-    def _having_seen(self, changes: Sequence[tuple[str, int]]) -> WatchOps:
-        return replace(self, latest=dict(sorted([*self.latest.items(), *changes])))
+    def _with_changes(self, changes: Sequence[tuple[str, int]]) -> WatchOps:
+        # The pairs are sorted, so the highest revision of each key comes last and stays in the dict.
+        latest = dict(sorted([*self.latest.items(), *changes]))
+        return replace(self, latest=latest)
 
-    def _lags(self, worker: int) -> bool:
-        stream = self.streams[worker]
-        wanted = (revision for key, revision in self.latest.items() if stream.key in (None, key))
-        return not stream.is_open or max(wanted, default=0) >= stream.position
 
-    def _write(self, random: Random) -> dict[str, Any]:
-        may_compact = self.writes % 10 == 0 and "compact" not in self.left_out
-        if may_compact and self.compactable > self.compacted + COMPACT_EVERY:
-            return {"f": "compact", "value": self.compactable}
-        first, second, third = random.sample(KEYS, 3)
-        put: dict[str, Any] = {"f": "put", "key": first, "value": self.writes}
-        steps = [["put", first, self.writes], ["delete", second], ["put", third, self.writes]]
-        if "delete" in self.left_out:
-            del steps[1]
-        writes = [put, put, {"f": "delete", "key": first}, {"f": "txn", "value": steps}]
-        return random.choice([write for write in writes if write["f"] not in self.left_out])
+def _parse_responses(responses: Sequence[Any]) -> tuple[list[tuple[str, int]], int]:
+    """Return (key, revision) of each change that `events` returned, and the highest revision of all, or 0.
+
+    A response is a list of changes [f, key, value, revision], or a bookmark, which is only a revision.
+    """
+    changes = []
+    revisions = []
+    for response in responses:
+        if isinstance(response, list):
+            changes += [(change[1], change[3]) for change in response]
+        elif isinstance(response, int):
+            revisions.append(response)
+    revisions += [revision for _, revision in changes]
+    return changes, max(revisions, default=0)
 
 
 @dataclass(frozen=True)
@@ -171,14 +225,19 @@ class WatchWorkload(Workload):
 
     def generator(self, plan: Plan) -> WatchOps:
         streams = dict.fromkeys(range(plan.concurrency // 2), WatcherStream())
-        return WatchOps(plan.concurrency, str(plan.options["starts"]), streams, self.left_out)
+        return WatchOps(
+            workers=plan.concurrency, starts=str(plan.options["starts"]), streams=streams, left_out=self.left_out
+        )
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Let the watchers catch up, and put a key at every node: its revision shows whether that node is behind."""
         writer = frozenset({plan.concurrency - 1})
         puts = [Op(f="put", key=KEYS[0], value=f"final {node}", node=node) for node in plan.node_names()]
-        state = replace(reduce(WatchOps.after, events, self.generator(plan)), is_final=True)
-        return any_(on_threads(writer, puts), time_limit(CATCH_UP_S, stagger(0.01, state)))
+        state = self.generator(plan)
+        for event in events:
+            state = state.after(event)
+        catch_up = stagger(CATCH_UP_PAUSE_S, replace(state, is_final=True))
+        return any_(on_threads(writer, puts), time_limit(CATCH_UP_S, catch_up))
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (WatchConsistency(),)

@@ -6,11 +6,15 @@
 - `choice`     any_, mix, flip_flop, cycle_times
 - `sequence`   concat, phases, then, synchronize
 - `bounds`     limit, once, repeat, cycle, process_limit, until_ok, concurrency_limit
-- `timing`     stagger, delay, sleep, time_limit, log
+- `timing`     stagger, delay, sleep, time_limit, log, rush_at_faults
 - `threads`    clients, nemesis, on_threads, each_thread, each_process, reserve
 - `transform`  map_, filter_, f_map, on_update, ignore_updates, trace, validate
 - `keys`       sequential_keys, concurrent_keys
+- `steering`   lets the user pause the clients or hurry a fault
 - `simulate`   runs a generator with no cluster
+
+The design follows the pure generators of Jepsen. Each combinator returns a new value for every operation, so they build
+their records by position, which is faster than by keyword.
 """
 
 from splitbrain.harness.generator.bounds import concurrency_limit, cycle, limit, once, process_limit, repeat, until_ok

@@ -55,26 +55,34 @@ class Limit(Wrapper, frozen=True):
     remaining: int
 
     def op(self, ctx: Context) -> Next:
-        step = ask(self.generator, ctx) if self.remaining > 0 else None
+        if self.remaining <= 0:
+            return None
+        step = ask(self.generator, ctx)
         if step is None:
             return None
         op, rest = step
-        return op, Limit(rest, self.remaining if isinstance(op, Pending) else self.remaining - 1)
+        if isinstance(op, Pending):
+            return op, Limit(rest, self.remaining)
+        return op, Limit(rest, self.remaining - 1)
 
 
 class Repeat(Wrapper, frozen=True):
-    """See `repeat`."""
+    """See `repeat`; `remaining` is None for "forever"."""
 
     remaining: int | None
 
     def op(self, ctx: Context) -> Next:
-        step = ask(self.generator, ctx) if self.remaining is None or self.remaining > 0 else None
+        if self.remaining is not None and self.remaining <= 0:
+            return None
+        step = ask(self.generator, ctx)
         if step is None:
             return None
         op, rest = step
         if isinstance(op, Pending):
             return op, Repeat(rest, self.remaining)
-        return op, self if self.remaining is None else Repeat(self.generator, self.remaining - 1)
+        if self.remaining is None:
+            return op, self
+        return op, Repeat(self.generator, self.remaining - 1)
 
 
 class Cycling(Wrapper, frozen=True):
@@ -84,14 +92,21 @@ class Cycling(Wrapper, frozen=True):
     remaining: int | None
 
     def op(self, ctx: Context) -> Next:
-        if self.remaining == 0:
+        remaining = self.remaining
+        if remaining == 0:
             return None
         step = ask(self.generator, ctx)
-        if step is not None:
-            return step[0], Cycling(step[1], self.original, self.remaining)
-        remaining = None if self.remaining is None else self.remaining - 1
-        step = ask(self.original, ctx) if remaining != 0 else None
-        return (step[0], Cycling(step[1], self.original, remaining)) if step is not None else None
+        if step is None:
+            # The round is over, so begin the next one.
+            if remaining is not None:
+                remaining -= 1
+            if remaining == 0:
+                return None
+            step = ask(self.original, ctx)
+            if step is None:
+                return None
+        op, rest = step
+        return op, Cycling(rest, self.original, remaining)
 
 
 class ProcessLimit(Wrapper, frozen=True):
@@ -101,42 +116,48 @@ class ProcessLimit(Wrapper, frozen=True):
     seen: frozenset[int | str]
 
     def op(self, ctx: Context) -> Next:
-        # Count the processes of all threads, busy or not: any of them could have been used.
         step = ask(self.generator, ctx)
         if step is None:
             return None
         op, rest = step
         if isinstance(op, Pending):
             return op, ProcessLimit(rest, self.count, self.seen)
-        running = {ctx.process(thread) for thread in ctx.threads if isinstance(thread, int)}
-        seen = self.seen if running <= self.seen else self.seen | running
-        return (op, ProcessLimit(rest, self.count, seen)) if len(seen) <= self.count else None
+        # Count the processes of all threads, busy or not: any of them could have been used.
+        current = {ctx.process(thread) for thread in ctx.threads if isinstance(thread, int)}
+        seen = self.seen | current
+        if len(seen) > self.count:
+            return None
+        return op, ProcessLimit(rest, self.count, seen)
 
 
 class UntilOk(msgspec.Struct, frozen=True):
-    """See `until_ok`; `active` are the processes whose operation came from here."""
+    """See `until_ok`; `active` are the processes that are running one of its operations."""
 
     generator: Generator
     active: frozenset[int | str]
     done: bool = False
 
     def op(self, ctx: Context) -> Next:
-        step = ask(self.generator, ctx) if not self.done else None
+        if self.done:
+            return None
+        step = ask(self.generator, ctx)
         if step is None:
             return None
         op, rest = step
-        active = self.active if isinstance(op, Pending) or op.type != "invoke" else self.active | {op.process}
-        return op, UntilOk(rest, active)
+        return op, UntilOk(rest, _add_if_invoked(self.active, op))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = tell(self.generator, ctx, event)
-        if event.type == "invoke" or event.process not in self.active:
-            return self if updated is self.generator else UntilOk(updated, self.active, self.done)
-        return UntilOk(updated, self.active - {event.process}, self.done or event.type == "ok")
+        if event.type != "invoke" and event.process in self.active:
+            done = self.done or event.type == "ok"
+            return UntilOk(updated, self.active - {event.process}, done)
+        if updated is self.generator:
+            return self
+        return UntilOk(updated, self.active, self.done)
 
 
 class ConcurrencyLimit(msgspec.Struct, frozen=True):
-    """See `concurrency_limit`; `active` are the processes whose operation came from here."""
+    """See `concurrency_limit`; `active` are the processes that are running one of its operations."""
 
     count: int
     generator: Generator
@@ -149,12 +170,18 @@ class ConcurrencyLimit(msgspec.Struct, frozen=True):
         if step is None:
             return None
         op, rest = step
-        active = self.active if isinstance(op, Pending) or op.type != "invoke" else self.active | {op.process}
-        return op, ConcurrencyLimit(self.count, rest, active)
+        return op, ConcurrencyLimit(self.count, rest, _add_if_invoked(self.active, op))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = tell(self.generator, ctx, event)
-        ended = event.type != "invoke" and event.process in self.active
-        if updated is self.generator and not ended:
+        if event.type != "invoke" and event.process in self.active:
+            return ConcurrencyLimit(self.count, updated, self.active - {event.process})
+        if updated is self.generator:
             return self
-        return ConcurrencyLimit(self.count, updated, self.active - {event.process} if ended else self.active)
+        return ConcurrencyLimit(self.count, updated, self.active)
+
+
+def _add_if_invoked(active: frozenset[int | str], op: Op | Pending) -> frozenset[int | str]:
+    if isinstance(op, Pending) or op.type != "invoke":
+        return active
+    return active | {op.process}

@@ -12,7 +12,7 @@ as a timer that it has started. An alternative whose operation was not chosen ke
 from __future__ import annotations
 
 from operator import is_
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 
@@ -45,8 +45,10 @@ def cycle_times(*parts: float | Generator) -> Generator:
 
     `cycle_times(5, a, 10, b)` runs `a` for five seconds and `b` for ten, then resumes `a`, and so on.
     """
-    periods = tuple(round(float(part) * SECOND_NS) for part in parts[::2])  # type: ignore[arg-type]  # types alternate
-    return CycleTimes(tuple(parts[1::2]), periods)  # type: ignore[arg-type]
+    periods_s = cast("tuple[float, ...]", parts[::2])
+    generators = cast("tuple[Generator, ...]", parts[1::2])
+    periods_ns = tuple(round(float(seconds) * SECOND_NS) for seconds in periods_s)
+    return CycleTimes(generators, periods_ns)
 
 
 class Offers:
@@ -56,14 +58,16 @@ class Offers:
         alternatives: The next state of each generator; None if it is exhausted.
     """
 
-    __slots__ = ("_best", "_until_ns", "_waiting", "_weights", "alternatives")
+    __slots__ = ("_earliest", "_earliest_ns", "_is_any_pending", "_until_ns", "_weights", "alternatives")
 
     def __init__(self, count: int) -> None:
         self.alternatives: list[Generator] = [None] * count
-        self._best: list[tuple[int, Op, Generator]] = []
+        # The operations that are tied for the earliest time: (index, operation, the generator after it).
+        self._earliest: list[tuple[int, Op, Generator]] = []
+        self._earliest_ns = 0
         self._weights: list[int] = []
-        self._waiting = False
-        self._until_ns: int = BUSY.until_ns or 0
+        self._is_any_pending = False
+        self._until_ns: int = BUSY.until_ns or 0  # when the first pending generator wants to be asked again
 
     def add(self, index: int, before: Generator, step: Next, weight: int = 1) -> None:
         """Add one generator's answer.
@@ -76,48 +80,55 @@ class Offers:
         """
         if step is None:
             return
-        answer, rest = step
-        if isinstance(answer, Pending):
+        op, rest = step
+        if isinstance(op, Pending):
             self.alternatives[index] = rest
-            self._waiting = True
-            self._until_ns = min(self._until_ns, UNKNOWN_NS if answer.until_ns is None else answer.until_ns)
+            self._is_any_pending = True
+            until_ns = UNKNOWN_NS if op.until_ns is None else op.until_ns
+            self._until_ns = min(self._until_ns, until_ns)
             return
+
         self.alternatives[index] = before
-        time = answer.time or 0
-        if self._best and time > (self._best[0][1].time or 0):
-            return
-        if self._best and time < (self._best[0][1].time or 0):
-            self._best = []
-            self._weights = []
-        self._best.append((index, answer, rest))
-        self._weights.append(weight)
+        time_ns = op.time or 0
+        if not self._earliest or time_ns < self._earliest_ns:
+            self._earliest = [(index, op, rest)]
+            self._weights = [weight]
+            self._earliest_ns = time_ns
+        elif time_ns == self._earliest_ns:
+            self._earliest.append((index, op, rest))
+            self._weights.append(weight)
 
     def pick(self, ctx: Context) -> Op | Pending | None:
         """Return the earliest operation and advance its generator. Otherwise return `Pending`, or None at the end."""
-        if not self._best:
-            return self._wait(self._until_ns) if self._waiting else None
-        soonest_ns = self._best[0][1].time or 0
-        if self._waiting and soonest_ns > ctx.time_ns:
+        if not self._earliest:
+            return _wait_until(self._until_ns) if self._is_any_pending else None
+        if self._is_any_pending and self._earliest_ns > ctx.time_ns:
             # The caller may discard a future operation, and the pending alternatives' new states with it. So return
             # `Pending` instead; the operation is offered again when it is due.
-            return self._wait(min(self._until_ns, soonest_ns))
+            return _wait_until(min(self._until_ns, self._earliest_ns))
         index, op, rest = self._break_tie(ctx)
         self.alternatives[index] = rest
         return op
 
-    @staticmethod
-    def _wait(until_ns: int) -> Pending:
-        return PENDING if until_ns == UNKNOWN_NS else Pending(until_ns)
-
     def _break_tie(self, ctx: Context) -> tuple[int, Op, Generator]:
-        if len(self._best) == 1:
-            return self._best[0]
+        if len(self._earliest) == 1:
+            return self._earliest[0]
+        # Lay the weights end to end, and take the offer on which a random point falls.
         point = ctx.random.random() * sum(self._weights)
-        for offer, weight in zip(self._best, self._weights, strict=True):
+        for offer, weight in zip(self._earliest, self._weights, strict=True):
             point -= weight
             if point < 0:
                 return offer
-        return self._best[-1]
+        return self._earliest[-1]
+
+
+def _wait_until(until_ns: int) -> Pending:
+    return PENDING if until_ns == UNKNOWN_NS else Pending(until_ns)
+
+
+def replace_at(generators: tuple[Generator, ...], index: int, generator: Generator) -> tuple[Generator, ...]:
+    """Copy a tuple of generators, with another one at `index`."""
+    return (*generators[:index], generator, *generators[index + 1 :])
 
 
 class _Choice(msgspec.Struct, frozen=True):
@@ -126,9 +137,10 @@ class _Choice(msgspec.Struct, frozen=True):
     generators: tuple[Generator, ...]
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        after = tuple(tell(generator, ctx, event) for generator in self.generators)
-        unchanged = all(map(is_, after, self.generators))
-        return self if unchanged else msgspec.structs.replace(self, generators=after)
+        updated = tuple(tell(generator, ctx, event) for generator in self.generators)
+        if all(map(is_, updated, self.generators)):
+            return self
+        return msgspec.structs.replace(self, generators=updated)
 
     def op(self, ctx: Context) -> Next:
         raise NotImplementedError
@@ -141,9 +153,11 @@ class AnyOf(_Choice, frozen=True):
         offers = Offers(len(self.generators))
         for index, generator in enumerate(self.generators):
             offers.add(index, generator, ask(generator, ctx))
-        chosen = offers.pick(ctx)
+        op = offers.pick(ctx)
+        if op is None:
+            return None
         remaining = tuple(generator for generator in offers.alternatives if generator is not None)
-        return None if chosen is None else (chosen, AnyOf(remaining))
+        return op, AnyOf(remaining)
 
 
 class Mix(_Choice, frozen=True):
@@ -153,15 +167,18 @@ class Mix(_Choice, frozen=True):
 
     def op(self, ctx: Context) -> Next:
         generators = self.generators
-        chosen = self.chosen
+        index = self.chosen
         while generators:
-            index = ctx.random.randrange(len(generators)) if chosen is None else chosen
+            if index is None:
+                index = ctx.random.randrange(len(generators))
             step = ask(generators[index], ctx)
             if step is not None:
-                after = (*generators[:index], step[1], *generators[index + 1 :])
-                return step[0], Mix(after, index if isinstance(step[0], Pending) else None)
+                op, rest = step
+                chosen = index if isinstance(op, Pending) else None
+                return op, Mix(replace_at(generators, index, rest), chosen)
+            # That one is exhausted: drop it and draw again.
             generators = generators[:index] + generators[index + 1 :]
-            chosen = None
+            index = None
         return None
 
 
@@ -171,12 +188,14 @@ class FlipFlop(_Choice, frozen=True):
     turn: int = 0
 
     def op(self, ctx: Context) -> Next:
-        turn = self.turn
-        step = ask(self.generators[turn], ctx)
+        step = ask(self.generators[self.turn], ctx)
         if step is None:
             return None
-        following = turn if isinstance(step[0], Pending) else (turn + 1) % len(self.generators)
-        return step[0], FlipFlop((*self.generators[:turn], step[1], *self.generators[turn + 1 :]), following)
+        op, rest = step
+        generators = replace_at(self.generators, self.turn, rest)
+        if isinstance(op, Pending):
+            return op, FlipFlop(generators, self.turn)
+        return op, FlipFlop(generators, (self.turn + 1) % len(generators))
 
 
 class CycleTimes(_Choice, frozen=True):
@@ -186,27 +205,25 @@ class CycleTimes(_Choice, frozen=True):
     began_ns: int | None = None
 
     def op(self, ctx: Context) -> Next:
-        # An operation that would begin after the current period waits for its generator's next period.
         began_ns = ctx.time_ns if self.began_ns is None else self.began_ns
-        index, ends_ns = self._current_period(ctx.time_ns - began_ns)
-        ends_ns += began_ns
+        index, end_ns = self._find_period(began_ns, ctx.time_ns)
         step = ask(self.generators[index], ctx)
         if step is None:
             return None
-        answer, rest = step
-        if isinstance(answer, Op) and (answer.time or 0) >= ends_ns:
-            return Pending(ends_ns), CycleTimes(self.generators, self.periods_ns, began_ns)
-        after = (*self.generators[:index], rest, *self.generators[index + 1 :])
-        if isinstance(answer, Pending) and answer.until_ns is not None:
-            answer = Pending(min(answer.until_ns, ends_ns))
-        return answer, CycleTimes(after, self.periods_ns, began_ns)
+        op, rest = step
+        if isinstance(op, Op) and (op.time or 0) >= end_ns:
+            # The operation would begin after this period, so it waits for its generator's next one.
+            return Pending(end_ns), CycleTimes(self.generators, self.periods_ns, began_ns)
+        if isinstance(op, Pending) and op.until_ns is not None:
+            op = Pending(min(op.until_ns, end_ns))
+        return op, CycleTimes(replace_at(self.generators, index, rest), self.periods_ns, began_ns)
 
-    def _current_period(self, elapsed_ns: int) -> tuple[int, int]:
-        """Return the index of the current generator, and the end of its period."""
-        rounds, within_ns = divmod(elapsed_ns, sum(self.periods_ns))
-        ends_ns = 0
+    def _find_period(self, began_ns: int, now_ns: int) -> tuple[int, int]:
+        """Return the index of the current generator, and the time at which its period ends."""
+        time_in_round_ns = (now_ns - began_ns) % sum(self.periods_ns)
+        end_ns = now_ns - time_in_round_ns
         for index, period_ns in enumerate(self.periods_ns):
-            ends_ns += period_ns
-            if within_ns < ends_ns:
-                return index, rounds * sum(self.periods_ns) + ends_ns
-        raise AssertionError("a remainder is less than the sum")
+            end_ns += period_ns
+            if now_ns < end_ns:
+                return index, end_ns
+        raise AssertionError("the periods cover the whole round")

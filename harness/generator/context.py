@@ -29,25 +29,27 @@ Thread = int | str
 
 
 class ThreadTable:
-    """What all contexts of a run share: the number of workers, and a cache of thread masks."""
+    """What all contexts of a run share: the number of workers, the mask of all threads, and a cache of other masks."""
 
     __slots__ = ("_masks", "concurrency", "full")
 
     def __init__(self, concurrency: int, nemesis: bool) -> None:
+        thread_count = concurrency + 1 if nemesis else concurrency
         self.concurrency: Final = concurrency
-        self.full: Final = (1 << (concurrency + 1)) - 1 if nemesis else (1 << concurrency) - 1
+        self.full: Final = (1 << thread_count) - 1
         self._masks: dict[Allowed, int] = {}
 
-    def mask(self, allowed: Allowed) -> int:
+    def to_mask(self, allowed: Allowed) -> int:
         """Return the bit mask of the allowed threads."""
         mask = self._masks.get(allowed)
         if mask is None:
             accepts = allowed if callable(allowed) else allowed.__contains__
-            mask = self._masks[allowed] = sum(1 << bit for bit in bits(self.full) if accepts(self.name(bit)))
+            mask = sum(1 << bit for bit in _list_bits(self.full) if accepts(self.to_thread(bit)))
+            self._masks[allowed] = mask
         return mask
 
-    def name(self, bit: int) -> Thread:
-        """The thread of a bit."""
+    def to_thread(self, bit: int) -> Thread:
+        """Return the thread that a bit stands for."""
         return NEMESIS if bit == self.concurrency else bit
 
 
@@ -55,12 +57,10 @@ class ThreadContext(msgspec.Struct, eq=False, gc=False):  # a Struct because sev
     """One moment, as a generator sees it. Build the first with `start`.
 
     Attributes:
-        time_ns: nanoseconds since the start of the run.
-        random: the seeded stream for all random choices.
-        table: what the contexts of one run share.
-        free_mask, allowed: masks of the free threads and of all threads that this generator may use.
-        processes: the process that each worker runs now.
-        cursor: the bit at which the search for a free thread starts.
+        time_ns: Nanoseconds since the start of the run.
+        free_mask, allowed: The masks of the free threads, and of all threads that this generator may use.
+        processes: The process that each worker runs now.
+        cursor: The bit at which the search for a free thread starts.
     """
 
     time_ns: int
@@ -77,26 +77,34 @@ class ThreadContext(msgspec.Struct, eq=False, gc=False):  # a Struct because sev
 
         Args:
             concurrency: The number of workers.
-            random: The stream for all random choices of generators.
             nemesis: Whether there is a nemesis thread.
         """
         table = ThreadTable(concurrency, nemesis)
-        return cls(0, random, table, table.full, table.full, tuple(range(concurrency)), 0)
+        return cls(
+            time_ns=0,
+            random=random,
+            table=table,
+            free_mask=table.full,
+            allowed=table.full,
+            processes=tuple(range(concurrency)),
+            cursor=0,
+        )
 
     # ── for generators ───────────────────────────────────────────────────────────────────────────────────────────────
 
     @property
     def free(self) -> tuple[Thread, ...]:
         """Threads that could take an operation now, beginning after the one used last."""
-        later = self.free_mask >> self.cursor << self.cursor
-        return self._names(later) + self._names(self.free_mask ^ later)
+        before_cursor = self.free_mask & ((1 << self.cursor) - 1)
+        from_cursor = self.free_mask - before_cursor
+        return self._list_threads(from_cursor) + self._list_threads(before_cursor)
 
     @property
     def threads(self) -> tuple[Thread, ...]:
-        return self._names(self.allowed)
+        return self._list_threads(self.allowed)
 
-    def _names(self, mask: int) -> tuple[Thread, ...]:
-        return tuple(self.table.name(bit) for bit in bits(mask))
+    def _list_threads(self, mask: int) -> tuple[Thread, ...]:
+        return tuple(self.table.to_thread(bit) for bit in _list_bits(mask))
 
     def process(self, thread: Thread) -> Thread:
         return self.processes[thread] if isinstance(thread, int) else thread
@@ -106,27 +114,27 @@ class ThreadContext(msgspec.Struct, eq=False, gc=False):  # a Struct because sev
 
     def is_free(self, thread: Thread) -> bool:
         bit = thread if isinstance(thread, int) else self.table.concurrency
-        return self.free_mask >> bit & 1 == 1
+        return (self.free_mask >> bit) & 1 == 1
 
     def has(self, thread: Thread) -> bool:
         bit = thread if isinstance(thread, int) else self.table.concurrency
-        return self.allowed >> bit & 1 == 1
+        return (self.allowed >> bit) & 1 == 1
 
     def free_thread(self) -> Thread | None:
         mask = self.free_mask
         if not mask:
             return None
-        cursor = self.cursor
-        later = mask >> cursor
-        # x & -x isolates the lowest set bit. Mask 0b1001 and cursor 1 give later = 0b100, so bit 2 + 1 = 3.
-        bit = (later & -later).bit_length() - 1 + cursor if later else (mask & -mask).bit_length() - 1
+        from_cursor = (mask >> self.cursor) << self.cursor
+        candidates = from_cursor or mask  # wrap around if no thread is free from the cursor on
+        lowest = candidates & -candidates  # keeps only the lowest set bit: 0b1100 gives 0b0100
+        bit = lowest.bit_length() - 1
         return NEMESIS if bit == self.table.concurrency else bit
 
     def all_free(self) -> bool:
         return self.free_mask == self.allowed
 
     def restrict(self, allowed: Allowed) -> ThreadContext:
-        mask = self.table.mask(allowed)
+        mask = self.table.to_mask(allowed)
         free = self.free_mask & mask
         threads = self.allowed & mask
         return ThreadContext(self.time_ns, self.random, self.table, free, threads, self.processes, self.cursor)
@@ -134,7 +142,7 @@ class ThreadContext(msgspec.Struct, eq=False, gc=False):  # a Struct because sev
     # ── for the interpreter ──────────────────────────────────────────────────────────────────────────────────────────
 
     def at(self, time_ns: int) -> ThreadContext:
-        """The same threads at another time."""
+        """Return the context with the same threads at another time."""
         return self._with(time_ns, self.free_mask, self.processes, self.cursor)
 
     def busy(self, thread: Thread, time_ns: int) -> ThreadContext:
@@ -145,10 +153,10 @@ class ThreadContext(msgspec.Struct, eq=False, gc=False):  # a Struct because sev
     def freed(self, thread: Thread, time_ns: int) -> ThreadContext:
         """Return the context after a thread has completed its operation."""
         bit = thread if isinstance(thread, int) else self.table.concurrency
-        return self._with(time_ns, self.free_mask | 1 << bit, self.processes, self.cursor)
+        return self._with(time_ns, self.free_mask | (1 << bit), self.processes, self.cursor)
 
     def retired(self, thread: int) -> ThreadContext:
-        """The context after an operation ended `info`: its worker continues as a process with a new number."""
+        """Return the context after an operation ended `info`: its worker continues as a new process."""
         processes = list(self.processes)
         processes[thread] += self.table.concurrency
         return self._with(self.time_ns, self.free_mask, tuple(processes), self.cursor)
@@ -157,8 +165,8 @@ class ThreadContext(msgspec.Struct, eq=False, gc=False):  # a Struct because sev
         return ThreadContext(time_ns, self.random, self.table, free_mask, self.allowed, processes, cursor)
 
 
-def bits(mask: int) -> list[int]:
-    """The numbers of the bits that are set, ascending."""
+def _list_bits(mask: int) -> list[int]:
+    """List the positions of the bits that are set, ascending: 0b1010 gives [1, 3]."""
     positions = []
     while mask:
         lowest = mask & -mask

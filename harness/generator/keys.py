@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.generator.choice import Offers
+from splitbrain.harness.generator.choice import Offers, replace_at
 from splitbrain.harness.generator.lift import Next, ask, tell
 from splitbrain.harness.generator.protocol import BUSY, Context, Generator
 from splitbrain.harness.generator.transform import map_
@@ -31,7 +31,7 @@ def concurrent_keys(threads_per_key: int, keys: Sequence[Any], make: Callable[[A
 
     Args:
         threads_per_key: The size of a group. Workers that don't fill a group stay idle.
-        keys: The keys, in order; may be a large `range`.
+        keys: In order; may be a large `range`.
         make: Creates the generator for a key.
 
     Raises:
@@ -54,17 +54,16 @@ class SequentialKeys(msgspec.Struct, frozen=True):
     begun: bool = False
 
     def op(self, ctx: Context) -> Next:
-        position = self.position
-        current = self.current
-        begun = self.begun
-        while position < len(self.keys):
-            if not begun:
-                current = _with_key(self.keys[position], self.make(self.keys[position]))
+        for position in range(self.position, len(self.keys)):
+            if self.begun and position == self.position:
+                current = self.current
+            else:
+                key = self.keys[position]
+                current = _with_key(key, self.make(key))
             step = ask(current, ctx)
             if step is not None:
-                return step[0], SequentialKeys(self.keys, self.make, position, step[1], True)
-            position = position + 1
-            begun = False
+                op, rest = step
+                return op, SequentialKeys(self.keys, self.make, position, rest, begun=True)
         return None
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -86,26 +85,26 @@ class ConcurrentKeys(msgspec.Struct, frozen=True):
 
     def op(self, ctx: Context) -> Next:
         threads = self.threads or self._group_threads(ctx)
-        groups = list(self.groups) or [None] * len(threads)
+        groups = self.groups or (None,) * len(threads)
         taken = self.taken
         offers = Offers(len(groups))
-        for index, group in enumerate(groups):
+        for index, generator in enumerate(groups):
             restricted = ctx.restrict(threads[index])
-            before = group
-            step = ask(group, restricted)
-            # Its last operations must end before a group moves on, or the next key's generator would receive their
-            # events.
+            step = ask(generator, restricted)
+            # A group moves on only when its last operations have ended, or the next key's generator would receive
+            # their events.
             while step is None and taken < len(self.keys) and restricted.all_free():
-                before = _with_key(self.keys[taken], self.make(self.keys[taken]))
+                key = self.keys[taken]
                 taken += 1
-                step = ask(before, restricted)
+                generator = _with_key(key, self.make(key))
+                step = ask(generator, restricted)
             if step is None and taken < len(self.keys):
                 step = BUSY, None
-            offers.add(index, before, step)
-        chosen = offers.pick(ctx)
-        if chosen is None:
+            offers.add(index, generator, step)
+        op = offers.pick(ctx)
+        if op is None:
             return None
-        return chosen, msgspec.structs.replace(self, groups=tuple(offers.alternatives), taken=taken, threads=threads)
+        return op, msgspec.structs.replace(self, groups=tuple(offers.alternatives), taken=taken, threads=threads)
 
     def _group_threads(self, ctx: Context) -> tuple[frozenset[int | str], ...]:
         workers = [thread for thread in ctx.threads if isinstance(thread, int)]
@@ -114,7 +113,8 @@ class ConcurrentKeys(msgspec.Struct, frozen=True):
             raise SplitbrainError(
                 f"Each key needs {size} workers, but there are {len(workers)}: raise the concurrency."
             )
-        return tuple(frozenset(workers[end - size : end]) for end in range(size, len(workers) + 1, size))
+        group_count = len(workers) // size
+        return tuple(frozenset(workers[index * size : (index + 1) * size]) for index in range(group_count))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         thread = ctx.thread(event.process)
@@ -124,4 +124,4 @@ class ConcurrentKeys(msgspec.Struct, frozen=True):
         after = tell(self.groups[index], ctx.restrict(self.threads[index]), event)
         if after is self.groups[index]:
             return self
-        return msgspec.structs.replace(self, groups=(*self.groups[:index], after, *self.groups[index + 1 :]))
+        return msgspec.structs.replace(self, groups=replace_at(self.groups, index, after))

@@ -7,7 +7,7 @@ which accept all forms.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias, cast
+from typing import Any, Final, TypeAlias, cast
 
 import msgspec
 
@@ -17,6 +17,10 @@ from splitbrain.harness.history.op import Op
 
 Next: TypeAlias = tuple[Op | Pending, Generator] | None
 """What `Step.op` answers."""
+
+ANY_PROCESS: Final = -1
+"""The default of `Op.process`. In a template, it lets any free thread take the operation."""
+_REPR_MAX: Final = 60
 
 
 def lift(generator: Generator) -> Step | None:
@@ -40,39 +44,41 @@ def lift(generator: Generator) -> Step | None:
 
 
 def ask(generator: Generator, ctx: Context) -> Next:
-    """Call `op` on any form of generator."""
+    """Call `op` on any form of generator. This is the hottest path of a run, so the common forms bypass `lift`."""
     if type(generator) is Op:
         return emit(generator, ctx)
-    op = getattr(generator, "op", None)  # avoids `lift`, since this is the hottest path of a run
-    if op is None:
-        current = lift(generator)
-        return None if current is None else current.op(ctx)
-    return op(ctx)  # type: ignore[no-any-return]  # `getattr` returns Any
+    op_method = getattr(generator, "op", None)
+    if op_method is not None:
+        return op_method(ctx)  # type: ignore[no-any-return]  # `getattr` returns Any
+    lifted = lift(generator)
+    if lifted is None:
+        return None
+    return lifted.op(ctx)
 
 
 def tell(generator: Generator, ctx: Context, event: Op) -> Generator:
-    """Call `update` on any form of generator. Returns the same object if nothing changed.
+    """Call `update` on any form of generator, with the context after the event.
 
-    Args:
-        generator: The generator to update.
-        ctx: The context after the event.
-        event: An invocation or completion.
+    Returns:
+        The same object if nothing changed, so that callers can skip copying themselves.
     """
     if generator is None or type(generator) is Op:
         return generator  # a template ignores events
-    update = getattr(generator, "update", None)
-    if update is not None:
-        return update(ctx, event)  # type: ignore[no-any-return]
-    current = lift(generator)
-    after = None if current is None else current.update(ctx, event)
-    return generator if after is current else after
+    update_method = getattr(generator, "update", None)
+    if update_method is not None:
+        return update_method(ctx, event)  # type: ignore[no-any-return]
+    lifted = lift(generator)
+    if lifted is None:
+        return generator
+    updated = lifted.update(ctx, event)
+    return generator if updated is lifted else updated
 
 
 def emit(template: Op, ctx: Context) -> Next:
     """Fill in a template's process and time. It is pending while its process, or else every thread, is busy."""
     process = template.process
     if template.type == "invoke":
-        if process == -1:
+        if process == ANY_PROCESS:
             thread = ctx.free_thread()
             if thread is None:
                 return BUSY, template
@@ -81,17 +87,20 @@ def emit(template: Op, ctx: Context) -> Next:
             return None  # that process is retired, so the operation can never start
         elif not ctx.is_free(ctx.thread(process)):
             return BUSY, template
-    return at(template, process, max(template.time or 0, ctx.time_ns)), None
+    time_ns = max(template.time or 0, ctx.time_ns)
+    return copy_op(template, process, time_ns), None
 
 
-def at(op: Op, process: int | str, time_ns: int) -> Op:
-    """Copy `op` with another `process` and `time_ns`."""
+def copy_op(op: Op, process: int | str, time_ns: int) -> Op:
+    """Copy an operation with another process and time."""
     return Op(op.index, time_ns, process, op.type, op.f, op.key, op.value, op.node, op.session, op.version, op.error)
 
 
 def _short_repr(value: Any) -> str:
     text = repr(value)
-    return text if len(text) <= 60 else text[:57] + "..."
+    if len(text) <= _REPR_MAX:
+        return text
+    return text[: _REPR_MAX - len("...")] + "..."
 
 
 class Wrapper(msgspec.Struct, frozen=True):
@@ -104,7 +113,9 @@ class Wrapper(msgspec.Struct, frozen=True):
 
     def update(self, ctx: Context, event: Op) -> Generator:
         after = tell(self.generator, ctx, event)
-        return self if after is self.generator else msgspec.structs.replace(self, generator=after)
+        if after is self.generator:
+            return self
+        return msgspec.structs.replace(self, generator=after)
 
 
 class Template(msgspec.Struct, frozen=True):
@@ -128,10 +139,9 @@ class FunctionCalls(msgspec.Struct, frozen=True):
     def op(self, ctx: Context) -> Next:
         step = ask(self.current, ctx)
         if step is None:
-            fresh = lift(self.function(ctx))
-            step = fresh.op(ctx) if fresh is not None else None
-            if step is None:
-                return None  # an empty generator counts as None, or this would loop forever
+            step = ask(self.function(ctx), ctx)
+        if step is None:
+            return None  # an empty generator counts as None, or this would loop forever
         op, rest = step
         return op, FunctionCalls(self.function, lift(rest))
 
@@ -143,35 +153,40 @@ class FunctionCalls(msgspec.Struct, frozen=True):
 
 
 class Concat(msgspec.Struct, frozen=True):
-    """Runs generators in sequence, without waiting for running operations in between."""
+    """Runs generators in sequence, without waiting for running operations in between.
+
+    Attributes:
+        position: The index of the generator whose turn it is.
+        current: What is left of that generator, once `has_begun` is set.
+    """
 
     generators: Sequence[Generator]
     position: int = 0
     current: Generator = None
-    """The rest of `generators[position]`; only valid if `touched` is set."""
-    touched: bool = False
+    has_begun: bool = False
 
     def op(self, ctx: Context) -> Next:
         position = self.position
-        current = self._head()
-        while True:
-            step = current.op(ctx) if current is not None else None
-            if step is not None:
-                return step[0], self._rest(position, step[1])
+        step = ask(self._get_current(), ctx)
+        while step is None:
             position += 1
             if position >= len(self.generators):
                 return None
-            current = lift(self.generators[position])
+            step = ask(self.generators[position], ctx)
 
-    def _head(self) -> Step | None:
-        return lift(self.current if self.touched else self.generators[self.position])
-
-    def _rest(self, position: int, rest: Generator) -> Generator:
+        op, rest = step
         if rest is not None:
-            return Concat(self.generators, position, rest, True)
-        return Concat(self.generators, position + 1) if position + 1 < len(self.generators) else None
+            return op, Concat(self.generators, position, rest, has_begun=True)
+        if position + 1 < len(self.generators):
+            return op, Concat(self.generators, position + 1)
+        return op, None
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        head = self._head()
-        updated = head.update(ctx, event) if head is not None else None
-        return self if updated is head else Concat(self.generators, self.position, updated, True)
+        current = self._get_current()
+        updated = tell(current, ctx, event)
+        if updated is current:
+            return self
+        return Concat(self.generators, self.position, updated, has_begun=True)
+
+    def _get_current(self) -> Generator:
+        return self.current if self.has_begun else self.generators[self.position]

@@ -5,8 +5,8 @@ and the generator that follows; it never blocks, sleeps or reads a clock. `updat
 completions) and returns the generator that follows. Nothing is changed in place, so a generator can be kept, compared,
 run twice, and run without a cluster.
 
-Threads are the workers: 0, 1, 2, ... and NEMESIS. A thread runs one process at a time; when an operation of it ends
-`info`, its thread goes on as a new process.
+Threads are the workers: 0, 1, 2, ... and NEMESIS. A thread runs one process at a time. When an operation ends `info`,
+its process is retired, and the thread continues as a new process.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from splitbrain.harness.randomness.streams import Random
 
 
 class Context(Protocol):
-    """What a generator may know. Handed out by the interpreter and by the simulator."""
+    """What a generator may know. The interpreter provides it, or `simulate` in a test."""
 
     time_ns: int
     random: Random
@@ -55,7 +55,7 @@ class Context(Protocol):
         """The same threads at another time."""
 
     def restrict(self, allowed: Allowed) -> Context:
-        """The same moment, seen by a generator that may use only these of the threads."""
+        """The same moment, for a generator that may use only some of the threads."""
 
 
 Allowed: TypeAlias = Callable[[int | str], bool] | frozenset[int | str]
@@ -88,16 +88,19 @@ class Step(Protocol):
     """The two methods of a generator."""
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
-        """The next operation and the generator after it; `(PENDING, generator)`; or None when exhausted.
-
+        """Return (the next operation, the generator after it), (`Pending`, the generator), or None when exhausted.
         The operation has the process of a free thread, and a `time` of at least `ctx.time_ns` at which it is to start.
         """
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        """The generator after an event happened."""
+        """Return the generator after an event."""
 
 
 Generator: TypeAlias = Step | Op | Callable[["Context"], "Generator"] | Sequence["Generator"] | None
-"""A `Step`, or plain data: an Op template (emitted once, process and time filled in), a function of the context that
-returns a generator (called again and again until it returns None), a sequence of generators (one after another), or
-None (nothing)."""
+"""A `Step`, or plain data:
+
+- An `Op` is a template. It is emitted once, with its process and time filled in.
+- A function of the context returns a generator. It is called again and again, until it returns None.
+- A sequence runs its generators one after another.
+- None emits nothing.
+"""

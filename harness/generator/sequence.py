@@ -36,4 +36,6 @@ class Synchronize(Wrapper, frozen=True):
     """See `synchronize`."""
 
     def op(self, ctx: Context) -> Next:
-        return ask(self.generator, ctx) if ctx.all_free() else (BUSY, self)
+        if not ctx.all_free():
+            return BUSY, self
+        return ask(self.generator, ctx)  # the barrier is passed, so the wrapper is dropped

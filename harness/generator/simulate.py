@@ -18,7 +18,7 @@ import msgspec
 
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.generator.context import ThreadContext
-from splitbrain.harness.generator.lift import ask, at, tell
+from splitbrain.harness.generator.lift import ask, copy_op, tell
 from splitbrain.harness.generator.protocol import BUSY, Generator, Pending
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.randomness.streams import Streams
@@ -37,7 +37,6 @@ def simulate(
     """Run a generator and return the history.
 
     Args:
-        generator: The generator to run.
         complete: Decides how and when each operation completes.
         concurrency: The number of workers.
         seed: The seed of the generator's random choices.
@@ -50,12 +49,12 @@ def simulate(
 
 
 def quick(generator: Generator, concurrency: int = 2, seed: int = 0) -> list[Op]:
-    """Simulate `generator` with `concurrency` workers and a `seed`; every operation succeeds at once."""
+    """Like `simulate`, but every operation succeeds at once."""
     return simulate(generator, lambda op: (op.ok(), 0), concurrency, seed)
 
 
 def perfect(generator: Generator, concurrency: int = 2, seed: int = 0) -> list[Op]:
-    """Simulate `generator` with `concurrency` workers and a `seed`; every operation succeeds after `LATENCY_NS`."""
+    """Like `simulate`, but every operation succeeds after `LATENCY_NS`."""
     return simulate(generator, lambda op: (op.ok(), LATENCY_NS), concurrency, seed)
 
 
@@ -66,7 +65,7 @@ class _DryRun:
         self.generator = generator
         self.complete = complete
         self.ctx = ThreadContext.start(concurrency, Streams(seed).stream("generator"))
-        self.running: list[tuple[int, int, Op]] = []
+        self.running: list[tuple[int, int, Op]] = []  # a heap of (time of completion, index of invocation, completion)
         self.history: list[Op] = []
         self.idle_polls = 0
 
@@ -77,25 +76,28 @@ class _DryRun:
             if step is None:
                 if not self.running:
                     break
-                self._end()
+                self._complete_next()
                 continue
-            answer, rest = step
-            wanted_ns = self._until(answer)
-            if isinstance(answer, Pending):
+            op, rest = step
+            due_ns = self._find_due_ns(op)
+            if isinstance(op, Pending):
                 self.generator = rest
-            if self.running and self.running[0][0] <= wanted_ns:
-                self._end()
-            elif isinstance(answer, Pending):
-                self._wait(wanted_ns)
+            is_completion_first = bool(self.running) and self.running[0][0] <= due_ns
+            if is_completion_first:
+                self._complete_next()
+            elif isinstance(op, Pending):
+                self._wait(due_ns)
             else:
-                self._begin(answer, rest)
+                self._begin(op, rest)
         return self.history[:max_events]
 
-    def _until(self, answer: Op | Pending) -> int:
-        if isinstance(answer, Op):
+    def _find_due_ns(self, op: Op | Pending) -> int:
+        if isinstance(op, Op):
             # An operation that could begin now goes before a completion at the same moment.
-            return (answer.time or 0) - 1
-        return self.ctx.time_ns + POLL_NS if answer.until_ns is None else answer.until_ns
+            return (op.time or 0) - 1
+        if op.until_ns is None:
+            return self.ctx.time_ns + POLL_NS
+        return op.until_ns
 
     def _wait(self, until_ns: int) -> None:
         self.idle_polls += 1
@@ -106,8 +108,8 @@ class _DryRun:
     def _begin(self, op: Op, rest: Generator) -> None:
         self.idle_polls = 0
         now_ns = max(op.time or 0, self.ctx.time_ns)
-        op = self._record(at(op, op.process, now_ns))
-        if op.type != "invoke":
+        op = self._record(copy_op(op, op.process, now_ns))
+        if op.type != "invoke":  # such as a log message, which is only recorded
             self.ctx = self.ctx.at(now_ns)
             self.generator = rest
             return
@@ -116,11 +118,12 @@ class _DryRun:
         completion, latency_ns = self.complete(op)
         heapq.heappush(self.running, (now_ns + latency_ns, op.index, completion))
 
-    def _end(self) -> None:
+    def _complete_next(self) -> None:
         time_ns, _, completion = heapq.heappop(self.running)
-        op = self._record(at(completion, completion.process, max(time_ns, self.ctx.time_ns)))
+        now_ns = max(time_ns, self.ctx.time_ns)
+        op = self._record(copy_op(completion, completion.process, now_ns))
         thread = self.ctx.thread(op.process)
-        self.ctx = self.ctx.freed(thread, op.time or 0)
+        self.ctx = self.ctx.freed(thread, now_ns)
         self.generator = tell(self.generator, self.ctx, op)
         if op.type == "info" and op.process != NEMESIS and isinstance(thread, int):
             self.ctx = self.ctx.retired(thread)

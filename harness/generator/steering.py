@@ -15,6 +15,7 @@ from splitbrain.harness.generator.protocol import Context, Generator, Pending
 from splitbrain.harness.history.op import NEMESIS, Op
 
 LOOK_AGAIN_NS = 50_000_000
+"""How often paused clients check whether they may go on."""
 
 
 @dataclass
@@ -38,11 +39,13 @@ class PausableClients:
     steering: Steering
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
-        """The next operation of `inner`, unless the clients are paused."""
         if self.steering.paused:
             return Pending(ctx.time_ns + LOOK_AGAIN_NS), self
         step = ask(self.inner, ctx)
-        return step and (step[0], PausableClients(step[1], self.steering))
+        if step is None:
+            return None
+        op, rest = step
+        return op, PausableClients(rest, self.steering)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         return PausableClients(tell(self.inner, ctx, event), self.steering)

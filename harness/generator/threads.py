@@ -11,7 +11,7 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.generator.choice import Offers
+from splitbrain.harness.generator.choice import Offers, replace_at
 from splitbrain.harness.generator.lift import Next, ask, tell
 from splitbrain.harness.generator.protocol import BUSY, Allowed, Context, Generator
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -45,10 +45,12 @@ def each_process(generator: Generator) -> Generator:
 
 
 def reserve(*parts: int | Generator) -> Generator:
-    """`reserve(2, a, 3, b, c)`: the first two workers do `a`, the next three `b`, all the others `c`.
+    """Divide the threads among generators.
+
+    With `reserve(2, a, 3, b, c)`, the first two workers run `a`, the next three run `b`, and all other threads run `c`.
 
     Raises:
-        SplitbrainError: when no generator for the others is given.
+        SplitbrainError: The generator for the other threads is missing.
     """
     if len(parts) % 2 == 0:
         raise SplitbrainError("`reserve` takes pairs of a number and a generator, then one generator for the others.")
@@ -58,8 +60,9 @@ def reserve(*parts: int | Generator) -> Generator:
         assert isinstance(count, int), count
         groups.append(frozenset(range(first, first + count)))
         first += count
-    groups.append(_Others(first))
-    return Reserve(tuple(groups), (*parts[1:-1:2], parts[-1]))  # type: ignore[arg-type]  # types alternate
+    groups.append(_OtherThreads(first))
+    generators = (*parts[1:-1:2], parts[-1])
+    return Reserve(tuple(groups), generators)  # type: ignore[arg-type]  # types alternate
 
 
 def _is_client(thread: Thread) -> bool:
@@ -70,7 +73,7 @@ def _is_nemesis(thread: Thread) -> bool:
     return thread == NEMESIS
 
 
-class _Others(msgspec.Struct, frozen=True):
+class _OtherThreads(msgspec.Struct, frozen=True):
     """Selects the nemesis and the workers from `first` on. It is hashable, so its mask is cached."""
 
     first: int
@@ -87,80 +90,98 @@ class OnThreads(msgspec.Struct, frozen=True):
 
     def op(self, ctx: Context) -> Next:
         step = ask(self.generator, ctx.restrict(self.allowed))
-        return None if step is None else (step[0], OnThreads(self.allowed, step[1]))
+        if step is None:
+            return None
+        op, rest = step
+        return op, OnThreads(self.allowed, rest)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         restricted = ctx.restrict(self.allowed)
         if not restricted.has(ctx.thread(event.process)):
             return self
-        generator = self.generator
-        after = tell(generator, restricted, event)
-        return self if after is generator else OnThreads(self.allowed, after)
+        after = tell(self.generator, restricted, event)
+        if after is self.generator:
+            return self
+        return OnThreads(self.allowed, after)
+
+
+def _restrict_to(ctx: Context, thread: Thread) -> Context:
+    return ctx.restrict(frozenset((thread,)))
 
 
 class EachThread(msgspec.Struct, frozen=True):
-    """See `each_thread`; `begun` holds the state of each copy that has been used."""
+    """See `each_thread`; `copies` holds the state of each copy that has been used."""
 
     original: Generator
-    begun: dict[Thread, Generator]
+    copies: dict[Thread, Generator]
 
     def op(self, ctx: Context) -> Next:
         threads = ctx.threads
         free = [thread for thread in threads if ctx.is_free(thread)]
         offers = Offers(len(free))
         for index, thread in enumerate(free):
-            before = self.begun.get(thread, self.original)
-            offers.add(index, before, ask(before, ctx.restrict(frozenset((thread,)))))
-        chosen = offers.pick(ctx)
-        begun = {**self.begun, **dict(zip(free, offers.alternatives, strict=True))}
-        if chosen is not None:
-            return chosen, EachThread(self.original, begun)
-        if any(begun.get(thread, self.original) is not None for thread in threads):
-            return BUSY, EachThread(self.original, begun)
+            copy = self.copies.get(thread, self.original)
+            offers.add(index, copy, ask(copy, _restrict_to(ctx, thread)))
+        op = offers.pick(ctx)
+
+        copies = dict(self.copies)
+        copies.update(zip(free, offers.alternatives, strict=True))
+        if op is not None:
+            return op, EachThread(self.original, copies)
+        # The copies of the free threads are exhausted, but that of a busy thread may have more.
+        if any(copies.get(thread, self.original) is not None for thread in threads):
+            return BUSY, EachThread(self.original, copies)
         return None
 
     def update(self, ctx: Context, event: Op) -> Generator:
         thread = ctx.thread(event.process)
-        before = self.begun.get(thread, self.original)
-        after = tell(before, ctx.restrict(frozenset((thread,))), event)
-        return self if after is before else EachThread(self.original, {**self.begun, thread: after})
+        before = self.copies.get(thread, self.original)
+        after = tell(before, _restrict_to(ctx, thread), event)
+        if after is before:
+            return self
+        return EachThread(self.original, {**self.copies, thread: after})
 
 
 class EachProcess(msgspec.Struct, frozen=True):
-    """See `each_process`; `begun` holds each thread's process and the state of its copy."""
+    """See `each_process`; `copies` holds each thread's process and the state of its copy."""
 
     original: Generator
-    begun: dict[Thread, tuple[int | str, Generator]]
+    copies: dict[Thread, tuple[int | str, Generator]]
 
     def op(self, ctx: Context) -> Next:
         threads = ctx.threads
         free = [thread for thread in threads if ctx.is_free(thread)]
         offers = Offers(len(free))
         for index, thread in enumerate(free):
-            before = self._copy_for(thread, ctx.process(thread))
-            offers.add(index, before, ask(before, ctx.restrict(frozenset((thread,)))))
-        chosen = offers.pick(ctx)
-        moved = zip(free, offers.alternatives, strict=True)
-        after = EachProcess(self.original, {**self.begun, **{t: (ctx.process(t), copy) for t, copy in moved}})
-        if chosen is not None:
-            return chosen, after
-        # A running operation may still end `info`; then the next process starts from the beginning.
-        busy = len(free) < len(threads)
-        return (BUSY, after) if busy else None
+            copy = self._get_copy(thread, ctx.process(thread))
+            offers.add(index, copy, ask(copy, _restrict_to(ctx, thread)))
+        op = offers.pick(ctx)
 
-    def _copy_for(self, thread: Thread, process: int | str) -> Generator:
-        owner, copy = self.begun.get(thread, (None, None))
-        return copy if owner == process else self.original
+        copies = dict(self.copies)
+        for thread, copy in zip(free, offers.alternatives, strict=True):
+            copies[thread] = (ctx.process(thread), copy)
+        if op is not None:
+            return op, EachProcess(self.original, copies)
+        # A running operation may still end `info`; then the next process starts from the beginning.
+        if len(free) < len(threads):
+            return BUSY, EachProcess(self.original, copies)
+        return None
 
     def update(self, ctx: Context, event: Op) -> Generator:
         thread = ctx.thread(event.process)
-        before = self._copy_for(thread, event.process)
-        after = tell(before, ctx.restrict(frozenset((thread,))), event)
-        return self if after is before else EachProcess(self.original, {**self.begun, thread: (event.process, after)})
+        before = self._get_copy(thread, event.process)
+        after = tell(before, _restrict_to(ctx, thread), event)
+        if after is before:
+            return self
+        return EachProcess(self.original, {**self.copies, thread: (event.process, after)})
+
+    def _get_copy(self, thread: Thread, process: int | str) -> Generator:
+        owner, copy = self.copies.get(thread, (None, None))
+        return copy if owner == process else self.original
 
 
 class Reserve(msgspec.Struct, frozen=True):
-    """See `reserve`."""
+    """See `reserve`; `generators[i]` runs on the threads `groups[i]`."""
 
     groups: tuple[Allowed, ...]
     generators: tuple[Generator, ...]
@@ -171,8 +192,10 @@ class Reserve(msgspec.Struct, frozen=True):
         for index, (group, generator) in enumerate(zip(self.groups, self.generators, strict=True)):
             restricted = ctx.restrict(group)
             offers.add(index, generator, ask(generator, restricted), weight=len(restricted.threads))
-        chosen = offers.pick(ctx)
-        return None if chosen is None else (chosen, Reserve(self.groups, tuple(offers.alternatives)))
+        op = offers.pick(ctx)
+        if op is None:
+            return None
+        return op, Reserve(self.groups, tuple(offers.alternatives))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         thread = ctx.thread(event.process)
@@ -183,5 +206,5 @@ class Reserve(msgspec.Struct, frozen=True):
                 after = tell(before, restricted, event)
                 if after is before:
                     return self
-                return Reserve(self.groups, (*self.generators[:index], after, *self.generators[index + 1 :]))
+                return Reserve(self.groups, replace_at(self.generators, index, after))
         return self

@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness.generator.lift import Next, Wrapper, ask, at, tell
+from splitbrain.harness.generator.lift import Next, Wrapper, ask, copy_op, tell
 from splitbrain.harness.generator.protocol import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.op import NEMESIS, Op
 
@@ -59,7 +59,7 @@ def log(message: str) -> Generator:
 
 
 class Stagger(Wrapper, frozen=True):
-    """See `stagger`; `next_ns` is the earliest moment of the next operation, None before the first."""
+    """See `stagger`. Gaps are below `spread_ns`; `next_ns` is the earliest time of the next operation, once asked."""
 
     spread_ns: int
     next_ns: int | None = None
@@ -73,8 +73,10 @@ class Stagger(Wrapper, frozen=True):
         if isinstance(op, Pending):
             return op, Stagger(rest, self.spread_ns, earliest_ns)
         begin_ns = max(op.time or 0, earliest_ns)
-        following_ns = begin_ns + int(ctx.random.random() * self.spread_ns)
-        return at(op, op.process, begin_ns) if begin_ns != op.time else op, Stagger(rest, self.spread_ns, following_ns)
+        if begin_ns != op.time:
+            op = copy_op(op, op.process, begin_ns)
+        gap_ns = int(ctx.random.random() * self.spread_ns)
+        return op, Stagger(rest, self.spread_ns, begin_ns + gap_ns)
 
 
 class Delay(Wrapper, frozen=True):
@@ -91,7 +93,8 @@ class Delay(Wrapper, frozen=True):
         moment_ns = ctx.time_ns if self.next_ns is None else self.next_ns
         if isinstance(op, Pending):
             return op, Delay(rest, self.gap_ns, moment_ns)
-        return at(op, op.process, max(op.time or 0, moment_ns)), Delay(rest, self.gap_ns, moment_ns + self.gap_ns)
+        begin_ns = max(op.time or 0, moment_ns)
+        return copy_op(op, op.process, begin_ns), Delay(rest, self.gap_ns, moment_ns + self.gap_ns)
 
 
 class Rush(Wrapper, frozen=True):
@@ -114,7 +117,8 @@ class Rush(Wrapper, frozen=True):
         op, rest = step
         after = Rush(rest, self.since_ns, self.ahead_ns, self.rush_ns)
         if not isinstance(op, Pending):
-            return at(op, op.process, max(ctx.time_ns, self._to_real_ns(op.time or 0))), after
+            begin_ns = max(ctx.time_ns, self._to_real_ns(op.time or 0))
+            return copy_op(op, op.process, begin_ns), after
         if op.until_ns is None or op.until_ns == BUSY.until_ns:
             return op, after
         return Pending(self._to_real_ns(op.until_ns)), after
@@ -123,20 +127,24 @@ class Rush(Wrapper, frozen=True):
         own_ns = self._to_own_ns(ctx.time_ns)
         rest = tell(self.generator, ctx.at(own_ns), event)
         if event.process == NEMESIS and event.f.startswith("start-"):
+            # The invocation of a fault begins a rush, and its completion ends it.
             rush_ns = RUSH_NS_MAX if event.type == "invoke" else 0
-            return Rush(rest, ctx.time_ns, own_ns - ctx.time_ns, rush_ns)
-        return self if rest is self.generator else Rush(rest, self.since_ns, self.ahead_ns, self.rush_ns)
+            return Rush(rest, since_ns=ctx.time_ns, ahead_ns=own_ns - ctx.time_ns, rush_ns=rush_ns)
+        if rest is self.generator:
+            return self
+        return Rush(rest, self.since_ns, self.ahead_ns, self.rush_ns)
 
     def _to_own_ns(self, real_ns: int) -> int:
         rushed_ns = min(real_ns - self.since_ns, self.rush_ns)
         return real_ns + self.ahead_ns + rushed_ns * (RUSH_FACTOR - 1)
 
     def _to_real_ns(self, own_ns: int) -> int:
-        """The first moment at which the generator's clock has reached this time."""
-        later_ns = own_ns - self.ahead_ns - self.since_ns
-        if later_ns <= self.rush_ns * RUSH_FACTOR:
-            return self.since_ns + math.ceil(later_ns / RUSH_FACTOR)
-        return self.since_ns + later_ns - self.rush_ns * (RUSH_FACTOR - 1)
+        """Return the first moment at which the generator's clock has reached this time."""
+        own_elapsed_ns = own_ns - (self.since_ns + self.ahead_ns)
+        own_rush_ns = self.rush_ns * RUSH_FACTOR
+        if own_elapsed_ns <= own_rush_ns:
+            return self.since_ns + math.ceil(own_elapsed_ns / RUSH_FACTOR)
+        return self.since_ns + self.rush_ns + (own_elapsed_ns - own_rush_ns)
 
 
 class Sleep(msgspec.Struct, frozen=True):
@@ -149,7 +157,7 @@ class Sleep(msgspec.Struct, frozen=True):
         end_ns = ctx.time_ns + self.length_ns if self.end_ns is None else self.end_ns
         if ctx.time_ns >= end_ns:
             return None
-        return Pending(end_ns), self if self.end_ns is not None else Sleep(self.length_ns, end_ns)
+        return Pending(end_ns), Sleep(self.length_ns, end_ns)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         return self
@@ -170,7 +178,8 @@ class TimeLimit(Wrapper, frozen=True):
             return None
         op, rest = step
         if isinstance(op, Pending):
-            # The answer changes at the time limit, so the caller must ask again by then.
-            capped = op if op.until_ns is None or op.until_ns <= end_ns else Pending(end_ns)
-            return capped, TimeLimit(rest, self.length_ns, end_ns)
-        return (op, TimeLimit(rest, self.length_ns, end_ns)) if (op.time or 0) < end_ns else None
+            if op.until_ns is not None and op.until_ns > end_ns:
+                op = Pending(end_ns)  # the answer changes at the time limit, so the caller must ask again by then
+        elif (op.time or 0) >= end_ns:
+            return None
+        return op, TimeLimit(rest, self.length_ns, end_ns)

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.generator.lift import Next, Wrapper, ask, tell
+from splitbrain.harness.generator.lift import ANY_PROCESS, Next, Wrapper, ask, tell
 from splitbrain.harness.generator.protocol import Context, Generator, Pending
 from splitbrain.harness.history.op import Op
 
@@ -30,7 +30,8 @@ def filter_(keep: Callable[[Op], bool], generator: Generator) -> Generator:
 
 def f_map(names: Mapping[str, str], generator: Generator) -> Generator:
     """Rename the `f` of operations. The generator receives their events under the original names."""
-    return FMap(dict(names), {new: old for old, new in names.items()}, generator)
+    original_names = {new: old for old, new in names.items()}
+    return FMap(names=dict(names), original_names=original_names, generator=generator)
 
 
 def on_update(react: Callable[[Generator, Context, Op], Generator], generator: Generator) -> Generator:
@@ -44,13 +45,7 @@ def ignore_updates(generator: Generator) -> Generator:
 
 
 def trace(label: str, write_line: Callable[[str], None], generator: Generator) -> Generator:
-    """Log every answer and event of a generator, for debugging.
-
-    Args:
-        label: Begins each line.
-        write_line: Receives the lines; for example `print`.
-        generator: The generator to trace.
-    """
+    """Log every answer and event of a generator, for debugging. Lines begin with `label`, and go to `write_line`."""
     return Tracing(label, write_line, generator)
 
 
@@ -68,8 +63,10 @@ class Map(Wrapper, frozen=True):
         step = ask(self.generator, ctx)
         if step is None:
             return None
-        answer, rest = step
-        return answer if isinstance(answer, Pending) else self.change(answer), Map(rest, self.change)
+        op, rest = step
+        if not isinstance(op, Pending):
+            op = self.change(op)
+        return op, Map(rest, self.change)
 
 
 class Filter(Wrapper, frozen=True):
@@ -78,34 +75,43 @@ class Filter(Wrapper, frozen=True):
     keep: Callable[[Op], bool]
 
     def op(self, ctx: Context) -> Next:
-        step = ask(self.generator, ctx)
-        while step is not None and isinstance(step[0], Op) and not self.keep(step[0]):
-            step = ask(step[1], ctx)
-        return None if step is None else (step[0], Filter(step[1], self.keep))
+        rest = self.generator
+        while True:
+            step = ask(rest, ctx)
+            if step is None:
+                return None
+            op, rest = step
+            if isinstance(op, Pending) or self.keep(op):
+                return op, Filter(rest, self.keep)
 
 
 class FMap(msgspec.Struct, frozen=True):
-    """See `f_map`."""
+    """See `f_map`; `original_names` is the inverse of `names`."""
 
     names: dict[str, str]
-    back: dict[str, str]
+    original_names: dict[str, str]
     generator: Generator
 
     def op(self, ctx: Context) -> Next:
         step = ask(self.generator, ctx)
         if step is None:
             return None
-        answer, rest = step
-        renamed = answer if isinstance(answer, Pending) else _rename(answer, self.names)
-        return renamed, FMap(self.names, self.back, rest)
+        op, rest = step
+        if not isinstance(op, Pending):
+            op = _rename(op, self.names)
+        return op, FMap(self.names, self.original_names, rest)
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        after = tell(self.generator, ctx, _rename(event, self.back))
-        return self if after is self.generator else FMap(self.names, self.back, after)
+        after = tell(self.generator, ctx, _rename(event, self.original_names))
+        if after is self.generator:
+            return self
+        return FMap(self.names, self.original_names, after)
 
 
 def _rename(op: Op, names: Mapping[str, str]) -> Op:
-    return msgspec.structs.replace(op, f=names[op.f]) if op.f in names else op
+    if op.f not in names:
+        return op
+    return msgspec.structs.replace(op, f=names[op.f])
 
 
 class OnUpdate(msgspec.Struct, frozen=True):
@@ -116,11 +122,16 @@ class OnUpdate(msgspec.Struct, frozen=True):
 
     def op(self, ctx: Context) -> Next:
         step = ask(self.generator, ctx)
-        return None if step is None else (step[0], OnUpdate(self.react, step[1]))
+        if step is None:
+            return None
+        op, rest = step
+        return op, OnUpdate(self.react, rest)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         after = self.react(self.generator, ctx, event)
-        return self if after is self.generator else OnUpdate(self.react, after)
+        if after is self.generator:
+            return self
+        return OnUpdate(self.react, after)
 
 
 class IgnoreUpdates(msgspec.Struct, frozen=True):
@@ -130,7 +141,10 @@ class IgnoreUpdates(msgspec.Struct, frozen=True):
 
     def op(self, ctx: Context) -> Next:
         step = ask(self.generator, ctx)
-        return None if step is None else (step[0], IgnoreUpdates(step[1]))
+        if step is None:
+            return None
+        op, rest = step
+        return op, IgnoreUpdates(rest)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         return self
@@ -145,9 +159,13 @@ class Tracing(msgspec.Struct, frozen=True):
 
     def op(self, ctx: Context) -> Next:
         step = ask(self.generator, ctx)
-        answer = "exhausted" if step is None else step[0]
-        self.write_line(f"{self.label} at {ctx.time_ns} ns, free {ctx.free}: {answer}")
-        return None if step is None else (step[0], Tracing(self.label, self.write_line, step[1]))
+        prefix = f"{self.label} at {ctx.time_ns} ns, free {ctx.free}"
+        if step is None:
+            self.write_line(f"{prefix}: exhausted")
+            return None
+        op, rest = step
+        self.write_line(f"{prefix}: {op}")
+        return op, Tracing(self.label, self.write_line, rest)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         self.write_line(f"{self.label} at {ctx.time_ns} ns hears {event}")
@@ -161,22 +179,28 @@ class Validate(Wrapper, frozen=True):
         step = ask(self.generator, ctx)
         if step is None:
             return None
-        problem = _find_problem(step[0], ctx) if isinstance(step[0], Op) else ""
-        if problem:
-            raise SplitbrainError(f"A generator emitted {step[0]}, but {problem}.")
-        return step[0], Validate(step[1])
+        op, rest = step
+        if isinstance(op, Op):
+            problem = _find_problem(op, ctx)
+            if problem:
+                raise SplitbrainError(f"A generator emitted {op}, but {problem}.")
+        return op, Validate(rest)
 
 
 def _find_problem(op: Op, ctx: Context) -> str:
     if op.time is None or op.time < ctx.time_ns:
         return f"it is {ctx.time_ns} ns now, and nothing can begin in the past"
+    if op.type == "info":
+        return ""
     if op.type != "invoke":
-        return "" if op.type == "info" else "only invocations can be emitted, and `info` events that are only recorded"
-    if op.process == -1:
+        return "only invocations can be emitted, and `info` events that are only recorded"
+    if op.process == ANY_PROCESS:
         return "it has no process"
     thread = ctx.thread(op.process)
     if not ctx.has(thread):
         return f"the threads are {ctx.threads}"
     if ctx.process(thread) != op.process:
         return f"that thread runs the process {ctx.process(thread)} now"
-    return "" if ctx.is_free(thread) else "that process is busy"
+    if not ctx.is_free(thread):
+        return "that process is busy"
+    return ""
