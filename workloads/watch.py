@@ -55,6 +55,12 @@ class WatcherStream:
     position: int = 1
     is_open: bool = False
 
+    def next_op(self) -> Op:
+        """Build the operation that reads on, or that resumes the stream if it has ended."""
+        if self.is_open:
+            return Op(f="events")
+        return _build_watch(self.key, self.position)
+
 
 def _build_watch(key: str | None, start: int | None) -> Op:
     """Build the operation that opens a stream. Without `start`, it begins at the present."""
@@ -108,10 +114,9 @@ class WatchOps:
         return msgspec.structs.replace(op, process=ctx.process(thread), time=ctx.time_ns), after
 
     def _choose_watcher_op(self, stream: WatcherStream, random: Random) -> Op:
-        if not stream.is_open:
-            return _build_watch(stream.key, stream.position)
-        if self.is_final or random.random() >= NEW_STREAM_SHARE:
-            return Op(f="events")
+        opens_new_stream = stream.is_open and not self.is_final and random.random() < NEW_STREAM_SHARE
+        if not opens_new_stream:
+            return stream.next_op()
 
         past = max(1, stream.position - random.randrange(PAST_REVISIONS))
         starts = [None, past]

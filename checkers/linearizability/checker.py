@@ -296,7 +296,7 @@ def _judge_objects(history: History, declared: Model, budget: Budget, tally: _Ob
             tally.record(number, target, result)
         else:
             certificate = {"model": declared.name, **result.certificate}
-            anomaly = result._replace(certificate=certificate).anomaly(target.key)
+            anomaly = result._replace(certificate=certificate).to_anomaly(target.key)
             before = entering.of(target, result.ops)
             tally.record(number, target, msgspec.structs.replace(anomaly, before=before))
     for number, target in sorted(pending, key=lambda item: len(item[1])):

@@ -25,5 +25,5 @@ EVENTS = Op(process=0, f="events")
 )
 def test_a_stream_resumes_after_its_last_revision(events, start):
     state = reduce(WatchOps.after, [OPENED, *events], WORKLOAD.generator(Plan(options={"starts": "usual"})))
-    expected = {"f": "watch", "value": {"key": "k1", "from": start}} if start else {"f": "events"}
+    expected = Op(f="watch", value={"key": "k1", "from": start}) if start else Op(f="events")
     assert state.streams[0].next_op() == expected
