@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -32,6 +32,19 @@ def describe_place(finding: TriagedFinding) -> str:
     return sanitize(f"{finding.configuration.key}, {finding.fault}")
 
 
+def count_failed_runs(records: Iterable[Record]) -> int:
+    """Count the runs with a violation. One run can show several findings, so their counts don't add up."""
+    total = 0
+    for record in records:
+        total += max((finding.failed for finding in record.findings), default=0)
+    return total
+
+
+def find_longest_outage_s(records: Iterable[Record]) -> float | None:
+    """Return the longest time without service in any of these runs; None if none measured it."""
+    return max((record.unavailable_s for record in records if record.unavailable_s is not None), default=None)
+
+
 @dataclass(frozen=True)
 class NightCombination:
     """The runs of one configuration under one fault in this night."""
@@ -44,10 +57,7 @@ class NightCombination:
     @property
     def failed(self) -> int:
         """How many runs show a violation."""
-        total = 0
-        for record in self.records:  # one run can show several findings, so their counts don't add up
-            total += max((finding.failed for finding in record.findings), default=0)
-        return total
+        return count_failed_runs(self.records)
 
     @property
     def crashed(self) -> list[Record]:

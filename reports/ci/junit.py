@@ -1,4 +1,4 @@
-"""JUnit XML for CI servers: one suite per run, one case per checker, and one for the run itself.
+"""Renders JUnit XML for CI servers: one suite per run, one case per checker, and one for the run itself.
 
 Results map to JUnit as follows:
 
@@ -17,14 +17,14 @@ Limits: at most ten anomalies per case are written out; `time` is the run's own 
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import Final, Protocol
 from xml.etree import ElementTree
 
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import FAILED, Verdict
+from splitbrain.harness.history.verdict import FAILED, Anomaly, Verdict
 from splitbrain.reports.story import Story
 from splitbrain.reports.summary import (
-    NumberedAnomaly,
     count_anomalies,
     describe_outcomes,
     list_findings,
@@ -52,10 +52,10 @@ class ScenarioOutcome(Protocol):
 def render_junit(result: Result, story: Story | None = None, scenario: ScenarioOutcome | None = None) -> bytes:
     """Render the XML as UTF-8. The story goes into the failure of the checker that it explains."""
     suite = ElementTree.Element("testsuite", name=sanitize(result.title, 200))
-    _add_properties(suite, result, result.exit_code if scenario is None else scenario.exit_code)
+    exit_code = result.exit_code if scenario is None else scenario.exit_code
+    _add_properties(suite, result, exit_code)
     verdicts = _flatten(result.verdicts)
-    undecided = any(verdict.answer == "unknown" and verdict.role != "advisory" for verdict in verdicts)
-    _add_run_case(suite, result, undecided)
+    _add_run_case(suite, result, verdicts)
     for verdict in verdicts:
         _add_checker_case(suite, result, verdict, story)
     if scenario is not None:
@@ -81,7 +81,9 @@ def _flatten(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
 
 def _add_properties(suite: ElementTree.Element, result: Result, exit_code: int) -> None:
     facts = {"outcome": result.outcome, "exit_code": str(exit_code), "repeat": result.repeat}
-    facts |= {f"plan.{name}": format_name(value, 200) for name, value in sorted(result.plan.items()) if value != {}}
+    for name, setting in sorted(result.plan.items()):
+        if setting != {}:
+            facts[f"plan.{name}"] = format_name(setting, 200)
     properties = ElementTree.SubElement(suite, "properties")
     for name, value in facts.items():
         if value:
@@ -94,53 +96,66 @@ def _add_case(suite: ElementTree.Element, result: Result, name: str) -> ElementT
     )
 
 
-def _add_run_case(suite: ElementTree.Element, result: Result, undecided: bool) -> None:
-    """Add the case for the run itself, which errors if the run failed or tested nothing."""
+def _add_run_case(suite: ElementTree.Element, result: Result, verdicts: Sequence[Verdict]) -> None:
+    """Add the case for the run itself. It is an error if the run failed or tested nothing."""
     case = _add_case(suite, result, "run")
     case.set("time", _format_seconds(result))
-    passed = result.outcome in ("valid", "violation") or (undecided and result.outcome not in FAILED)
-    if not passed:
+    is_decided = result.outcome in ("valid", "violation")
+    # An undecided checker has an error in its own case, and one error is enough.
+    has_undecided_checker = any(verdict.answer == "unknown" and verdict.role != "advisory" for verdict in verdicts)
+    if result.outcome in FAILED or not (is_decided or has_undecided_checker):
         error = ElementTree.SubElement(case, "error", type=result.outcome, message=sanitize(result.headline, 300))
         error.text = sanitize(result.reason or result.headline, 4000)
-    lines = [
-        result.headline,
-        f"{describe_outcomes(result)}; {summarize_faults(result)}",
-        result.truncated,
-        *result.notes,
-    ]
-    lines += [
-        f"{line.kind}: {line.struck or 'never'}; never: {line.never or '-'}" for line in list_coverage_lines(result)
-    ]
+    output = ElementTree.SubElement(case, "system-out")
+    output.text = "\n".join(sanitize(line, 1000) for line in _describe_run(result) if line)
+
+
+def _describe_run(result: Result) -> Iterator[str]:
+    yield result.headline
+    yield f"{describe_outcomes(result)}; {summarize_faults(result)}"
+    yield result.truncated
+    yield from result.notes
+    for line in list_coverage_lines(result):
+        yield f"{line.kind}: {line.struck or 'never'}; never: {line.never or '-'}"
     for fault in result.faults[:_FAULTS_MAX]:
         figures = ", ".join(f"{name} {figure}" for name, figure in zip(FIGURES, format_figures(fault), strict=True))
-        lines.append(f"{fault.fault}: {figures}; hit: {describe_circumstance(fault) or 'unknown'}")
-    ElementTree.SubElement(case, "system-out").text = "\n".join(sanitize(line, 1000) for line in lines if line)
+        yield f"{fault.fault}: {figures}; hit: {describe_circumstance(fault) or 'unknown'}"
 
 
 def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdict, story: Story | None) -> None:
     case = _add_case(suite, result, verdict.checker)
     summary = summarize_verdict(verdict)
     if verdict.answer == "invalid":
-        own_findings = [finding for finding in list_findings(result) if finding.verdict is verdict]
-        first = own_findings[0].anomaly if own_findings else None
-        own_story = story if story is not None and story.groups and story.groups[0].checker == verdict.checker else None
-        message = f"{own_story.headline}. {own_story.summary}" if own_story else first.sentence if first else summary
-        kind = sanitize(first.name if first else "violation", 60)
-        failure = ElementTree.SubElement(case, "failure", type=kind, message=sanitize(message, 600))
-        lines = [format_story(own_story), ""] if own_story else []
-        lines += [_describe_finding(finding) for finding in own_findings[:_ANOMALIES_MAX]]
-        rest = count_anomalies(verdict) - min(len(own_findings), _ANOMALIES_MAX)
-        failure.text = "\n".join([*lines, *([f"and {format_number(rest)} more"] if rest > 0 else [])]) or summary
-    elif verdict.answer == "unknown" and verdict.role == "advisory":
-        ElementTree.SubElement(case, "skipped", message=sanitize(summary or "undecided", 300))
+        _add_failure(case, result, verdict, story)
     elif verdict.answer == "unknown":
-        error = ElementTree.SubElement(case, "error", type="undecided", message=sanitize(summary or "undecided", 300))
-        error.text = summary
-    elif result.outcome in FAILED:
-        reason = "the run failed, so this checker saw only a part of it"
-        ElementTree.SubElement(case, "skipped", message=reason)
-    if summary and verdict.answer == "valid":
-        ElementTree.SubElement(case, "system-out").text = summary
+        message = sanitize(summary or "undecided", 300)
+        if verdict.role == "advisory":
+            ElementTree.SubElement(case, "skipped", message=message)
+        else:
+            ElementTree.SubElement(case, "error", type="undecided", message=message).text = summary
+    else:
+        if result.outcome in FAILED:
+            ElementTree.SubElement(case, "skipped", message="the run failed, so this checker saw only a part of it")
+        if summary:
+            ElementTree.SubElement(case, "system-out").text = summary
+
+
+def _add_failure(case: ElementTree.Element, result: Result, verdict: Verdict, story: Story | None) -> None:
+    """Describe a violation by the story, if that is about this checker, and by the checker's anomalies."""
+    anomalies = [finding.anomaly for finding in list_findings(result) if finding.verdict is verdict][:_ANOMALIES_MAX]
+    summary = summarize_verdict(verdict)
+    kind = anomalies[0].name if anomalies else "violation"
+    message = anomalies[0].sentence if anomalies else summary
+    lines = []
+    if story is not None and story.groups and story.groups[0].checker == verdict.checker:
+        message = f"{story.headline}. {story.summary}"
+        lines += [format_story(story), ""]
+    lines += [_describe_anomaly(anomaly) for anomaly in anomalies]
+    omitted = count_anomalies(verdict) - len(anomalies)
+    if omitted > 0:
+        lines.append(f"and {format_number(omitted)} more")
+    failure = ElementTree.SubElement(case, "failure", type=sanitize(kind, 60), message=sanitize(message, 600))
+    failure.text = "\n".join(lines) or summary
 
 
 def _add_scenario_case(suite: ElementTree.Element, result: Result, scenario: ScenarioOutcome) -> None:
@@ -149,19 +164,19 @@ def _add_scenario_case(suite: ElementTree.Element, result: Result, scenario: Sce
         failure = ElementTree.SubElement(case, "failure", type="surprise", message=sanitize(scenario.surprises[0], 600))
         failure.text = "\n".join(sanitize(surprise, 2000) for surprise in scenario.surprises)
     elif scenario.exit_code:
-        ElementTree.SubElement(
-            case, "error", type=result.outcome, message=sanitize(result.reason or result.headline, 300)
-        )
+        message = sanitize(result.reason or result.headline, 300)
+        ElementTree.SubElement(case, "error", type=result.outcome, message=message)
     else:
         for expected in suite.findall("testcase/failure"):
             expected.tag = "skipped"
             expected.attrib = {"message": f"The scenario expects this: {expected.attrib['message']}"}
 
 
-def _describe_finding(finding: NumberedAnomaly) -> str:
-    anomaly = finding.anomaly
+def _describe_anomaly(anomaly: Anomaly) -> str:
     sentence = sanitize(anomaly.sentence, 2000)
-    return f"key {format_name(anomaly.key)}: {sentence}" if anomaly.key is not None else sentence
+    if anomaly.key is None:
+        return sentence
+    return f"key {format_name(anomaly.key)}: {sentence}"
 
 
 def _add_totals(suite: ElementTree.Element, result: Result) -> None:

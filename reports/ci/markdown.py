@@ -1,4 +1,4 @@
-"""Markdown for GitHub's step summary and for issues: verdict, proof, checkers, faults, and how to repeat it.
+"""Renders Markdown for GitHub's step summary and for issues: verdict, story, checkers, faults and command.
 
     splitbrain show store/latest --format markdown >> "$GITHUB_STEP_SUMMARY"
 
@@ -9,7 +9,7 @@ Values from the system under test appear in the text, so every character that is
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from splitbrain.harness.history.circumstances import PHASES
@@ -51,112 +51,125 @@ def escape_markdown(text: str) -> str:
 
 
 def render_markdown(result: Result, story: Story | None = None) -> str:
-    """The whole summary, with the story first where there is one."""
+    """Render the whole summary. If there is a story, it comes first."""
+    paragraphs = _render_paragraphs(result, story)
+    return "\n\n".join(paragraph for paragraph in paragraphs if paragraph) + "\n"
+
+
+def _render_paragraphs(result: Result, story: Story | None) -> Iterator[str]:
     headline = story.headline if story else sanitize(result.headline, 600)
-    parts = [
-        f"## {GLYPHS[result.outcome][0]} {format_outcome(result)} · {escape_markdown(headline)}",
-        *([escape_markdown(story.summary)] if story and story.summary else []),
-        escape_markdown(sanitize(result.title, 120)),
-        escape_markdown(" · ".join([*list_facts(result), describe_outcomes(result), summarize_faults(result)])),
-        *(f"> **Why:** {escape_markdown(sanitize(text, 2000))}" for text in (result.reason,) if text),
-        *(f"> **Note:** {escape_markdown(sanitize(text, 600))}" for text in (result.truncated, *result.notes) if text),
-        *_render_anomalies(result, story),
-        _render_checkers(result),
-        *([_render_faults(result.faults)] if result.faults else []),
-        *([_render_coverage(result)] if result.coverage else []),
-        *([_render_repeat(result)] if result.repeat else []),
-        *(
-            [_render_details("Plan", _render_code(sanitize(format_json(result.plan), 20_000), "json"))]
-            if result.plan
-            else []
-        ),
-    ]
-    return "\n\n".join(part for part in parts if part) + "\n"
+    yield f"## {GLYPHS[result.outcome].unicode} {format_outcome(result)} · {escape_markdown(headline)}"
+    if story:
+        yield escape_markdown(story.summary)
+    yield _clean(result.title, 120)
+    yield escape_markdown(" · ".join([*list_facts(result), describe_outcomes(result), summarize_faults(result)]))
+    if result.reason:
+        yield f"> **Why:** {_clean(result.reason, 2000)}"
+    for note in (result.truncated, *result.notes):
+        if note:
+            yield f"> **Note:** {_clean(note, 600)}"
+    yield from _render_anomalies(result, story)
+    if result.verdicts:
+        yield _render_checkers(result)
+    if result.faults:
+        yield _render_faults(result.faults)
+    if result.coverage:
+        yield _render_coverage(result)
+    if result.repeat:
+        yield "### Repeat it"
+        yield _render_code(sanitize(result.repeat, 4000), "sh")
+    if result.plan:
+        plan = sanitize(format_json(result.plan), 20_000)
+        yield _render_details("Plan", _render_code(plan, "json"))
 
 
-def _render_anomalies(result: Result, story: Story | None) -> Iterable[str]:
-    all_findings = list_findings(result)
-    if not all_findings:
+def _clean(text: str, limit: int) -> str:
+    return escape_markdown(sanitize(text, limit))
+
+
+def _render_anomalies(result: Result, story: Story | None) -> Iterator[str]:
+    findings = list_findings(result)[:_ANOMALIES_MAX]
+    if not findings:
         return
     if story is not None and story.moments:
         yield "### What happened"
-        yield _render_code(format_story(story, 100), "text")
+        yield _render_code(format_story(story, width=100), "text")
     yield "### What went wrong"
     if story is not None:
         yield "\n".join(f"- {escape_markdown(_describe_group(group))}" for group in story.groups)
-    lines: list[str] = []
-    for finding in all_findings[:_ANOMALIES_MAX]:
+    lines = []
+    for finding in findings:
         anomaly = finding.anomaly
-        key = f" key {escape_markdown(format_name(anomaly.key))}:" if anomaly.key is not None else ""
-        guarantee = escape_markdown(sanitize(anomaly.guarantee or finding.verdict.checker, 40))
-        lines.append(f"{len(lines) + 1}. **{guarantee}**{key} {escape_markdown(sanitize(anomaly.sentence, 2000))}")
+        guarantee = _clean(anomaly.guarantee or finding.verdict.checker, 40)
+        key = "" if anomaly.key is None else f" key {escape_markdown(format_name(anomaly.key))}:"
+        lines.append(f"{finding.number}. **{guarantee}**{key} {_clean(anomaly.sentence, 2000)}")
     yield "\n".join(lines)
-    rest = sum(count_anomalies(verdict) for verdict in result.verdicts) - len(lines)
-    if rest > 0:
-        yield f"and {format_count(rest, 'more anomaly', 'more anomalies')}"
+    omitted = sum(count_anomalies(verdict) for verdict in result.verdicts) - len(findings)
+    if omitted > 0:
+        yield f"and {format_count(omitted, 'more anomaly', 'more anomalies')}"
 
 
 def _describe_group(group: AnomalyGroup) -> str:
-    return "; ".join(filter(None, (f"{group.text}, {group.cause}" if group.cause else group.text, group.more)))
+    text = group.text
+    if group.cause:
+        text += f", {group.cause}"
+    if group.more:
+        text += f"; {group.more}"
+    return text
 
 
 def _render_checkers(result: Result) -> str:
-    rows = [
-        (
-            f"{ANSWER_GLYPHS[verdict.answer][0]} {verdict.answer}",
-            sanitize(verdict.checker, 40),
-            summarize_verdict(verdict),
-        )
-        for verdict in sort_worst_first(result.verdicts)
-    ]
-    return _render_table(("", "checker", "what it says"), rows) if rows else ""
+    rows = []
+    for verdict in sort_worst_first(result.verdicts):
+        answer = f"{ANSWER_GLYPHS[verdict.answer].unicode} {verdict.answer}"
+        rows.append((answer, sanitize(verdict.checker, 40), summarize_verdict(verdict)))
+    return _render_table(("", "checker", "what it says"), rows)
 
 
 def _render_faults(faults: Sequence[FaultProof]) -> str:
-    rows = [
-        (
-            sanitize(fault.fault, 40),
-            format_fault_name(fault),
-            f"{fault.start_ns / 1e9:.2f} s",
-            "never" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
-            "proven" if fault.proven else "UNPROVEN",
-            describe_circumstance(fault),
-            *format_figures(fault),
-        )
-        for fault in faults[:_FAULTS_MAX]
-    ]
-    table = _render_table(("fault", "what", "from", "lifted after", "evidence", "hit", *FIGURES), rows)
-    rest = f"\n\nand {format_count(len(faults) - _FAULTS_MAX, 'more fault')}" if len(faults) > _FAULTS_MAX else ""
-    return _render_details(format_count(len(faults), "fault"), table + rest)
+    head = ("fault", "what", "from", "lifted after", "evidence", "hit", *FIGURES)
+    body = _render_table(head, [_list_fault_cells(fault) for fault in faults[:_FAULTS_MAX]])
+    if len(faults) > _FAULTS_MAX:
+        body += f"\n\nand {format_count(len(faults) - _FAULTS_MAX, 'more fault')}"
+    return _render_details(format_count(len(faults), "fault"), body)
+
+
+def _list_fault_cells(fault: FaultProof) -> tuple[str, ...]:
+    return (
+        sanitize(fault.fault, 40),
+        format_fault_name(fault),
+        f"{fault.start_ns / 1e9:.2f} s",
+        "never" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
+        "proven" if fault.proven else "UNPROVEN",
+        describe_circumstance(fault),
+        *format_figures(fault),
+    )
 
 
 def _render_coverage(result: Result) -> str:
     """Render the coverage table, followed by a list of the gaps."""
-    table = _render_table(
-        ("fault", "role", *PHASES), [(row.kind, row.role, *row.cells) for row in list_coverage_rows(result)]
-    )
-    gaps = [
-        f"- {escape_markdown(line.kind)} never: {escape_markdown(line.never)}"
-        for line in list_coverage_lines(result)
-        if line.never
-    ]
-    return _render_details(
-        f"Coverage: {summarize_coverage(result)}", "\n\n".join(filter(None, (table, "\n".join(gaps))))
-    )
-
-
-def _render_repeat(result: Result) -> str:
-    return "### Repeat it\n\n" + _render_code(sanitize(result.repeat, 4000), "sh")
+    rows = [(row.kind, row.role, *row.cells) for row in list_coverage_rows(result)]
+    body = _render_table(("fault", "role", *PHASES), rows)
+    gaps = []
+    for line in list_coverage_lines(result):
+        if line.never:
+            gaps.append(f"- {escape_markdown(line.kind)} never: {escape_markdown(line.never)}")
+    if gaps:
+        body += "\n\n" + "\n".join(gaps)
+    return _render_details(f"Coverage: {summarize_coverage(result)}", body)
 
 
 def _render_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    lines = [head, ["---"] * len(head), *([escape_markdown(cell) or " " for cell in row] for row in rows)]
-    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+    lines = [head, ["---"] * len(head)]
+    for row in rows:
+        lines.append([escape_markdown(cell) or " " for cell in row])
+    return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
 
 
 def _render_code(text: str, language: str) -> str:
-    """A code block whose fence is longer than any run of backticks inside."""
-    fence = "`" * max(3, 1 + max((len(run) for run in re.findall("`+", text)), default=0))
+    """Render a code block whose fence is longer than any run of backticks inside."""
+    longest_run = max(map(len, re.findall("`+", text)), default=0)
+    fence = "`" * max(3, longest_run + 1)
     return f"{fence}{language}\n{text}\n{fence}"
 
 

@@ -1,4 +1,4 @@
-"""A night as Markdown, for the page of a CI job, and as JUnit: one case per configuration and fault."""
+"""Renders a night for CI servers: as Markdown for the job's page, as annotations, and as JUnit."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _ROWS_MAX: Final = 200
 
 
 def render_night_markdown(summary: NightSummary) -> str:
-    """The summary: what is new first, then every other finding, then how to look at it."""
+    """Render the headline, links to the pages, the gaps in the evidence, and a table of all findings."""
     lines = [f"## {escape_markdown(summary.headline)}", "", escape_markdown(summary.lead), ""]
     if summary.url:
         lines += [" · ".join(f"[{label}]({url})" for label, url in _link_overviews(summary)), ""]
@@ -27,7 +27,7 @@ def render_night_markdown(summary: NightSummary) -> str:
                 f"- {escape_markdown(sanitize(gap.clause))}. {escape_markdown(sanitize(gap.detail, DETAIL_MAX))}"
             )
         lines.append("")
-    rows = list(_rows(summary))
+    rows = list(_list_rows(summary))
     if rows:
         lines += ["| state | finding | where | failed | since | run |", "| --- | --- | --- | --- | --- | --- |"]
         lines += [f"| {' | '.join(row)} |" for row in rows[:_ROWS_MAX]]
@@ -36,7 +36,7 @@ def render_night_markdown(summary: NightSummary) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _rows(summary: NightSummary) -> Iterator[tuple[str, ...]]:
+def _list_rows(summary: NightSummary) -> Iterator[tuple[str, ...]]:
     for finding in summary.triage.of(*STATES):
         cells = (
             finding.word,
@@ -46,17 +46,24 @@ def _rows(summary: NightSummary) -> Iterator[tuple[str, ...]]:
             finding.since,
         )
         run = escape_markdown(sanitize(finding.example.run))
-        link = _link_run(summary, finding)
-        yield *map(escape_markdown, cells), f"[{run}]({link})" if link else run
+        if link := _link_run(summary, finding):
+            run = f"[{run}]({link})"
+        yield *map(escape_markdown, cells), run
 
 
 def _link(summary: NightSummary, page: str) -> str:
-    """The address of a page of the store; "" if the store is not published."""
-    return f"{quote(summary.url.rstrip('/'), safe=':/%@')}/{quote(page)}" if summary.url else ""
+    """Return the address of a page of the store; "" if the store is not published."""
+    if not summary.url:
+        return ""
+    store_url = quote(summary.url.rstrip("/"), safe=":/%@")
+    return f"{store_url}/{quote(page)}"
 
 
 def _link_run(summary: NightSummary, finding: TriagedFinding) -> str:
-    return _link(summary, f"{finding.example.run}/{finding.example.page}") if finding.example.page else ""
+    record = finding.example
+    if not record.page:
+        return ""
+    return _link(summary, f"{record.run}/{record.page}")
 
 
 def _link_overviews(summary: NightSummary) -> list[tuple[str, str]]:
@@ -64,32 +71,40 @@ def _link_overviews(summary: NightSummary) -> list[tuple[str, str]]:
 
 
 def render_github_annotations(summary: NightSummary) -> str:
-    """Workflow commands: an error for each gap and new finding, a warning for other findings that need a look."""
+    """Render workflow commands: an error for each gap and new finding, a warning for others that need a look."""
     lines = []
     for gap in summary.gaps:
         text = f"{sanitize(gap.clause)}. {sanitize(gap.detail, DETAIL_MAX)}"
-        lines.append(f"::error title=splitbrain ({gap.state})::{text.replace('%', '%25')}\n")
+        lines.append(_format_annotation("error", gap.state, text))
     for finding in summary.triage.of(*URGENT):
         if finding.tonight:
             level = "error" if finding.state == "new" else "warning"
             run = _link_run(summary, finding) or sanitize(finding.example.run)
             text = f"{sanitize(finding.headline)}: {describe_place(finding)}; {format_frequency(finding)}. {run}"
-            lines.append(f"::{level} title=splitbrain ({finding.word})::{text.replace('%', '%25')}\n")
+            lines.append(_format_annotation(level, finding.word, text))
     return "".join(lines)
 
 
+def _format_annotation(level: str, state: str, text: str) -> str:
+    escaped = text.replace("%", "%25")  # the text is sanitized, so it has no line breaks to escape
+    return f"::{level} title=splitbrain ({state})::{escaped}\n"
+
+
 def render_gitlab_annotations(summary: NightSummary) -> bytes:
-    """The report `artifacts:reports:annotations`: links that GitLab shows beside the job's log."""
-    links = _link_overviews(summary) + [
-        (f"{finding.word}: {sanitize(finding.headline)} ({describe_place(finding)})", _link_run(summary, finding))
-        for finding in summary.triage.of(*URGENT)[:_ROWS_MAX]
-    ]
+    """Render the report `artifacts:reports:annotations`: links that GitLab shows beside the job's log."""
+    links = _link_overviews(summary)
+    for finding in summary.triage.of(*URGENT)[:_ROWS_MAX]:
+        label = f"{finding.word}: {sanitize(finding.headline)} ({describe_place(finding)})"
+        links.append((label, _link_run(summary, finding)))
     annotations = [{"external_link": {"label": label, "url": url}} for label, url in links if url]
     return format_json({"splitbrain": annotations}).encode()
 
 
 def render_night_junit(summary: NightSummary) -> bytes:
-    """The file. Known findings are skipped cases, so that a server shows only what needs a look as failed."""
+    """Render one case for each gap, and one for each configuration and fault.
+
+    Known findings are skipped cases, so that a server shows only what needs a look as failed.
+    """
     combinations = summary.combinations()
     tests = len(combinations) + len(summary.gaps)
     suite = ElementTree.Element("testsuite", name=f"splitbrain {summary.night}", tests=str(tests))
@@ -110,20 +125,31 @@ def render_night_junit(summary: NightSummary) -> bytes:
 
 def _add_case(suite: ElementTree.Element, combination: NightCombination) -> None:
     seconds = sum(record.duration_s for record in combination.records)
-    name = sanitize(combination.fault)
-    group = sanitize(combination.configuration)
-    case = ElementTree.SubElement(suite, "testcase", classname=group, name=name, time=f"{seconds:.1f}")
+    case = ElementTree.SubElement(
+        suite,
+        "testcase",
+        classname=sanitize(combination.configuration),
+        name=sanitize(combination.fault),
+        time=f"{seconds:.1f}",
+    )
     if combination.crashed and combination.state not in URGENT:
         crash = combination.crashed[0]
-        ElementTree.SubElement(case, "error", message=sanitize(crash.reason), type=crash.outcome).text = sanitize(
-            crash.run
-        )
+        error = ElementTree.SubElement(case, "error", message=sanitize(crash.reason), type=crash.outcome)
+        error.text = sanitize(crash.run)
     elif combination.findings:
-        worst = min(combination.findings, key=lambda finding: STATES.index(finding.state))
-        tag = "failure" if worst.state in SEEN else "error" if worst.state == "untested" else "skipped"
-        element = ElementTree.SubElement(case, tag, message=sanitize(f"{worst.word}: {worst.headline}"))
-        if tag != "skipped":
-            element.set("type", worst.state)
-            element.text = "\n".join(
-                f"{one.word}: {sanitize(one.headline)}, {one.example.run}" for one in combination.findings
-            )
+        _add_findings(case, combination)
+
+
+def _add_findings(case: ElementTree.Element, combination: NightCombination) -> None:
+    findings = combination.findings
+    worst = min(findings, key=lambda finding: STATES.index(finding.state))
+    message = sanitize(f"{worst.word}: {worst.headline}")
+    if worst.state in SEEN:
+        tag = "failure"
+    elif worst.state == "untested":
+        tag = "error"
+    else:
+        ElementTree.SubElement(case, "skipped", message=message)
+        return
+    lines = [f"{finding.word}: {sanitize(finding.headline)}, {finding.example.run}" for finding in findings]
+    ElementTree.SubElement(case, tag, message=message, type=worst.state).text = "\n".join(lines)

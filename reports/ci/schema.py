@@ -1,4 +1,4 @@
-"""The JSON Schemas of verdict.json and story.json, derived from the types that write them, so that neither can drift.
+"""Derives the JSON Schemas of verdict.json and story.json from the types that write them, so that neither can drift.
 
     python -m splitbrain.reports.ci.schema > docs/reference/verdict.schema.json
     python -m splitbrain.reports.ci.schema story > docs/reference/story.schema.json
@@ -23,7 +23,7 @@ ADDRESS = "https://json-schema.org/draft/2020-12/schema"
 
 
 def verdict_schema() -> dict[str, Any]:
-    """JSON Schema (draft 2020-12) of `Result.to_json`: the fields of `Result`, and the exit code."""
+    """Return the JSON Schema (draft 2020-12) of `Result.to_json`: the fields of `Result`, and the exit code."""
     codes = sorted({*EXIT_CODES.values(), INTERRUPTED_CODE})
     schema = _build_schema(Result, "verdict.json")
     schema["properties"]["exit_code"] = {"enum": codes, "description": "What the command exits with."}
@@ -32,38 +32,47 @@ def verdict_schema() -> dict[str, Any]:
 
 
 def story_schema() -> dict[str, Any]:
-    """JSON Schema of `Story.to_json`. Fields that have their default value are left out of the file."""
+    """Return the JSON Schema of `Story.to_json`. Fields that have their default value are left out of the file."""
     return _build_schema(Story, "story.json")
 
 
-def _build_schema(kind: type, title: str) -> dict[str, Any]:
-    (_,), parts = msgspec.json.schema_components([kind], ref_template="#/$defs/{name}")
-    for part in parts.values():
-        _describe_properties(part)
-    whole = parts.pop(kind.__name__)
-    head = {"$schema": ADDRESS, "title": title, "description": whole.pop("description"), "type": "object"}
-    return {**head, "properties": whole["properties"], "required": whole["required"], "$defs": parts}
+def _build_schema(root_type: type, title: str) -> dict[str, Any]:
+    """Put the root type at the top of the schema, and all types that it uses into `$defs`."""
+    _, definitions = msgspec.json.schema_components([root_type], ref_template="#/$defs/{name}")
+    for definition in definitions.values():
+        _describe_properties(definition)
+    root = definitions.pop(root_type.__name__)
+    return {
+        "$schema": ADDRESS,
+        "title": title,
+        "description": root["description"],
+        "type": "object",
+        "properties": root["properties"],
+        "required": root["required"],
+        "$defs": definitions,
+    }
 
 
-def _describe_properties(part: dict[str, Any]) -> None:
+def _describe_properties(definition: dict[str, Any]) -> None:
     """Move each attribute's description from the class docstring to its property."""
-    summary, _, attributes = inspect.cleandoc(part.get("description", "")).partition("Attributes:")
-    part["description"] = " ".join(summary.split())
-    names = "|".join(map(re.escape, part["properties"]))
-    # "key: the object." or "fault: its id; kind: what; start_ns, stop_ns: when."
-    heads = list(re.finditer(rf"(?:^|[\s;])((?:{names})(?:, (?:{names}))*): ", attributes))
-    ends = [*(head.start() for head in heads[1:]), len(attributes)][: len(heads)]
-    for head, end in zip(heads, ends, strict=True):
-        text = " ".join(attributes[head.end() : end].split()).rstrip(";")
-        for name in head[1].split(", "):
-            if "$ref" not in part["properties"][name]:
-                part["properties"][name]["description"] = text
+    summary, _, attributes = inspect.cleandoc(definition.get("description", "")).partition("Attributes:")
+    definition["description"] = " ".join(summary.split())
+    properties = definition["properties"]
+    # An entry begins with one or more names and a colon: "key: the object." or "fault: its id; start_ns, stop_ns: …".
+    any_name = "|".join(map(re.escape, properties))
+    entry_start = rf"(?:^|[\s;])((?:{any_name})(?:, (?:{any_name}))*): "
+    _, *names_and_texts = re.split(entry_start, attributes)
+    for names, text in zip(names_and_texts[::2], names_and_texts[1::2], strict=True):
+        for name in names.split(", "):
+            if "$ref" not in properties[name]:
+                properties[name]["description"] = " ".join(text.split()).rstrip(";")
 
 
 def schema_text(schema: dict[str, Any]) -> str:
-    """The content of a schema file."""
+    """Format a schema as the content of its file."""
     return msgspec.json.format(msgspec.json.encode(schema), indent=2).decode() + "\n"
 
 
 if __name__ == "__main__":
-    sys.stdout.write(schema_text(story_schema() if sys.argv[1:] == ["story"] else verdict_schema()))
+    build_schema = story_schema if sys.argv[1:] == ["story"] else verdict_schema
+    sys.stdout.write(schema_text(build_schema()))

@@ -1,4 +1,4 @@
-"""`report.html`: one file that says what broke, why, and lets the reader look at every operation.
+"""Renders `report.html`: one file that says what broke and why, and lets the reader look at every operation.
 
     text = render_html(Content(result, story, history))
 
@@ -11,7 +11,8 @@ in print. The timeline is drawn on a canvas from packed columns.
 | `page.py`, `template.html` | the page |
 | `shell.py` | templates, assets and the content security policy of all pages |
 | `picture.py`, `drawings.py`, `svg.py` | its pictures: the story, cycles, levels |
-| `packing.py`, `operations.py`, `orders.py` | the data of the timeline |
+| `timeline_data.py`, `packing.py`, `operations.py`, `orders.py`, `messages.py` | the data of the timeline |
+| `*_page.py` | the other pages: the index of a store, a night, a hunt, a matrix, a comparison |
 | `assets/` | style and script; each file begins with what it is for |
 """
 

@@ -1,279 +1,355 @@
-"""Small pictures of the page that need no script: levels of consistency, cycles of transactions, bars over time."""
+"""Draws the page's small pictures as inline SVG: levels of consistency, cycles of transactions, anomalies over time.
+
+All coordinates are in the units of each picture's `viewBox`, which are about a pixel.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from markupsafe import Markup
 
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.history.verdict import Anomaly
-from splitbrain.reports.html.svg import element, group
+from splitbrain.reports.html.svg import element, group, join_classes
 from splitbrain.reports.levels import IMPLIED, LatticeLevel, LevelState
-from splitbrain.reports.rows import find_rows, list_dependencies
+from splitbrain.reports.rows import CertifiedDependency, find_rows, list_dependencies
 from splitbrain.reports.story.calls import READS, ClientCall, describe_transaction_step, normalize_steps, read_call
 from splitbrain.reports.text import format_moment, format_name, sanitize
 
 SIGNS: Final = {"held": "✓", "broken": "✗", "unknown": "?"}
-WIDTH = 656
-GAP_X = 12
-GAP_Y = 16
-LINE = 46
-WORDS: Final = {
-    "wr": ("saw it", "{target} read what {source} wrote"),
-    "ww": ("wrote after it", "{target}’s value follows {source}’s"),
-    "rw": ("missed it", "{source} did not see what {target} wrote"),
-    "so": ("same client, then", "one client ran {source} before {target}"),
-    "rt": ("had ended before", "order in real time"),
-    "cm": ("another saw both", "a third transaction had to see {source}, and yet read what {target} wrote"),
-}
-"""The label and the explanation of each kind of dependency."""
-TRANSACTIONS_MAX = 16
-STEPS_MAX = 4
+
+
+class _Point(NamedTuple):
+    x: int
+    y: int
+
+
+def _make_svg(parts: Sequence[Markup], view_box: str, **attributes: object) -> Markup:
+    return element("svg", Markup("").join(parts), viewBox=view_box, **attributes, aria_hidden="true")
 
 
 # ── levels ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
+LATTICE_WIDTH: Final = 656
+LEVEL_HEIGHT: Final = 46
+GAP_X: Final = 12
+GAP_Y: Final = 16
+
 
 def draw_levels(levels: Sequence[LatticeLevel], states: Mapping[str, LevelState]) -> Markup:
-    """A box for each level, and lines to those that it implies."""
+    """Draw a box for each level, and lines to those that it implies."""
     columns = 1 + max(level.column for level in levels)
-    box_width = (WIDTH - GAP_X * (columns - 1)) // columns
-    positions = {level.name: (level.column * (box_width + GAP_X), level.row * (LINE + GAP_Y)) for level in levels}
+    box_width = (LATTICE_WIDTH - GAP_X * (columns - 1)) // columns
+    corners = {
+        level.name: _Point(x=level.column * (box_width + GAP_X), y=level.row * (LEVEL_HEIGHT + GAP_Y))
+        for level in levels
+    }
     lines = []
     boxes = []
     for level in levels:
-        x, y = positions[level.name]
-        for weaker in level.implies:
-            left, top = positions[weaker]
-            if top == y:  # beside it
-                start, end = (x, left + box_width) if left < x else (x + box_width, left)
-                lines.append(element("path", d=f"M{start} {y + LINE // 2}H{end}"))
-            else:
-                middle = top - GAP_Y // 2
-                lines.append(
-                    element("path", d=f"M{x + box_width // 2} {y + LINE}V{middle}H{left + box_width // 2}V{top}")
-                )
-        state, note = states[level.name]
-        first = " first" if state == "broken" and note != IMPLIED else ""
-        parts = [
-            element("title", f"{level.title}: {level.meaning}"),
-            element("rect", x=x, y=y, width=box_width, height=LINE, rx=6),
-            element("text", SIGNS[state], x=x + 10, y=y + 19, class_="sign"),
-            element("text", level.title, x=x + 26, y=y + 19),
-            element("text", note, x=x + 26, y=y + 35, class_="note"),
-        ]
-        boxes.append(group(parts, class_=state + first))
-    height = max(y for _, y in positions.values()) + LINE
-    return element(
-        "svg", Markup("").join([*lines, *boxes]), viewBox=f"-1 -1 {WIDTH + 2} {height + 2}", aria_hidden="true"
-    )
+        corner = corners[level.name]
+        lines += [_connect_levels(corner, corners[weaker], box_width) for weaker in level.implies]
+        boxes.append(_draw_level(level, states[level.name], corner, box_width))
+    height = max(corner.y for corner in corners.values()) + LEVEL_HEIGHT
+    return _make_svg(lines + boxes, f"-1 -1 {LATTICE_WIDTH + 2} {height + 2}")
+
+
+def _connect_levels(stronger: _Point, weaker: _Point, box_width: int) -> Markup:
+    """Draw a line between two boxes, given their top left corners. The weaker one is beside the other, or below it."""
+    if weaker.y == stronger.y:
+        y = stronger.y + LEVEL_HEIGHT // 2
+        if weaker.x < stronger.x:
+            return element("path", d=f"M{stronger.x} {y}H{weaker.x + box_width}")
+        return element("path", d=f"M{stronger.x + box_width} {y}H{weaker.x}")
+    start_x = stronger.x + box_width // 2
+    end_x = weaker.x + box_width // 2
+    turn_y = weaker.y - GAP_Y // 2
+    return element("path", d=f"M{start_x} {stronger.y + LEVEL_HEIGHT}V{turn_y}H{end_x}V{weaker.y}")
+
+
+def _draw_level(level: LatticeLevel, known: LevelState, corner: _Point, box_width: int) -> Markup:
+    x, y = corner
+    parts = [
+        element("title", f"{level.title}: {level.meaning}"),
+        element("rect", x=x, y=y, width=box_width, height=LEVEL_HEIGHT, rx=6),
+        element("text", SIGNS[known.state], x=x + 10, y=y + 19, class_="sign"),
+        element("text", level.title, x=x + 26, y=y + 19),
+        element("text", known.note, x=x + 26, y=y + 35, class_="note"),
+    ]
+    is_broken_itself = known.state == "broken" and known.note != IMPLIED
+    return group(parts, class_=join_classes(known.state, first=is_broken_itself))
 
 
 # ── cycles ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
+TRANSACTIONS_MAX: Final = 16
+STEPS_MAX: Final = 4
+STEP_HEIGHT: Final = 18
+LETTER_WIDTH: Final = 7
+_ARROW_WORDS: Final = {  # by the kind of dependency: the arrow's label, and its explanation
+    "wr": ("saw it", "T2 read what T1 wrote"),
+    "ww": ("wrote after it", "T2’s value follows T1’s"),
+    "rw": ("missed it", "T1 did not see what T2 wrote"),
+    "so": ("same client, then", "one client ran T1 before T2"),
+    "rt": ("had ended before", "order in real time"),
+    "cm": ("another saw both", "a third transaction had to see T1, and yet read what T2 wrote"),
+}
+
+Steps = Sequence[list[Any]]
+"""The steps of a transaction, each as [function, key, value]."""
+
 
 @dataclass(frozen=True)
 class CycleDrawing:
-    """A dependency cycle, drawn for a wide and a narrow screen, with the legend of its arrows."""
+    """A dependency cycle, drawn for a wide and a narrow screen. `kinds` is its legend: (kind, label, explanation)."""
 
     wide: Markup
     narrow: Markup
     kinds: tuple[tuple[str, str, str], ...]
 
 
-def draw_cycle(anomaly: Anomaly, operations: Operations) -> CycleDrawing | None:
-    """The cycle that an anomaly's certificate names; None when it names none, or one that is too long to draw."""
-    edges = list_dependencies(anomaly)
-    around = [edge[0] for edge in edges]
-    rows = {int(operations.invoke[row]): row for row in find_rows(operations, around)}
-    closed = all(edge[1] == after for edge, after in zip(edges, [*around[1:], *around[:1]], strict=True))
-    if not closed or len(rows) != len(edges) or not 2 <= len(edges) <= TRANSACTIONS_MAX:
-        return None
-    names = {index: f"T{number}" for number, index in enumerate(sorted(rows), 1)}
-    start = around.index(min(around))
-    edges = edges[start:] + edges[:start]
-    steps = {index: _steps_of(read_call(operations, row)) for index, row in rows.items()}
-    ends = [_ends_of(edge, steps[edge[0]], steps[edge[1]]) for edge in edges]
-    boxes = [
-        _Box.of(
-            read_call(operations, rows[edge[0]]), names[edge[0]], steps[edge[0]], (ends[number][0], ends[number - 1][1])
-        )
-        for number, edge in enumerate(edges)
-    ]
-    kinds = {edge[2]: WORDS.get(edge[2], (sanitize(str(edge[2]), 12), "")) for edge in edges}
-    return CycleDrawing(
-        _draw_ring(boxes, edges, 640, 220),
-        _draw_ring(boxes, edges, 340, 130),
-        tuple((kind, words, meaning.format(source="T1", target="T2")) for kind, (words, meaning) in kinds.items()),
-    )
+class _ArrowEnds(NamedTuple):
+    """The positions of the two steps that a dependency connects; None stands for the transaction as a whole."""
 
-
-def json_key(key: Any) -> str:
-    """Format a key as text, for comparison."""
-    return "" if key is None else format_name(key, 60)
-
-
-def _steps_of(call: ClientCall) -> list[list[Any]]:
-    return normalize_steps(call.result if call.status == "ok" and isinstance(call.result, list) else call.argument)
-
-
-def _ends_of(edge: Any, source: Sequence[list[Any]], target: Sequence[list[Any]]) -> tuple[int | None, int | None]:
-    """Return the indices of the steps that an edge connects; None if it connects whole transactions."""
-    kind = edge[2]
-    key = json_key(edge[3])
-    if kind not in {"wr", "ww", "rw"}:
-        return None, None
-
-    def places(steps: Sequence[list[Any]], letter: str) -> list[int]:
-        return [
-            at
-            for at, (f, step_key, _) in enumerate(steps)
-            if json_key(step_key) == key and (f in READS) == (letter == "r")
-        ]
-
-    source_steps = places(source, kind[0])
-    target_steps = places(target, kind[1])
-    if kind == "wr":  # the write whose value was read
-        for at in reversed(source_steps):
-            value = source[at][2]
-            for other in target_steps:
-                read_value = target[other][2]
-                if value == read_value or (isinstance(read_value, list) and value in read_value):
-                    return at, other
-    return (source_steps[0] if kind == "rw" else source_steps[-1]) if source_steps else None, target_steps[
-        0
-    ] if target_steps else None
+    source_step: int | None
+    target_step: int | None
 
 
 @dataclass(frozen=True)
-class _Box:
-    """One transaction: its name, who did it when, its steps, and the index by which the timeline finds it.
+class _TransactionBox:
+    """One transaction of a cycle.
 
     Attributes:
-        leaves, enters: the indices in `steps` of the outgoing and the incoming arrow; -1 is the title line.
+        note: Who ran it, where and when.
+        index: Its invocation, by which the timeline finds it.
+        outgoing_line, incoming_line: Where in `lines` its two arrows attach; None for the title.
     """
 
     name: str
     note: str
-    steps: tuple[str, ...]
+    lines: tuple[str, ...]
     index: int
-    leaves: int
-    enters: int
+    outgoing_line: int | None
+    incoming_line: int | None
 
     @property
     def height(self) -> int:
-        return 38 + 18 * len(self.steps)
-
-    @classmethod
-    def of(cls, call: ClientCall, name: str, steps: Sequence[list[Any]], ends: tuple[int | None, int | None]) -> _Box:
-        """Build a transaction's box. If it has too many steps, those with arrows come first, then the earliest."""
-        shown = sorted(sorted(range(len(steps)), key=lambda at: at not in ends)[:STEPS_MAX])
-        texts = [describe_transaction_step(steps[at]) for at in shown]
-        if len(steps) > len(texts):
-            texts.append(f"and {len(steps) - len(texts)} more")
-        note = call.client + (f" on {call.node}" if call.node else "")
-        if call.start_ns is not None:
-            note += f", {format_moment(call.start_ns, 1_000_000)}"
-        leaves, enters = (-1 if end is None else shown.index(end) for end in ends)
-        return cls(name, note, tuple(texts), call.index, leaves, enters)
+        return 38 + STEP_HEIGHT * len(self.lines)
 
 
-def _draw_ring(boxes: Sequence[_Box], edges: Sequence[Any], width: int, box_width: int) -> Markup:
-    """The transactions in two columns, so that each arrow leads to a neighbour: down on the right, up on the left."""
-    half = (len(boxes) + 1) // 2
-    right = range(1, half + 1)
-    left = [0, *range(len(boxes) - 1, half, -1)]
-    positions: dict[int, tuple[int, int]] = {}
-    row_height = max(item.height for item in boxes) + 34
-    for x, column in ((1, left), (width - box_width - 1, right)):
-        offset = (max(len(left), len(right)) - len(column)) * row_height // 2
-        for number, index in enumerate(column):
-            if index < len(boxes):
-                positions[index] = (x, offset + number * row_height + 1)
+def draw_cycle(anomaly: Anomaly, operations: Operations) -> CycleDrawing | None:
+    """Draw the cycle that an anomaly's certificate names; None if it names none, or one that is too long to draw."""
+    edges = list_dependencies(anomaly)
+    if not 2 <= len(edges) <= TRANSACTIONS_MAX:
+        return None
+    sources = [edge.source for edge in edges]
+    is_closed = [edge.target for edge in edges] == [*sources[1:], sources[0]]
+    rows = find_rows(operations, sources)
+    if not is_closed or len(rows) != len(edges):
+        return None
+    calls = {int(operations.invoke[row]): read_call(operations, row) for row in rows}
+    names = {index: f"T{number}" for number, index in enumerate(sorted(calls), 1)}
+
+    # Begin with T1. Edge i then leaves box i, and edge i - 1 enters it.
+    first = sources.index(min(sources))
+    edges = edges[first:] + edges[:first]
+    ends = [_find_arrow_ends(edge, _list_steps(calls[edge.source]), _list_steps(calls[edge.target])) for edge in edges]
+    boxes = [
+        _make_box(calls[edge.source], names[edge.source], ends[position].source_step, ends[position - 1].target_step)
+        for position, edge in enumerate(edges)
+    ]
+    legend = []
+    for kind in dict.fromkeys(edge.kind for edge in edges):
+        label, explanation = _ARROW_WORDS.get(kind, (sanitize(str(kind), 12), ""))
+        legend.append((kind, label, explanation))
+    return CycleDrawing(
+        wide=_draw_ring(boxes, edges, width=640, box_width=220),
+        narrow=_draw_ring(boxes, edges, width=340, box_width=130),
+        kinds=tuple(legend),
+    )
+
+
+def _list_steps(call: ClientCall) -> Steps:
+    has_results = call.status == "ok" and isinstance(call.result, list)
+    return normalize_steps(call.result if has_results else call.argument)
+
+
+def _find_arrow_ends(edge: CertifiedDependency, source: Steps, target: Steps) -> _ArrowEnds:
+    if edge.kind not in {"wr", "ww", "rw"}:
+        return _ArrowEnds(None, None)
+    source_steps = _find_steps(source, edge.key, reads=edge.kind == "rw")
+    target_steps = _find_steps(target, edge.key, reads=edge.kind == "wr")
+    if edge.kind == "wr":  # connect the last write whose value was read with that read
+        for write in reversed(source_steps):
+            _, _, value = source[write]
+            for read in target_steps:
+                _, _, read_value = target[read]
+                if value == read_value or (isinstance(read_value, list) and value in read_value):
+                    return _ArrowEnds(write, read)
+    # Otherwise, connect the source's first read, or its last write, with the target's first step on the key.
+    choose_source = min if edge.kind == "rw" else max
+    return _ArrowEnds(choose_source(source_steps, default=None), min(target_steps, default=None))
+
+
+def _find_steps(steps: Steps, key: Any, *, reads: bool) -> list[int]:
+    """Return the positions of the reads of a key, or else of its writes."""
+    positions = []
+    for position, (f, step_key, _) in enumerate(steps):
+        if _key_as_text(step_key) == _key_as_text(key) and (f in READS) == reads:
+            positions.append(position)
+    return positions
+
+
+def _key_as_text(key: Any) -> str:
+    """Keys are compared as text, so that 1 and "1" are the same."""
+    return "" if key is None else format_name(key, 60)
+
+
+def _make_box(call: ClientCall, name: str, outgoing_step: int | None, incoming_step: int | None) -> _TransactionBox:
+    steps = _list_steps(call)
+    # If there are too many steps, keep those with arrows, and then the earliest.
+    by_importance = sorted(range(len(steps)), key=lambda position: position not in (outgoing_step, incoming_step))
+    shown = sorted(by_importance[:STEPS_MAX])
+    lines = [describe_transaction_step(steps[position]) for position in shown]
+    if len(steps) > len(shown):
+        lines.append(f"and {len(steps) - len(shown)} more")
+    note = call.client
+    if call.node:
+        note += f" on {call.node}"
+    if call.start_ns is not None:
+        note += f", {format_moment(call.start_ns, step_ns=1_000_000)}"
+    return _TransactionBox(
+        name=name,
+        note=note,
+        lines=tuple(lines),
+        index=call.index,
+        outgoing_line=None if outgoing_step is None else shown.index(outgoing_step),
+        incoming_line=None if incoming_step is None else shown.index(incoming_step),
+    )
+
+
+def _draw_ring(
+    boxes: Sequence[_TransactionBox], edges: Sequence[CertifiedDependency], width: int, box_width: int
+) -> Markup:
+    corners = _place_boxes(boxes, width, box_width)
     parts: list[Markup] = []
-    for number, (_, _, kind, key) in enumerate(edges):
-        parts += _draw_arrow(
-            positions, boxes, number, (number + 1) % len(boxes), WORDS.get(kind, (str(kind), ""))[0], key, box_width
-        )
-    for number, item in enumerate(boxes):
-        x, y = positions[number]
-        texts = [
-            element("rect", x=x, y=y, width=box_width, height=item.height, rx=8),
-            element("text", item.name, x=x + 12, y=y + 22, class_="name"),
-            element("text", item.note, x=x + box_width - 12, y=y + 22, class_="note end"),
-            *(
-                element("text", cut(text, (box_width - 22) // 7), x=x + 12, y=y + 44 + 18 * line, class_="step")
-                for line, text in enumerate(item.steps)
-            ),
-        ]
-        parts.append(element("a", group(texts), href=f"#op={item.index}", tabindex=-1))
-    height = max(y + boxes[number].height for number, (_, y) in positions.items()) + 2
-    return element("svg", Markup("").join(parts), viewBox=f"0 0 {width} {height}", aria_hidden="true")
+    for position, edge in enumerate(edges):
+        parts += _draw_arrow(edge, position, boxes, corners, box_width)
+    for position, box in enumerate(boxes):
+        parts.append(_draw_box(box, corners[position], box_width))
+    height = max(corners[position].y + box.height for position, box in enumerate(boxes)) + 2
+    return _make_svg(parts, f"0 0 {width} {height}")
 
 
-def cut(text: str, letters: int) -> str:
-    """Shorten text to this many characters, ending with an ellipsis."""
-    return text if len(text) <= letters else f"{text[: letters - 1]}…"
+def _place_boxes(boxes: Sequence[_TransactionBox], width: int, box_width: int) -> dict[int, _Point]:
+    """Return the top left corner of each box, by its position in the cycle.
+
+    The boxes go clockwise in two columns, so that each arrow leads to a neighbour. With six boxes:
+
+        0   1
+        5   2
+        4   3
+    """
+    half = (len(boxes) + 1) // 2
+    right_column = list(range(1, half + 1))
+    left_column = [0, *range(len(boxes) - 1, half, -1)]
+    row_count = max(len(left_column), len(right_column))
+    row_height = max(box.height for box in boxes) + 34  # with room for a label
+    corners = {}
+    for x, column in ((1, left_column), (width - box_width - 1, right_column)):
+        top = 1 + (row_count - len(column)) * row_height // 2  # centres the shorter column
+        for row, position in enumerate(column):
+            corners[position] = _Point(x, top + row * row_height)
+    return corners
+
+
+def _draw_box(box: _TransactionBox, corner: _Point, width: int) -> Markup:
+    x, y = corner
+    parts = [
+        element("rect", x=x, y=y, width=width, height=box.height, rx=8),
+        element("text", box.name, x=x + 12, y=y + 22, class_="name"),
+        element("text", box.note, x=x + width - 12, y=y + 22, class_="note end"),
+    ]
+    letters_max = (width - 22) // LETTER_WIDTH
+    for number, line in enumerate(box.lines):
+        text = line if len(line) <= letters_max else f"{line[: letters_max - 1]}…"
+        parts.append(element("text", text, x=x + 12, y=y + 44 + STEP_HEIGHT * number, class_="step"))
+    return element("a", group(parts), href=f"#op={box.index}", tabindex=-1)
 
 
 def _draw_arrow(
-    positions: Mapping[int, tuple[int, int]],
-    boxes: Sequence[_Box],
-    start: int,
-    end: int,
-    words: str,
-    key: Any,
+    edge: CertifiedDependency,
+    position: int,
+    boxes: Sequence[_TransactionBox],
+    corners: Mapping[int, _Point],
     box_width: int,
 ) -> Iterator[Markup]:
-    """Draw a labelled arrow from a step of one transaction to a step of the next."""
-    (x, y), (to_x, to_y) = positions[start], positions[end]
-    label = words if key is None else f"{words}: {format_name(key, 10)}"
-    y = y + _line_y(boxes[start].leaves)
-    to_y = to_y + _line_y(boxes[end].enters)
-    if x == to_x:  # same column: route the arrow along the side that faces the other column
-        side, direction = (x + box_width, 1) if x < box_width else (x, -1)
-        path = f"M{side} {y}H{side + (10 + start % 2 * 7) * direction}V{to_y}H{side + 2 * direction}"
+    """Draw a labelled arrow from a step of the transaction at this position to a step of the next one."""
+    next_position = (position + 1) % len(boxes)
+    source = corners[position]
+    target = corners[next_position]
+    tail_y = source.y + _find_line_middle(boxes[position].outgoing_line)
+    tip_y = target.y + _find_line_middle(boxes[next_position].incoming_line)
+    label, _ = _ARROW_WORDS.get(edge.kind, (str(edge.kind), ""))
+    if edge.key is not None:
+        label += f": {format_name(edge.key, 10)}"
+
+    if source.x == target.x:
+        # Within a column, the arrow runs along the side that faces the other column.
+        is_left_column = source.x < box_width
+        side_x = source.x + box_width if is_left_column else source.x
+        outwards = 1 if is_left_column else -1
+        distance = 17 if position % 2 else 10  # so that consecutive arrows don't overlap
+        path = f"M{side_x} {tail_y}H{side_x + distance * outwards}V{tip_y}H{side_x + 2 * outwards}"
+        alignment = "end" if is_left_column else None
         yield element("path", d=path, marker_end="url(#arrow)")
-        lower = max(positions[start][1], positions[end][1])
-        yield element("text", label, x=side - 4 * direction, y=lower - 13, class_="end" if direction > 0 else None)
+        yield element("text", label, x=side_x - 4 * outwards, y=max(source.y, target.y) - 13, class_=alignment)
         return
-    tail, tip = (x + box_width, to_x - 2) if x < to_x else (x, to_x + box_width + 2)
-    yield element("path", d=f"M{tail} {y}L{tip} {to_y}", marker_end="url(#arrow)")
+
+    is_rightward = source.x < target.x
+    tail_x = source.x + box_width if is_rightward else source.x
+    tip_x = target.x - 2 if is_rightward else target.x + box_width + 2
     # Crossing arrows are furthest apart at the left. Label a rightward arrow above, a leftward one below.
-    rise = max(0, y - to_y) * 70 // abs(tip - tail)
-    yield element("text", label, x=min(tail, tip) + 8, y=y - 6 - rise if x < to_x else to_y + 16 + rise)
+    rise = max(0, tail_y - tip_y) * 70 // abs(tip_x - tail_x)  # along 70 units, about the length of a label
+    label_y = tail_y - 6 - rise if is_rightward else tip_y + 16 + rise
+    yield element("path", d=f"M{tail_x} {tail_y}L{tip_x} {tip_y}", marker_end="url(#arrow)")
+    yield element("text", label, x=min(tail_x, tip_x) + 8, y=label_y)
 
 
-def _line_y(line: int) -> int:
-    """The middle of a line of a box, from its top."""
-    return 40 + 18 * line if line >= 0 else 18
+def _find_line_middle(line: int | None) -> int:
+    """Return how far the middle of a line, or of the title for None, is below the top of its box."""
+    return 18 if line is None else 40 + STEP_HEIGHT * line
 
 
-# ── when ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── anomalies over time ──────────────────────────────────────────────────────────────────────────────────────────────
+
+DENSITY_HEIGHT: Final = 28
+BAR_HEIGHT_MIN: Final = 5
+SHADED_FAULTS_MAX: Final = 200
 
 
 def draw_density(density: Sequence[int], faults: Sequence[FaultProof], end_ns: int) -> Markup:
-    """Draw a histogram of anomalies over the run, with the faults shaded behind it.
+    """Draw a histogram of anomalies over a run that ends at `end_ns`, with its faults shaded behind it.
 
     Args:
         density: The number of anomalies in each hundredth of the run; empty if times are unknown.
-        faults: The faults of the run.
-        end_ns: The length of the run.
     """
     if not density or end_ns <= 0:
         return Markup("")
+    shading = ""
+    for fault in faults[:SHADED_FAULTS_MAX]:
+        left = 100 * fault.start_ns / end_ns
+        right = 100 * min(fault.stop_ns or end_ns, end_ns) / end_ns
+        shading += f"M{left:.2f} 0H{right:.2f}V{DENSITY_HEIGHT}H{left:.2f}z"
     peak = max(density)
-    shaded = "".join(
-        f"M{100 * fault.start_ns / end_ns:.2f} 0H{100 * min(fault.stop_ns or end_ns, end_ns) / end_ns:.2f}V28"
-        f"H{100 * fault.start_ns / end_ns:.2f}z"
-        for fault in faults[:200]
-    )
-    bars = "".join(
-        f"M{index} 28v-{max(5, 28 * count / peak):.1f}h.6V28z" for index, count in enumerate(density) if count
-    )
-    parts = [element("path", d=shaded, class_="fault"), element("path", d=bars, class_="bars")]
-    return element("svg", Markup("").join(parts), viewBox="0 0 100 28", preserveAspectRatio="none", aria_hidden="true")
+    bars = ""
+    for x, count in enumerate(density):
+        if count:
+            height = max(BAR_HEIGHT_MIN, DENSITY_HEIGHT * count / peak)
+            bars += f"M{x} {DENSITY_HEIGHT}v-{height:.1f}h.6V{DENSITY_HEIGHT}z"
+    parts = [element("path", d=shading, class_="fault"), element("path", d=bars, class_="bars")]
+    return _make_svg(parts, f"0 0 100 {DENSITY_HEIGHT}", preserveAspectRatio="none")

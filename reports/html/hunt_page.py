@@ -1,4 +1,4 @@
-"""The page of a hunt: its findings, and a grid of what was tried and what never happened."""
+"""Renders the page of a hunt: its findings, and a grid of what was tried and what never happened."""
 
 from __future__ import annotations
 
@@ -25,12 +25,7 @@ TAGS: Final = {
 
 
 def render_hunt(report: HuntReport, stories: Mapping[str, Story]) -> bytes:
-    """Render the page, to be saved at `report.page`.
-
-    Args:
-        report: The result of the hunt.
-        stories: By the directory of a finding's run, reduced or not.
-    """
+    """Render the page, to be saved at `report.page`. `stories` are by the directory of a run, reduced or not."""
     folder = Path(report.page).parent
     by_name = groupby(report.columns, key=lambda column: column.name)
     return render_page(
@@ -59,5 +54,7 @@ def _describe_round(findings: list[Finding], stories: Mapping[str, Story], folde
 
 
 def _link(run: str, folder: Path) -> str:
-    """The address of a run's page, seen from the hunt's folder; "" for no run."""
-    return f"./{quote(os.path.relpath(run, folder))}/report.html" if run else ""
+    """Return the address of a run's page, seen from the hunt's folder; "" for no run."""
+    if not run:
+        return ""
+    return f"./{quote(os.path.relpath(run, folder))}/report.html"

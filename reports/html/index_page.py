@@ -1,13 +1,14 @@
-"""`store/index.html`: all runs of a store. What needs a look comes first, then trends, then configurations × faults.
+"""Renders `store/index.html`, the page of all runs in a store.
 
-A row of the table is one configuration under one fault in one night; its runs are links. The newest rows are plain
-HTML, so the page says its piece without script; the others are data that the script shows when asked.
+What needs a look comes first, then trends, then a grid of configurations and faults, then a table. A row of the table
+is one configuration under one fault in one night, with links to its runs. The newest rows are plain HTML, so the page
+works without its script. The others are data that the script shows on request.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from statistics import median
 from typing import Any, Final
@@ -17,26 +18,30 @@ from markupsafe import Markup
 
 from splitbrain.harness.archive.record import DECIDED, Record
 from splitbrain.harness.archive.triage import STATES, URGENT, Triage, TriagedFinding
-from splitbrain.reports.html.shell import render_page
+from splitbrain.reports.html.shell import embed_json, render_page
 from splitbrain.reports.html.svg import element, group
-from splitbrain.reports.night import format_frequency
-from splitbrain.reports.text import format_count, format_json, sanitize
+from splitbrain.reports.night import count_failed_runs, find_longest_outage_s, format_frequency
+from splitbrain.reports.text import format_count, sanitize
 
 NEEDS_MAX: Final = 4
 GRID_ROWS: Final = 40
 FIRST_ROWS: Final = 30
 WEEK: Final = 7
-BAR = 10
-HEIGHT = 100
-"""Width and height in the coordinates of the charts."""
+MISSING_NIGHTS_MAX: Final = 5
+NIGHT_WIDTH: Final = 10
+CHART_HEIGHT: Final = 100
+"""These two are in the coordinates of the charts."""
+CELL_HEIGHT: Final = 24
+"""This is in the coordinates of a cell of the grid, where a night is 5 wide."""
 STATE_LABELS: Final[dict[str, str]] = {"valid": "Valid", **{state: state.capitalize() for state in STATES}}
 SIGNS: Final = {"new": "● ", "open": "○ ", "flaky": "◐ "}
 """In front of a cell's figure, so that its state does not depend on colour."""
 Combination = tuple[str, str]
+"""A configuration and a fault."""
 
 
 def render_index(triage: Triage, *, store: str, token: str = "", summary: str = "") -> bytes:
-    """The page.
+    """Return the page as self-contained HTML, in UTF-8.
 
     Args:
         triage: The store's runs and the states of their findings.
@@ -44,9 +49,9 @@ def render_index(triage: Triage, *, store: str, token: str = "", summary: str = 
         token: Lets the page mark findings on the server that it comes from; "" for a page that is a file.
         summary: The page of the last night, relative to the store; "" without one.
     """
-    table = _RunGrid(triage)
+    grid = _RunGrid(triage)
     urgent = triage.of(*URGENT)
-    rows = table.rows()
+    rows = grid.list_table_rows()
     days = {night: format_night(night) for night in sorted({row["night"] for row in rows})}
     counts = Counter(row["state"] for row in rows)
     return render_page(
@@ -59,31 +64,34 @@ def render_index(triage: Triage, *, store: str, token: str = "", summary: str = 
         urgent=len(urgent),
         needs=[describe_finding(finding) for finding in urgent[:NEEDS_MAX]],
         more=[describe_finding(finding) for finding in urgent[NEEDS_MAX:]],
-        notes=list(_notes(triage)),
-        violations=_draw_violations(table),
+        notes=list(_describe_gaps(triage)),
+        violations=_draw_violations(grid),
         outages=_draw_outages(triage),
         states=[(state, STATE_LABELS[state], counts[state]) for state in (*STATES, "valid") if counts[state]],
         total=len(rows),
-        faults=table.faults,
-        grid=table.grid(),
-        hidden=max(0, len(table.configurations) - GRID_ROWS),
+        faults=grid.faults,
+        grid=grid.list_grid_rows(),
+        hidden=max(0, len(grid.configurations) - GRID_ROWS),
         rows=rows[:FIRST_ROWS],
         words=STATE_LABELS,
         store=store,
         token=token,
         summary=summary,
         older=sum(record.runs for record in triage.older),
-        data=_escaped({"rows": rows, "days": days, "words": STATE_LABELS}),
+        data=embed_json({"rows": rows, "days": days, "words": STATE_LABELS}),
     )
 
 
 def describe_finding(finding: TriagedFinding) -> dict[str, Any]:
-    """A finding for a list: what, where, how often, since when, and the run that shows it."""
-    share = f"{finding.failed} of {finding.runs} runs" if finding.anomaly else sanitize(finding.why, 200)
+    """Describe a finding for a list: what, where, how often, since when, and the run that shows it."""
     if finding.state == "flaky":
-        share = format_frequency(finding)
+        frequency = format_frequency(finding)
+    elif finding.anomaly:
+        frequency = f"{finding.failed} of {finding.runs} runs"
+    else:
+        frequency = sanitize(finding.why, 200)
     since = "since last night" if finding.state == "new" else f"since {format_night(finding.since)}"
-    where = " · ".join(filter(None, (finding.configuration.key, finding.fault, share, since)))
+    where = " · ".join(filter(None, (finding.configuration.key, finding.fault, frequency, since)))
     return {
         "id": finding.id,
         "state": finding.state,
@@ -96,7 +104,7 @@ def describe_finding(finding: TriagedFinding) -> dict[str, Any]:
 
 
 def link_to_run(record: Record) -> str:
-    """The link to the run's page, relative to the store; "" once it was removed.
+    """Return the address of a run's page, relative to the store; "" once the page was removed.
 
     A store may come from someone else. Quoting keeps a folder named `javascript:…` from becoming a scheme.
     """
@@ -106,178 +114,217 @@ def link_to_run(record: Record) -> str:
 
 
 def format_night(night: str) -> str:
-    """ "18 Dec", or "18 Dec 14:30" for a later night of the same date."""
-    return datetime.fromisoformat(night).strftime("%d %b %H:%M" if "T" in night else "%d %b").removeprefix("0")
+    """Return "18 Dec", or "18 Dec 14:30" for a later night of the same date."""
+    pattern = "%d %b %H:%M" if "T" in night else "%d %b"
+    return datetime.fromisoformat(night).strftime(pattern).removeprefix("0")
 
 
-def _notes(triage: Triage) -> Iterator[str]:
-    """Where the picture has gaps."""
+def _describe_gaps(triage: Triage) -> Iterator[str]:
+    """Say which nights had no runs, and whether the newest one tested less."""
     if triage.missing:
-        named = ", ".join(format_night(night) for night in triage.missing[-5:])
-        yield f"No runs on {named}{' and before' if len(triage.missing) > 5 else ''}."
+        nights = ", ".join(format_night(night) for night in triage.missing[-MISSING_NIGHTS_MAX:])
+        if len(triage.missing) > MISSING_NIGHTS_MAX:
+            nights += " and before"
+        yield f"No runs on {nights}."
     if triage.dropped:
         configuration, fault = triage.dropped[0]
-        more = f" and {format_count(len(triage.dropped) - 1, 'other combination')}" if len(triage.dropped) > 1 else ""
-        yield f"The newest night tested less than the one before: {configuration} under {fault}{more} did not run."
+        dropped = f"{configuration} under {fault}"
+        if len(triage.dropped) > 1:
+            dropped += f" and {format_count(len(triage.dropped) - 1, 'other combination')}"
+        yield f"The newest night tested less than the one before: {dropped} did not run."
 
 
 class _RunGrid:
-    """The runs by configuration, fault and night."""
+    """The runs of the recent nights.
+
+    Attributes:
+        cells: For each combination, its runs by night.
+        faults: The columns of the grid. Those that most configurations had come first.
+        configurations: Its rows. Those with the most urgent state come first.
+    """
 
     def __init__(self, triage: Triage) -> None:
         self.triage = triage
-        self.states = {(*_combination(one), one.anomaly): one for one in triage.findings}
+        self._findings = {
+            (finding.configuration.key, finding.fault, finding.anomaly): finding for finding in triage.findings
+        }
         self.cells: dict[Combination, dict[str, list[Record]]] = {}
         for record in triage.records:
-            self.cells.setdefault(record.combination, {}).setdefault(record.date, []).append(record)
-        kinds = Counter(fault for _, fault in self.cells)
-        self.faults = [fault for fault, _ in sorted(kinds.items(), key=lambda item: (-item[1], item[0]))]
-        worst: dict[str, int] = {}
-        for (configuration, _), nights in self.cells.items():
-            rank = min(_rank(self.state(records)) for records in nights.values())
-            worst[configuration] = min(rank, worst.get(configuration, rank))
-        self.configurations = sorted(worst, key=lambda name: (worst[name], name))
+            nights = self.cells.setdefault(record.combination, {})
+            nights.setdefault(record.date, []).append(record)
 
-    def state(self, records: Sequence[Record]) -> str:
-        """The state of a night's runs: that of their most urgent finding."""
-        states = [
-            self._state_of(record, found.anomaly) for record in records for found in record.findings if found.failed
-        ]
+        fault_counts = Counter(fault for _, fault in self.cells)
+        self.faults = sorted(fault_counts, key=lambda fault: (-fault_counts[fault], fault))
+        ranks: dict[str, list[int]] = {}
+        for (configuration, _), nights in self.cells.items():
+            ranks.setdefault(configuration, []).extend(_rank(self.find_state(records)) for records in nights.values())
+        self.configurations = sorted(ranks, key=lambda name: (min(ranks[name]), name))
+
+    def find_state(self, records: Sequence[Record]) -> str:
+        """Return the state of a night's runs, which is that of their most urgent finding."""
+        states = []
+        for record in records:
+            states += [self._find_anomaly_state(record, seen.anomaly) for seen in record.findings if seen.failed]
         if states:
             return min(states, key=_rank)
         return "valid" if any(record.decided for record in records) else "untested"
 
-    def _state_of(self, record: Record, anomaly: str) -> str:
-        finding = self.states.get((*record.combination, anomaly))
-        return finding.state if finding and record.date >= finding.since else "resolved"
+    def _find_anomaly_state(self, record: Record, anomaly: str) -> str:
+        finding = self._findings.get((*record.combination, anomaly))
+        if finding is None or record.date < finding.since:
+            return "resolved"
+        return finding.state
 
-    def rows(self) -> list[dict[str, Any]]:
-        """A row for each configuration, fault and night, the newest first, then the most urgent."""
-        rows = [
-            self._row(combination, night, records)
-            for combination, nights in self.cells.items()
-            for night, records in nights.items()
-        ]
-        older: dict[tuple[Combination, str], list[Record]] = {}
-        for record in self.triage.older:
-            older.setdefault((record.combination, record.date), []).append(record)
-        rows += [self._row(*key, records) for key, records in older.items()]
+    def list_table_rows(self) -> list[dict[str, Any]]:
+        """Return a row for each combination and night: the newest night first, and within it the most urgent."""
+        rows = [*self._make_table_rows(self.triage.records), *self._make_table_rows(self.triage.older)]
         rows.sort(key=lambda row: (_rank(row["state"]), row["where"], row["fault"]))
-        return sorted(rows, key=lambda row: row["night"], reverse=True)
+        rows.sort(key=lambda row: row["night"], reverse=True)
+        return rows
 
-    def _row(self, combination: Combination, night: str, records: Sequence[Record]) -> dict[str, Any]:
-        worst = min(records, key=lambda record: (not record.findings, record.outcome in DECIDED))
-        outages = [record.unavailable_s for record in records if record.unavailable_s is not None]
-        return {
-            "night": night,
-            "where": sanitize(combination[0], 300),
-            "fault": sanitize(combination[1], 100),
-            "state": self.state(records),
-            "text": sanitize(worst.headline, 200),
-            "runs": [
-                [_name(record), _sign(record), link_to_run(record)]
-                for record in sorted(records, key=lambda one: not one.findings)
-            ],
-            "out": round(max(outages), 2) if outages else None,
-        }
+    def _make_table_rows(self, all_records: Iterable[Record]) -> Iterator[dict[str, Any]]:
+        grouped: dict[tuple[str, str, str], list[Record]] = {}
+        for record in all_records:
+            grouped.setdefault((*record.combination, record.date), []).append(record)
+        for (configuration, fault, night), records in grouped.items():
+            worst = min(records, key=lambda record: (not record.findings, record.outcome in DECIDED))
+            failed_first = sorted(records, key=lambda record: not record.findings)
+            outage_s = find_longest_outage_s(records)
+            yield {
+                "night": night,
+                "where": sanitize(configuration, 300),
+                "fault": sanitize(fault, 100),
+                "state": self.find_state(records),
+                "text": sanitize(worst.headline, 200),
+                "runs": [[_name_run(record), _choose_sign(record), link_to_run(record)] for record in failed_first],
+                "out": None if outage_s is None else round(outage_s, 2),
+            }
 
-    def grid(self) -> list[dict[str, Any]]:
-        """Bars for each configuration and fault, the configurations with findings first."""
+    def list_grid_rows(self) -> list[dict[str, Any]]:
+        """Return a row for each configuration, with a cell for each fault."""
         return [
-            {"name": sanitize(name, 300), "cells": [self._cell(name, fault) for fault in self.faults]}
+            {"name": sanitize(name, 300), "cells": [self._describe_cell(name, fault) for fault in self.faults]}
             for name in self.configurations[:GRID_ROWS]
         ]
 
-    def _cell(self, configuration: str, fault: str) -> dict[str, Any] | None:
+    def _describe_cell(self, configuration: str, fault: str) -> dict[str, Any] | None:
         nights = self.cells.get((configuration, fault))
         if nights is None:
             return None
-        bars: dict[str, str] = {}
-        for place, night in enumerate(self.triage.nights):
-            if records := nights.get(night):
-                state = self.state(records)
-                share = _failed(records) / max(1, sum(record.decided for record in records))
-                height = 2 if state == "valid" else max(6, min(24, round(24 * share)) if state != "untested" else 12)
-                bars[state] = f"{bars.get(state, '')}M{5 * place} {24 - height}h4v{height}h-4z"
-        week = [record for night in self.triage.nights[-WEEK:] for record in nights.get(night, ())]
-        failed = _failed(week)
-        runs = sum(record.runs for record in week)
-        newest = max(nights)
+        state = self.find_state(nights[max(nights)])
+        last_week = [record for night in self.triage.nights[-WEEK:] for record in nights.get(night, ())]
+        failed = count_failed_runs(last_week)
+        runs = sum(record.runs for record in last_week)
         return {
-            "state": self.state(nights[newest]),
-            "bars": group(element("path", d=path, class_=f"k-{state}") for state, path in bars.items()),
-            "figure": f"{SIGNS.get(self.state(nights[newest]), '')}{failed}/{runs}" if failed else "",
+            "state": state,
+            "bars": self._draw_cell(nights),
+            "figure": f"{SIGNS.get(state, '')}{failed}/{runs}" if failed else "",
             "title": f"{failed} of {format_count(runs, 'run')} failed in the last {WEEK} nights",
             "fault": fault,
         }
 
+    def _draw_cell(self, nights: dict[str, list[Record]]) -> Markup:
+        """Draw a bar for each night. All bars of one state share a path, which keeps the page small."""
+        paths: dict[str, str] = {}
+        for place, night in enumerate(self.triage.nights):
+            if records := nights.get(night):
+                state = self.find_state(records)
+                height = _measure_bar(state, records)
+                paths[state] = paths.get(state, "") + f"M{5 * place} {CELL_HEIGHT - height}h4v{height}h-4z"
+        return group(element("path", d=path, class_=f"k-{state}") for state, path in paths.items())
 
-def _combination(finding: TriagedFinding) -> Combination:
-    return finding.configuration.key, finding.fault
+
+def _measure_bar(state: str, records: Sequence[Record]) -> int:
+    """Return the height of a night's bar. For a finding, it shows the share of runs that failed."""
+    if state == "valid":
+        return 2
+    if state == "untested":
+        return CELL_HEIGHT // 2
+    decided = sum(record.decided for record in records)
+    failed_share = count_failed_runs(records) / max(1, decided)
+    return max(CELL_HEIGHT // 4, min(CELL_HEIGHT, round(CELL_HEIGHT * failed_share)))
 
 
 def _rank(state: str) -> int:
+    """Return 0 for the most urgent state. "valid" comes last."""
     return STATES.index(state) if state in STATES else len(STATES)
 
 
-def _failed(records: Sequence[Record]) -> int:
-    return sum(max((found.failed for found in record.findings), default=0) for record in records)
+def _name_run(record: Record) -> str:
+    if record.kind == "run" and record.seed is not None:
+        return str(record.seed)
+    return f"{record.runs} × {record.kind}"
 
 
-def _name(record: Record) -> str:
-    return str(record.seed) if record.kind == "run" and record.seed is not None else f"{record.runs} × {record.kind}"
+def _choose_sign(record: Record) -> str:
+    if record.findings:
+        return "✗"
+    return "" if record.decided else "?"
 
 
-def _sign(record: Record) -> str:
-    return "✗" if record.findings else "" if record.decided else "?"
+def _draw_violations(grid: _RunGrid) -> Markup:
+    """Draw a bar per night for the runs that failed, with known findings at the bottom and new ones on top."""
+    failed_by_night = {night: Counter[str]() for night in grid.triage.nights}
+    for nights in grid.cells.values():
+        for night, records in nights.items():
+            state = grid.find_state(records)
+            if state != "untested":
+                failed_by_night[night][state] += count_failed_runs(records)
+    largest = max((failed.total() for failed in failed_by_night.values()), default=0) or 1
 
-
-def _draw_violations(table: _RunGrid) -> Markup:
-    """A bar per night: how many runs failed, the known ones at the bottom, new ones on top."""
-    nights = {night: Counter[str]() for night in table.triage.nights}
-    for cell in table.cells.values():
-        for night, records in cell.items():
-            state = table.state(records)
-            nights[night][state] += _failed(records) if state != "untested" else 0
-    largest = max((sum(counts.values()) for counts in nights.values()), default=0) or 1
     bars = []
-    for place, counts in enumerate(nights.values()):
-        top = float(HEIGHT)
+    for place, failed in enumerate(failed_by_night.values()):
+        top = float(CHART_HEIGHT)
         for state in ("known", "resolved", "flaky", "open", "new"):
-            height = HEIGHT * counts[state] / largest
+            if not failed[state]:
+                continue
+            height = CHART_HEIGHT * failed[state] / largest
             top -= height
-            if height:
-                shape = {"x": BAR * place + 1, "y": round(top, 1), "width": BAR - 2, "height": round(height, 1)}
-                bars.append(element("rect", element("title", f"{counts[state]} {state}"), class_=f"k-{state}", **shape))
-    return _chart(bars, len(nights), f"{largest}")
+            bar = element(
+                "rect",
+                element("title", f"{failed[state]} {state}"),
+                class_=f"k-{state}",
+                x=NIGHT_WIDTH * place + 1,
+                y=round(top, 1),
+                width=NIGHT_WIDTH - 2,
+                height=round(height, 1),
+            )
+            bars.append(bar)
+    return _make_chart(bars, len(failed_by_night), str(largest))
 
 
 def _draw_outages(triage: Triage) -> Markup:
-    """Two lines: the time without service in half of all runs, and in the slowest twentieth."""
-    nights: dict[str, list[float]] = {night: [] for night in triage.nights}
+    """Draw the median and the 95th percentile of the runs' time without service, over the nights."""
+    outages_by_night: dict[str, list[float]] = {night: [] for night in triage.nights}
     for record in triage.records:
         if record.unavailable_s is not None:
-            nights[record.date].append(record.unavailable_s)
-    known = [(place, sorted(values)) for place, values in enumerate(nights.values()) if values]
-    if not known:
+            outages_by_night[record.date].append(record.unavailable_s)
+    medians = {}  # by the place of the night
+    percentiles = {}
+    for place, outages_s in enumerate(outages_by_night.values()):
+        if outages_s:
+            medians[place] = median(outages_s)
+            percentiles[place] = sorted(outages_s)[int(0.95 * (len(outages_s) - 1))]
+    if not medians:
         return Markup("")
-    slow = [(place, values[int(0.95 * (len(values) - 1))]) for place, values in known]
-    half = [(place, median(values)) for place, values in known]
-    largest = max(value for _, value in slow) or 1
-    lines = []
-    for name, points in (("slow", slow), ("half", half)):
-        places = [(BAR * place + BAR / 2, round(HEIGHT - HEIGHT * value / largest, 1)) for place, value in points]
-        path = "M" + "L".join(f"{x:g} {y:g}" for x, y in places) + ("h1" if len(places) == 1 else "")
-        lines.append(element("path", d=path, class_=f"trend {name}", vector_effect="non-scaling-stroke"))
-    return _chart(lines, len(nights), f"{largest:.2g} s")
+    largest_s = max(percentiles.values()) or 1
+    lines = [_draw_trend(percentiles, largest_s, "trend slow"), _draw_trend(medians, largest_s, "trend half")]
+    return _make_chart(lines, len(outages_by_night), f"{largest_s:.2g} s")
 
 
-def _chart(parts: Sequence[Markup], nights: int, largest: str) -> Markup:
-    box = f"0 0 {BAR * max(nights, 1)} {HEIGHT}"
-    drawing = element("svg", group(parts), viewBox=box, preserveAspectRatio="none", aria_hidden="true")
-    return Markup('<span class="largest">{}</span>{}').format(largest, drawing)
+def _draw_trend(values: dict[int, float], largest: float, css_class: str) -> Markup:
+    points = []
+    for place, value in values.items():
+        x = NIGHT_WIDTH * place + NIGHT_WIDTH / 2
+        y = round(CHART_HEIGHT - CHART_HEIGHT * value / largest, 1)
+        points.append(f"{x:g} {y:g}")
+    path = "M" + "L".join(points)
+    if len(points) == 1:
+        path += "h1"  # a single point would be invisible
+    return element("path", d=path, class_=css_class, vector_effect="non-scaling-stroke")
 
 
-def _escaped(data: Any) -> str:
-    """JSON that can stand in a script element."""
-    return format_json(data).replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e")
+def _make_chart(parts: Sequence[Markup], night_count: int, top_label: str) -> Markup:
+    view_box = f"0 0 {NIGHT_WIDTH * max(night_count, 1)} {CHART_HEIGHT}"
+    drawing = element("svg", group(parts), viewBox=view_box, preserveAspectRatio="none", aria_hidden="true")
+    return Markup('<span class="largest">{}</span>{}').format(top_label, drawing)

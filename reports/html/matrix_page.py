@@ -8,9 +8,9 @@ Limits: there is no paging, even with a thousand rows.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
 from splitbrain.reports.html.shell import hash_source, load_template, read_assets
@@ -20,7 +20,8 @@ from splitbrain.reports.text import sanitize
 ROW_PX: Final = 22
 HEAD_PX: Final = 120
 GROUP_PX: Final = 30
-SQUARE_PX: Final = (46, 16)
+SQUARE_WIDTH_PX: Final = 46
+SQUARE_HEIGHT_PX: Final = 16
 EDGE_PX: Final = 18
 NAME_PX: Final = 256
 DIMENSION_PX: Final = 92
@@ -30,23 +31,30 @@ GAP_PX: Final = 22
 """The gap between options, faults and promises."""
 MARGIN_PX: Final = 84
 """Room for the slanted name of the last column."""
-_LEGEND: Final = (
+TROUBLES_MAX: Final = 5
+_LEGEND: Final = (  # state, sample text, meaning
     ("held", "✓", "promised, and no run broke it"),
     ("broken", "✗ 1/4", "promised, and BROKEN in 1 of 4 runs"),
     ("seen", "3/4", "may break, and did in 3 of 4 runs"),
     ("not-seen", "0/4", "may break, and did not"),
     ("untested", "?", "not decided by any run"),
 )
-_HEADLINES: Final = {
-    0: "Every promise was kept.",
-    1: "A promise was broken.",
-    2: "No promise was broken, but some were not decided.",
-    255: "Some runs failed.",
-}
-_WORDS: Final = {
-    0: ("valid", "PROMISES KEPT", "✓"),
-    1: ("violation", "PROMISE BROKEN", "✗"),
-    2: ("inconclusive", "UNDECIDED", "?"),
+
+
+class _Banner(NamedTuple):
+    """The top of the page. `outcome` selects its colour."""
+
+    outcome: str
+    word: str
+    glyph: str
+    headline: str
+
+
+_BANNERS: Final = {  # by exit code
+    0: _Banner("valid", "PROMISES KEPT", "✓", "Every promise was kept."),
+    1: _Banner("violation", "PROMISE BROKEN", "✗", "A promise was broken."),
+    2: _Banner("inconclusive", "UNDECIDED", "?", "No promise was broken, but some were not decided."),
+    255: _Banner("harness", "RUNS FAILED", "!", "Some runs failed."),
 }
 
 
@@ -73,7 +81,15 @@ class Head:
 
 @dataclass(frozen=True)
 class MatrixLine:
-    """One row of the picture. `values` are its options, `dots` its faults, `blanks` the guarantees not judged."""
+    """One row of the picture.
+
+    Attributes:
+        named: Whether the system has given this row a name.
+        values: For each option: (left, its value, whether that differs from the default).
+        dots: For each kind of fault: (left, whether the row has it).
+        blanks: Where to put a dot for each guarantee that the row does not judge.
+        target: The id of the row's description.
+    """
 
     top: int
     name: str
@@ -95,16 +111,16 @@ class MatrixSection:
 
 
 def render_matrix_page(table: MatrixTable) -> str:
-    """The page as text."""
+    """Return the page as self-contained HTML."""
     style = read_assets("page.css", "matrix.css")
-    outcome, word, glyph = _WORDS.get(table.exit_code, ("harness", "RUNS FAILED", "!"))
+    banner = _BANNERS[table.exit_code]
     counts = table.counts()
     return load_template("matrix.html").render(
         table=table,
-        outcome=outcome,
-        word=word,
-        glyph=glyph,
-        headline=_HEADLINES[table.exit_code],
+        outcome=banner.outcome,
+        word=banner.word,
+        glyph=banner.glyph,
+        headline=banner.headline,
         counts=[(state, STATE_WORDS[state], counts[state]) for state in STATE_WORDS],
         picture=_MatrixLayout(table),
         legend=_LEGEND,
@@ -120,83 +136,93 @@ def render_matrix_page(table: MatrixTable) -> str:
 
 
 class _MatrixLayout:
-    """The layout of the table, in SVG pixels."""
+    """The layout of the table in SVG pixels. Its columns are the row's name, the options, the faults, the promises."""
+
+    # For the template.
+    edge = EDGE_PX
+    square = (SQUARE_WIDTH_PX, SQUARE_HEIGHT_PX)
+    row = ROW_PX
+    head = HEAD_PX
 
     def __init__(self, table: MatrixTable) -> None:
-        self.table = table
-        self.dimensions = list(table.usual)
-        self.kinds = sorted({kind for row in table.rows for kind in row.cell.faults})
-        self.switches_left = EDGE_PX + NAME_PX
-        self.faults_left = self.switches_left + len(self.dimensions) * DIMENSION_PX + GAP_PX
-        self.marks_left = self.faults_left + len(self.kinds) * FAULT_PX + GAP_PX
-        self.width = self.marks_left + len(table.guarantees) * GUARANTEE_PX + MARGIN_PX
-        self.edge = EDGE_PX
-        self.square = SQUARE_PX
-        self.row = ROW_PX
-        self.head = HEAD_PX
-        self.groups = list(self._groups())
-        self.height = (self.groups[-1].lines[-1].top if self.groups else HEAD_PX) + ROW_PX + EDGE_PX
+        self._table = table
+        fault_kinds = sorted({kind for row in table.rows for kind in row.cell.faults})
+        self._options_left = EDGE_PX + NAME_PX
+        self._faults_left = self._options_left + len(table.usual) * DIMENSION_PX + GAP_PX
+        self._promises_left = self._faults_left + len(fault_kinds) * FAULT_PX + GAP_PX
+        self._option_columns = _place_columns(table.usual, self._options_left, DIMENSION_PX)
+        self._fault_columns = _place_columns(fault_kinds, self._faults_left, FAULT_PX)
+        self._promise_columns = _place_columns(table.guarantees, self._promises_left, GUARANTEE_PX)
+
+        self.width = self._promises_left + len(table.guarantees) * GUARANTEE_PX + MARGIN_PX
+        self.groups = list(self._lay_out_sections())
+        last_row_top = self.groups[-1].lines[-1].top if self.groups else HEAD_PX
+        self.height = last_row_top + ROW_PX + EDGE_PX
 
     def heads(self) -> list[Head]:
         """Return the column headings. Only the option columns are wide enough for horizontal text."""
-        heads = [Head(self.switches_left + index * DIMENSION_PX, name) for index, name in enumerate(self.dimensions)]
-        heads += [
-            Head(self.faults_left + index * FAULT_PX + 8, kind, slanted=True) for index, kind in enumerate(self.kinds)
-        ]
-        heads += [
-            Head(self.marks_left + index * GUARANTEE_PX + 22, name, slanted=True)
-            for index, name in enumerate(self.table.guarantees)
-        ]
-        heads += [Head(self.switches_left, "options (bold: not the default)", wide=True)]
-        heads += [Head(self.faults_left - 4, "faults", wide=True)] if self.kinds else []
-        return [*heads, Head(self.marks_left, "promises", wide=True)]
+        heads = [Head(left, name) for name, left in self._option_columns.items()]
+        heads += [Head(left + 8, kind, slanted=True) for kind, left in self._fault_columns.items()]
+        heads += [Head(left + 22, name, slanted=True) for name, left in self._promise_columns.items()]
+        heads.append(Head(self._options_left, "options (bold: not the default)", wide=True))
+        if self._fault_columns:
+            heads.append(Head(self._faults_left - 4, "faults", wide=True))
+        heads.append(Head(self._promises_left, "promises", wide=True))
+        return heads
 
-    def _groups(self) -> Iterator[MatrixSection]:
-        """The named rows, then the others by the first dimension."""
-        groups: dict[str, list[tuple[int, MatrixRow]]] = {}
-        first = self.dimensions[0] if self.dimensions else ""
-        for number, row in enumerate(self.table.rows):
-            title = "The system's own statements" if row.cell.name else f"{first} {row.cell.configuration.get(first)}"
-            groups.setdefault(title, []).append((number, row))
+    def _lay_out_sections(self) -> Iterator[MatrixSection]:
+        """Put the named rows into one section, and the others into one for each value of the first option."""
+        first_option = next(iter(self._table.usual), "")
+        sections: dict[str, list[tuple[int, MatrixRow]]] = {}
+        for number, row in enumerate(self._table.rows):
+            if row.cell.name:
+                title = "The system's own statements"
+            else:
+                title = f"{first_option} {row.cell.configuration.get(first_option)}"
+            sections.setdefault(title, []).append((number, row))
         top = HEAD_PX
-        for title, members in groups.items():
+        for title, members in sections.items():
             top += GROUP_PX
-            lines = [self._line(number, row, top + index * ROW_PX) for index, (number, row) in enumerate(members)]
-            yield MatrixSection(sanitize(title, 100), top, lines)
-            top += len(members) * ROW_PX
+            section = MatrixSection(title=sanitize(title, 100), top=top, lines=[])
+            for number, row in members:
+                section.lines.append(self._lay_out_row(number, row, top))
+                top += ROW_PX
+            yield section
 
-    def _line(self, number: int, row: MatrixRow, top: int) -> MatrixLine:
+    def _lay_out_row(self, number: int, row: MatrixRow, top: int) -> MatrixLine:
         cell = row.cell
-        values = [
-            (
-                self.switches_left + index * DIMENSION_PX,
-                _format_value(cell.configuration[name]),
-                cell.configuration[name] != usual,
-            )
-            for index, (name, usual) in enumerate(self.table.usual.items())
-        ]
-        dots = [(self.faults_left + index * FAULT_PX + 6, kind in cell.faults) for index, kind in enumerate(self.kinds)]
-        squares = [self._square(number, row, observation) for observation in row.observations]
-        name = sanitize(cell.name or cell.workload, 100)
-        observed = {observation.guarantee for observation in row.observations}
-        blanks = [
-            self.marks_left + index * GUARANTEE_PX + SQUARE_PX[0] // 2
-            for index, guarantee in enumerate(self.table.guarantees)
-            if guarantee not in observed
-        ]
-        return MatrixLine(top, name, bool(cell.name), values, dots, blanks, squares, f"row-{number}")
-
-    def _square(self, number: int, row: MatrixRow, observed: Observation) -> Square:
-        left = self.marks_left + self.table.guarantees.index(observed.guarantee) * GUARANTEE_PX
-        runs = f"{observed.broken} of {observed.decided} runs"
-        title = f"{observed.guarantee}: {STATE_WORDS[observed.state]} ({runs}). {observed.promise.reason}"
-        return Square(
-            left,
-            observed.state,
-            format_observation(observed),
-            f"row-{number}-{observed.guarantee}",
-            sanitize(title, 600),
+        values = []
+        for option, left in self._option_columns.items():
+            value = cell.configuration[option]
+            values.append((left, _format_value(value), value != self._table.usual[option]))
+        judged = {observation.guarantee for observation in row.observations}
+        unjudged_lefts = [left for guarantee, left in self._promise_columns.items() if guarantee not in judged]
+        return MatrixLine(
+            top=top,
+            name=sanitize(cell.name or cell.workload, 100),
+            named=bool(cell.name),
+            values=values,
+            dots=[(left + 6, kind in cell.faults) for kind, left in self._fault_columns.items()],
+            blanks=[left + SQUARE_WIDTH_PX // 2 for left in unjudged_lefts],
+            squares=[self._make_square(number, observation) for observation in row.observations],
+            target=f"row-{number}",
         )
+
+    def _make_square(self, row_number: int, observation: Observation) -> Square:
+        runs = f"{observation.broken} of {observation.decided} runs"
+        title = f"{observation.guarantee}: {STATE_WORDS[observation.state]} ({runs}). {observation.promise.reason}"
+        return Square(
+            left=self._promise_columns[observation.guarantee],
+            state=observation.state,
+            text=format_observation(observation),
+            target=f"row-{row_number}-{observation.guarantee}",
+            title=sanitize(title, 600),
+        )
+
+
+def _place_columns(names: Iterable[str], left: int, column_width: int) -> dict[str, int]:
+    """Map each name to the left edge of its column."""
+    return {name: left + index * column_width for index, name in enumerate(names)}
 
 
 def _describe_row(number: int, row: MatrixRow, table: MatrixTable) -> dict[str, Any]:
@@ -219,12 +245,14 @@ def _describe_row(number: int, row: MatrixRow, table: MatrixTable) -> dict[str, 
             }
             for observation in row.observations
         ],
-        "troubles": [sanitize(trouble, 600) for trouble in row.troubles[:5]],
+        "troubles": [sanitize(trouble, 600) for trouble in row.troubles[:TROUBLES_MAX]],
     }
 
 
 def _format_value(value: object) -> str:
-    return {True: "on", False: "off"}[value] if isinstance(value, bool) else sanitize(str(value), 40)
+    if isinstance(value, bool):
+        return "on" if value else "off"
+    return sanitize(str(value), 40)
 
 
 def _policy(style: str) -> str:

@@ -1,6 +1,6 @@
 """Stores the messages of a simulated run, and packs them for the page.
 
-    messages = pair_messages(recording.events)      one Message for each send, with its arrival
+    messages = pair_messages(recording.events)      one for each send, with its arrival
     content = encode_messages(messages)             what the run keeps as messages.json.gz
 
 On the page they are arrows between the rows of the nodes, once the window is short enough to tell them apart.
@@ -41,24 +41,29 @@ class NetworkMessage(NamedTuple):
 
 def pair_messages(events: Iterable[RecordedEvent]) -> Iterator[NetworkMessage]:
     """Pair each delivery that has content with its send. Dropped messages are included."""
-    sent: dict[int, int] = {}
+    sent_ns: dict[int, int] = {}  # by the number of the message
     for event in events:
         if event.kind == "send":
-            sent[event.message] = event.time_ns
+            sent_ns[event.message] = event.time_ns
         elif event.kind == "drop":
-            yield NetworkMessage(event.time_ns, None, event.node, event.peer)
-        elif event.kind == "deliver" and event.content and event.message in sent:
-            text = _FRAME.sub("", event.content)[:TEXT_MAX]
-            yield NetworkMessage(sent.pop(event.message), event.time_ns, event.peer, event.node, text)
+            yield NetworkMessage(sent_ns=event.time_ns, arrived_ns=None, source=event.node, target=event.peer)
+        elif event.kind == "deliver" and event.content and event.message in sent_ns:
+            yield NetworkMessage(
+                sent_ns=sent_ns.pop(event.message),
+                arrived_ns=event.time_ns,
+                source=event.peer,
+                target=event.node,
+                text=_FRAME.sub("", event.content)[:TEXT_MAX],
+            )
 
 
 def encode_messages(messages: Iterable[NetworkMessage]) -> bytes:
-    """The content of a run's file FILE."""
-    return gzip.compress(msgspec.json.encode(list(messages)), 3, mtime=0)
+    """Return the content of FILE. It has no timestamp, so equal runs give equal bytes."""
+    return gzip.compress(msgspec.json.encode(list(messages)), compresslevel=3, mtime=0)
 
 
 def decode_messages(content: bytes, origin_ns: int, about_ns: int) -> list[NetworkMessage]:
-    """The SHOWN_MAX messages nearest to a moment, on the clock of the history, in the order in which they were sent.
+    """Return the SHOWN_MAX messages nearest to a moment, with times on the history's clock, in order of sending.
 
     Args:
         content: The stored messages, as gzipped JSON.
@@ -80,10 +85,17 @@ def pack_messages(blobs: Blobs, messages: Sequence[NetworkMessage]) -> None:
     """Pack the messages for the page."""
     names = list(dict.fromkeys(name for message in messages for name in (message.source, message.target)))
     codes = {name: code for code, name in enumerate(names)}
-    took = [0 if item.arrived_ns is None else (item.arrived_ns - item.sent_ns) // 1000 + 1 for item in messages]
+    took = [_encode_travel_time(message) for message in messages]
     blobs.add("message.sent", [message.sent_ns // 1000 for message in messages], by_difference=True)
-    blobs.add("message.took", took)  # 0: dropped
+    blobs.add("message.took", took)
     blobs.add("message.source", [codes[message.source] for message in messages])
     blobs.add("message.target", [codes[message.target] for message in messages])
     blobs.add_texts("message.texts", [sanitize(message.text, 2 * TEXT_MAX) for message in messages])
     blobs.add_texts("message.names", [sanitize(name, 60) for name in names])
+
+
+def _encode_travel_time(message: NetworkMessage) -> int:
+    """Return the microseconds until a message arrived, plus 1; 0 if it was dropped."""
+    if message.arrived_ns is None:
+        return 0
+    return (message.arrived_ns - message.sent_ns) // 1000 + 1

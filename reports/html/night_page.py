@@ -1,4 +1,4 @@
-"""The page of one night: what is new with its story, then what is open or flaky, then every configuration."""
+"""Renders the page of one night: what is new with its story, then what is open or flaky, then every configuration."""
 
 from __future__ import annotations
 
@@ -14,33 +14,14 @@ from splitbrain.reports.html.index_page import STATE_LABELS, describe_finding, f
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, group, share
-from splitbrain.reports.night import DETAIL_MAX, NightCombination, NightSummary
+from splitbrain.reports.night import DETAIL_MAX, NightCombination, NightSummary, find_longest_outage_s
 from splitbrain.reports.text import sanitize
 
 
 def render_night(summary: NightSummary) -> bytes:
     """Render the page of a night, to be saved in a subfolder of the store."""
     counts = Counter(finding.state for finding in summary.triage.findings)
-    files = ["--store", summary.store, "--known", summary.known]
-    findings = [
-        {
-            **describe_finding(finding),
-            "interval": _draw_interval(finding.failed, finding.runs) if finding.anomaly else "",
-            "story": summary.stories.get(finding.example.run),
-            "compare": _format_comparison(summary.store, finding),
-            "mark": shlex.join(["splitbrain", "runs", "known", finding.id, "REASON", *files]),
-            "changes": _describe_changes(finding),
-            "run": finding.example.run,
-            "why": sanitize(finding.why, 300),
-        }
-        for finding in summary.triage.findings
-    ]
-    shown: set[str] = set()
-    for finding in findings:  # one run may show several findings, and has one story
-        if finding["run"] in shown:
-            finding["story"] = None
-        finding["picture"] = draw_story(finding["story"]) if finding["story"] else None
-        shown.add(finding["run"])
+    findings = _describe_findings(summary)
     return render_page(
         "night.html",
         summary=summary,
@@ -49,29 +30,61 @@ def render_night(summary: NightSummary) -> bytes:
         gaps=[(gap.state, sanitize(gap.subject), sanitize(gap.detail, DETAIL_MAX)) for gap in summary.gaps],
         new=[finding for finding in findings if finding["state"] == "new"],
         others=[finding for finding in findings if finding["state"] != "new"],
-        combinations=[_combination(one) for one in summary.combinations()],
+        combinations=[_describe_combination(combination) for combination in summary.combinations()],
         markdown=render_night_markdown(summary),
         words=STATE_LABELS,
     )
 
 
+def _describe_findings(summary: NightSummary) -> list[dict[str, Any]]:
+    file_options = ["--store", summary.store, "--known", summary.known]
+    untold_stories = dict(summary.stories)
+    descriptions = []
+    for finding in summary.triage.findings:
+        story = untold_stories.pop(finding.example.run, None)  # one run may show several findings, and has one story
+        description = {
+            **describe_finding(finding),
+            "interval": _draw_interval(finding.failed, finding.runs) if finding.anomaly else "",
+            "story": story,
+            "picture": draw_story(story) if story else None,
+            "compare": _format_comparison(summary.store, finding),
+            "mark": shlex.join(["splitbrain", "runs", "known", finding.id, "REASON", *file_options]),
+            "changes": _describe_changes(finding),
+            "run": finding.example.run,
+            "why": sanitize(finding.why, 300),
+        }
+        descriptions.append(description)
+    return descriptions
+
+
 def _describe_changes(finding: TriagedFinding) -> str:
-    """Which versions differ from those of the last good run; "" if none do."""
-    before = finding.good.versions if finding.good else {}
-    now = finding.example.versions
-    changes = [f"{name} from {old} to {now[name]}" for name, old in before.items() if now.get(name, old) != old]
-    return sanitize(f"Changed since the last good run: {'; '.join(changes)}.", 600) if changes else ""
+    """Say which versions differ from those of the last good run; "" if none do."""
+    if finding.good is None:
+        return ""
+    changes = []
+    for name, old in finding.good.versions.items():
+        new = finding.example.versions.get(name, old)
+        if new != old:
+            changes.append(f"{name} from {old} to {new}")
+    if not changes:
+        return ""
+    return sanitize(f"Changed since the last good run: {'; '.join(changes)}.", 600)
 
 
 def _format_comparison(store: str, finding: TriagedFinding) -> str:
-    """The command that compares a finding's run with the last good one; "" unless both are stored single runs."""
-    runs = [f"{store}/{one.run}" for one in (finding.good, finding.example) if one and one.page and one.kind == "run"]
-    return shlex.join(["splitbrain", "runs", "compare", *runs]) if len(runs) == 2 else ""
+    """Return the command that compares a finding's run with the last good one; "" unless both are stored runs."""
+    paths = []
+    for record in (finding.good, finding.example):
+        if record is None or not record.page or record.kind != "run":
+            return ""
+        paths.append(f"{store}/{record.run}")
+    return shlex.join(["splitbrain", "runs", "compare", *paths])
 
 
-def _combination(combination: NightCombination) -> dict[str, Any]:
+def _describe_combination(combination: NightCombination) -> dict[str, Any]:
     runs = sum(record.decided for record in combination.records)
-    outages = [record.unavailable_s for record in combination.records if record.unavailable_s is not None]
+    outage_s = find_longest_outage_s(combination.records)
+    example = next((record for record in combination.records if record.findings), combination.records[0])
     return {
         "configuration": sanitize(combination.configuration, 300),
         "fault": sanitize(combination.fault, 100),
@@ -79,19 +92,19 @@ def _combination(combination: NightCombination) -> dict[str, Any]:
         "failed": combination.failed,
         "runs": runs,
         "interval": _draw_interval(combination.failed, runs) if runs else "",
-        "out": f"{max(outages):.2f} s" if outages else "",
-        "link": link_to_run(next((one for one in combination.records if one.findings), combination.records[0])),
+        "out": "" if outage_s is None else f"{outage_s:.2f} s",
+        "link": link_to_run(example),
     }
 
 
 def _draw_interval(failed: int, runs: int) -> Markup:
     """Draw the confidence interval of the failure rate, as a bar between 0 and 100 %."""
     low, high = estimate_share(failed, runs)
+    marker_left = 0.98 * failed / runs if runs else 0  # at 100 %, the marker must still be inside
     parts = [
         element("rect", x=0, y=6, width="100%", height=2, class_="rail"),
         element("rect", x=share(low), y=4, width=share(high - low), height=6, rx=3, class_="likely"),
-        element("rect", x=share(0.98 * failed / runs if runs else 0), y=1, width=4, height=12, rx=2, class_="seen"),
+        element("rect", x=share(marker_left), y=1, width=4, height=12, rx=2, class_="seen"),
     ]
-    return element(
-        "svg", group(parts), width="100%", height=14, role="img", aria_label=f"{100 * low:.0f} to {100 * high:.0f} %"
-    )
+    label = f"{100 * low:.0f} to {100 * high:.0f} %"
+    return element("svg", group(parts), width="100%", height=14, role="img", aria_label=label)

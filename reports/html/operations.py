@@ -14,7 +14,9 @@ Limits: values are truncated to keep their texts below TEXTS_BYTES_MAX. The more
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -32,175 +34,203 @@ TEXTS_BYTES_MAX: Final = 1_800_000
 COARSE_ROWS: Final = 300_000
 """Above this many operations, times are stored in units of 10 µs if operations are far enough apart."""
 AROUND_NS: Final = 2_000_000_000
+AROUND_MARKED_MAX: Final = 100
+"""A sample keeps the operations within AROUND_NS of the first AROUND_MARKED_MAX marked ones."""
 SLICES: Final = 2048
 BINS: Final = 64
 """The histogram has SLICES time slices and BINS logarithmic latency bins."""
 RUNNING: Final = 3
 """The status code, after OK, FAIL and INFO, of an operation that never completed."""
-_LIMITS: Final = (400, 120, 40, 16)
+OUTCOME_COUNT: Final = 3
+_VALUE_LIMITS: Final = (400, 120, 40, 16)
+"""The lengths at which values may be truncated. The first one that keeps them below TEXTS_BYTES_MAX is used."""
+_DEFLATE_RATIO: Final = 4
+"""Texts deflate to less than a quarter."""
+
+Numbers = NDArray[np.int64]
 
 
 def pack_operations(blobs: Blobs, history: History, marked: Iterable[int]) -> dict[str, Any]:
-    """Pack the client operations.
+    """Add the client operations to `blobs`, and return what the page must know to unpack and to describe them.
 
     Args:
-        blobs: Receives the packed columns.
-        history: The history that was judged.
-        marked: Indices of invocations that must not be left out.
-
-    Returns:
-        What the page has to know to unpack and to describe them.
+        marked: The indices of invocations that must not be left out.
     """
     operations = history.operations
-    rows = select_rows(operations, marked, ROWS_MAX)
     timed = has_times(operations)
-    start, took = measure_times(operations, timed)
-    if len(rows) and timed and (np.diff(start[rows]) < 0).any():  # the browser searches by time
+    start, duration = measure_times(operations, timed)
+    rows = select_rows(operations, marked, ROWS_MAX)
+    if timed and (np.diff(start[rows]) < 0).any():  # the browser searches by time
         rows = rows[np.argsort(start[rows], kind="stable")]
-    last = int((start + np.maximum(took, 0)).max(initial=0))
-    first = int(start.min(initial=0)) if not timed else 0
-    unit = 10 if len(rows) > COARSE_ROWS and last > 100 * len(operations) else 1
-    for name, by_difference, column in _columns(operations, start // unit, np.where(took < 0, 0, took // unit + 1)):
-        blobs.add(name, column[rows], by_difference=by_difference)
-    limit = _pack_texts(blobs, operations, rows)
-    facts = {
+
+    first = 0 if timed else int(start.min(initial=0))
+    last = int((start + np.maximum(duration, 0)).max(initial=0))
+    is_sparse = last > 100 * len(operations)  # more than 100 µs apart, on average
+    unit = 10 if len(rows) > COARSE_ROWS and is_sparse else 1
+    encoded_duration = np.where(duration < 0, 0, duration // unit + 1)  # 0: unknown
+    _pack_columns(blobs, operations, rows, start // unit, encoded_duration)
+    value_limit = _pack_texts(blobs, operations, rows)
+    histogram_facts = _pack_histograms(blobs, operations, start, duration, first, last)
+    return {
+        "rows": len(rows),
+        "total": len(operations),
+        "timed": timed,
+        "kept": _describe_sampling(operations, rows),
+        "value_limit": value_limit,
         "unit": unit,
         "first": first,
         "last": last,
-        **_pack_histograms(blobs, operations, start, took, first, last),
+        **histogram_facts,
     }
-    kept = _describe_sampling(operations, rows)
-    return {"rows": len(rows), "total": len(operations), "timed": timed, "kept": kept, "value_limit": limit, **facts}
 
 
-def select_rows(operations: Operations, marked: Iterable[int], limit: int) -> NDArray[np.int64]:
-    """Select up to `limit` rows of `operations`: `marked` invocations, their neighbours, failures, then successes."""
+def select_rows(operations: Operations, marked: Iterable[int], limit: int) -> Numbers:
+    """Select up to `limit` rows: first the `marked` invocations, then their neighbours, failures, and successes."""
     if len(operations) <= limit:
         return np.arange(len(operations))
     is_marked = np.isin(operations.invoke, np.fromiter(marked, dtype=np.int64))
-    around = np.zeros(len(operations), dtype=bool)
-    for moment in operations.invoke_ns[is_marked].tolist()[:100]:
-        around |= np.abs(operations.invoke_ns - moment) <= AROUND_NS
-    keep = np.zeros(len(operations), dtype=bool)
-    for wanted in (is_marked, around, operations.status != OK, operations.status == OK):
-        candidates = np.flatnonzero(wanted & ~keep)
-        room = limit - int(keep.sum())
-        # If a class doesn't fit, take every nth row of it, with n rounded up: every 4th of 10 rows for 3 free slots.
-        keep[
-            candidates
-            if len(candidates) <= room
-            else candidates[:: -(-len(candidates) // room)]
-            if room
-            else candidates[:0]
-        ] = True
-    return np.flatnonzero(keep)
+    is_neighbour = np.zeros(len(operations), dtype=bool)
+    for time_ns in operations.invoke_ns[is_marked][:AROUND_MARKED_MAX].tolist():
+        is_neighbour |= np.abs(operations.invoke_ns - time_ns) <= AROUND_NS
+
+    is_kept = np.zeros(len(operations), dtype=bool)
+    for is_wanted in (is_marked, is_neighbour, operations.status != OK, operations.status == OK):
+        room = limit - int(is_kept.sum())
+        if room == 0:
+            break
+        candidates = np.flatnonzero(is_wanted & ~is_kept)
+        # If they don't all fit, take every nth: every 4th of 10 rows for 3 free places.
+        stride = max(1, math.ceil(len(candidates) / room))
+        is_kept[candidates[::stride]] = True
+    return np.flatnonzero(is_kept)
 
 
-def _describe_sampling(operations: Operations, rows: NDArray[np.int64]) -> str:
-    """Which operations the page holds, in words; "" when all."""
+def _describe_sampling(operations: Operations, rows: Numbers) -> str:
+    """Say which operations the page holds; "" if it holds all."""
     if len(rows) == len(operations):
         return ""
-    unsuccessful = int(np.count_nonzero(operations.status != OK))
-    has_all = int(np.count_nonzero(operations.status[rows] != OK)) == unsuccessful
+    is_unsuccessful = operations.status != OK
+    has_all = is_unsuccessful[rows].sum() == is_unsuccessful.sum()
     what = "all that did not succeed" if has_all else "many of those that did not succeed"
     share = f"{format_number(len(rows))} of {format_number(len(operations))}"
     return f"The page holds {share}: {what}, and a sample of the others."
 
 
-def measure_times(operations: Operations, timed: bool) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Start and length of each operation in microseconds, or in events; -1 for a length that is not known."""
-    start = operations.invoke_ns // 1000 if timed else operations.invoke
-    stop = operations.response_ns // 1000 if timed else operations.completion
-    known = (operations.completion >= 0) & (stop >= 0)
-    return start, np.where(known, np.maximum(stop - start, 0), -1)
+def measure_times(operations: Operations, timed: bool) -> tuple[Numbers, Numbers]:
+    """Return the start and the duration of each operation, in microseconds if `timed`, else in events.
+
+    Both arrays have one element per row. An unknown duration is -1.
+    """
+    if timed:
+        start = operations.invoke_ns // 1000
+        stop = operations.response_ns // 1000
+    else:
+        start = operations.invoke
+        stop = operations.completion
+    is_known = (operations.completion >= 0) & (stop >= 0)
+    return start, np.where(is_known, np.maximum(stop - start, 0), -1)
 
 
-def _columns(
-    operations: Operations, start: NDArray[np.int64], took: NDArray[np.int64]
-) -> Iterable[tuple[str, bool, NDArray[Any]]]:
-    """Yield (name, whether to delta-encode it, values). The columns for the first paint come first."""
-    same_session = operations.session == operations.process
-    same_value = operations.result == operations.argument
-    yield "start", True, start
-    yield "took", False, took
-    yield "status", False, np.where(operations.completion >= 0, operations.status, RUNNING)
-    yield "process", False, operations.process
-    yield "index", True, operations.invoke
-    yield "session", False, np.where(same_session, 0, operations.session + 1)  # 0: that of the process
-    yield "node", False, operations.node
-    yield "f", False, operations.f
-    yield "key", False, operations.key
-    yield "argument", False, operations.argument
-    yield "result", False, np.where(same_value, 0, operations.result + 1)  # 0: the argument
-    yield "generation", True, operations.generation
-    yield "log_index", True, operations.log_index
+def _pack_columns(blobs: Blobs, operations: Operations, rows: Numbers, start: Numbers, duration: Numbers) -> None:
+    """Pack these rows of every numeric column. `start` and `duration` have all rows."""
+    status = np.where(operations.completion >= 0, operations.status, RUNNING)
+    # These two mostly repeat another column. Then they are 0, which deflates well; otherwise their code plus 1.
+    session = np.where(operations.session == operations.process, 0, operations.session + 1)
+    result = np.where(operations.result == operations.argument, 0, operations.result + 1)
+    blobs.add("start", start[rows], by_difference=True)
+    blobs.add("took", duration[rows])
+    blobs.add("status", status[rows])
+    blobs.add("process", operations.process[rows])
+    blobs.add("index", operations.invoke[rows], by_difference=True)
+    blobs.add("session", session[rows])
+    blobs.add("node", operations.node[rows])
+    blobs.add("f", operations.f[rows])
+    blobs.add("key", operations.key[rows])
+    blobs.add("argument", operations.argument[rows])
+    blobs.add("result", result[rows])
+    blobs.add("generation", operations.generation[rows], by_difference=True)
+    blobs.add("log_index", operations.log_index[rows], by_difference=True)
 
 
-def _pack_texts(blobs: Blobs, operations: Operations, rows: NDArray[np.int64]) -> int:
-    """Pack the string tables of the columns; returns the length at which values were truncated."""
-    errors, texts = encode_errors(operations, rows)
-    blobs.add("error", errors)
-    blobs.add_texts("errors", texts)
+def _pack_texts(blobs: Blobs, operations: Operations, rows: Numbers) -> int:
+    """Pack the texts that the codes in the columns stand for. Return the length at which values were truncated."""
+    error_codes, error_texts = encode_errors(operations, rows)
+    blobs.add("error", error_codes)
+    blobs.add_texts("errors", error_texts)
     blobs.add_texts("fs", [sanitize(str(f), 60) for f in operations.fs])
-    for name, words in (("keys", operations.keys), ("names", operations.names)):
-        blobs.add_texts(name, [sanitize(word if isinstance(word, str) else format_json(word), 120) for word in words])
+    blobs.add_texts("keys", [_format_word(key) for key in operations.keys])
+    blobs.add_texts("names", [_format_word(name) for name in operations.names])
     values = format_values(operations.values)
-    limit = 0
-    for limit in _LIMITS:
-        # Texts deflate to less than a quarter.
-        if sum(min(len(value), limit) for value in values) <= 4 * TEXTS_BYTES_MAX:
-            break
+    limit = _choose_value_limit(values)
     blobs.add_texts("values", [value if len(value) <= limit else sanitize(value, limit) for value in values])
     return limit
 
 
+def _format_word(word: Any) -> str:
+    text = word if isinstance(word, str) else format_json(word)
+    return sanitize(text, 120)
+
+
+def _choose_value_limit(values: Sequence[str]) -> int:
+    for limit in _VALUE_LIMITS:
+        if sum(min(len(value), limit) for value in values) <= _DEFLATE_RATIO * TEXTS_BYTES_MAX:
+            return limit
+    return _VALUE_LIMITS[-1]
+
+
 def format_values(values: Sequence[Any]) -> list[str]:
-    """Encode each value as escaped JSON. One bulk call is ten times as fast, and suffices for printable ASCII."""
-    try:
+    """Encode each value as escaped JSON."""
+    # One bulk call is ten times as fast. It escapes control characters, but neither DEL nor anything beyond ASCII.
+    with suppress(TypeError, ValueError, msgspec.MsgspecError):
         text = msgspec.json.Encoder(order="deterministic").encode_lines(list(values)).decode()
-    except (TypeError, ValueError, msgspec.MsgspecError):
-        text = "\x7f"
-    return text.split("\n")[:-1] if text.isascii() and "\x7f" not in text else [format_json(value) for value in values]
+        if text.isascii() and "\x7f" not in text:
+            return text.split("\n")[:-1]
+    return [format_json(value) for value in values]
 
 
-def encode_errors(operations: Operations, rows: NDArray[np.int64]) -> tuple[NDArray[np.int64], list[str]]:
-    """A code per row into a list of error texts; 0 is none."""
+def encode_errors(operations: Operations, rows: Numbers) -> tuple[Numbers, list[str]]:
+    """Return a code for each of these rows, and the error text for each code. Code 0 means no error."""
     if operations.error is not None:
         codes = operations.error[rows].astype(np.int64)
-        values = operations.errors
-    else:
+        errors = operations.errors
+    else:  # only the events have the errors
         interner = Interner()
-        errors = (operations.events[at].error if at >= 0 else None for at in operations.completion[rows].tolist())
-        codes = np.fromiter((interner.code(error) for error in errors), dtype=np.int64, count=len(rows))
-        values = interner.values
-    return codes, ["", *(sanitize(str(error), 300) for error in values[1:])]
+        completions = operations.completion[rows].tolist()
+        row_errors = (operations.events[index].error if index >= 0 else None for index in completions)
+        codes = np.fromiter(map(interner.code, row_errors), dtype=np.int64, count=len(rows))
+        errors = interner.values
+    return codes, ["", *(sanitize(str(error), 300) for error in errors[1:])]
 
 
 def _pack_histograms(
-    blobs: Blobs,
-    operations: Operations,
-    start: NDArray[np.int64],
-    took: NDArray[np.int64],
-    first: int,
-    last: int,
+    blobs: Blobs, operations: Operations, start: Numbers, duration: Numbers, first: int, last: int
 ) -> dict[str, Any]:
-    """Pack two histograms: `rate` by (outcome, end slice), and `latency` by (outcome, start slice, latency bin).
+    """Pack two histograms of all completed operations, flattened, and return their dimensions.
 
-    `buildHistograms` in assets/data.js does the same for the operations that a filter keeps.
+    `rate` has the shape (OUTCOME_COUNT, SLICES), and counts operations by when they ended. `latency` has the shape
+    (OUTCOME_COUNT, SLICES, BINS), and counts them by when they began and by log10 of their duration. The script does
+    the same for the operations that a filter keeps (`assets/data.js`).
     """
-    known = took >= 0
-    status = operations.status[known].astype(np.int64)
-    start = start[known]
-    took = took[known]
-    scale = SLICES / max(1, last - first)
-    begun, ended = (
-        np.minimum(((moment - first) * scale).astype(np.int64), SLICES - 1) for moment in (start, start + took)
-    )
-    logarithms = np.log10(np.maximum(took, 1))
+    is_known = duration >= 0
+    status = operations.status[is_known].astype(np.int64)
+    start = start[is_known]
+    duration = duration[is_known]
+
+    def find_slices(times: Numbers) -> Numbers:
+        slices = ((times - first) * (SLICES / max(1, last - first))).astype(np.int64)
+        return np.minimum(slices, SLICES - 1)
+
+    logarithms = np.log10(np.maximum(duration, 1))
     low = float(logarithms.min(initial=6))
     high = float(logarithms.max(initial=0))
-    low, high = (low, high) if high - low >= 1 else (low - 0.5, low + 0.5)
-    bins = np.clip(((logarithms - low) / (high - low) * BINS).astype(np.int64), 0, BINS - 1)
-    blobs.add("rate", np.bincount(status * SLICES + ended, minlength=3 * SLICES))
-    blobs.add("latency", np.bincount((status * SLICES + begun) * BINS + bins, minlength=3 * SLICES * BINS))
+    if high - low < 1:  # the bins span at least one order of magnitude
+        high = low + 0.5
+        low -= 0.5
+    bins = ((logarithms - low) / (high - low) * BINS).astype(np.int64)
+    bins = np.clip(bins, 0, BINS - 1)
+
+    rate_cells = status * SLICES + find_slices(start + duration)
+    latency_cells = (status * SLICES + find_slices(start)) * BINS + bins
+    blobs.add("rate", np.bincount(rate_cells, minlength=OUTCOME_COUNT * SLICES))
+    blobs.add("latency", np.bincount(latency_cells, minlength=OUTCOME_COUNT * SLICES * BINS))
     return {"slices": SLICES, "bins": BINS, "low": low, "high": high}

@@ -47,14 +47,14 @@ def find_orders(history: History, broken: Collection[Any], *, undecided: bool = 
         targets = objects(history, model(name))
     except SplitbrainError:
         return []
-    tokens = {Interner.token(key) for key in broken}
-    targets.sort(key=lambda target: Interner.token(target.key) not in tokens)  # the broken ones first
-    room = CALLS_MAX
+    broken_tokens = {Interner.token(key) for key in broken}
+    targets.sort(key=lambda target: Interner.token(target.key) not in broken_tokens)  # the broken ones first
+    calls_left = CALLS_MAX
     tries = TRIED_MAX
     orders = []
     for target in targets:
-        room -= len(target)
-        if room < 0:
+        calls_left -= len(target)
+        if calls_left < 0:
             break
         linearizer = Linearizer(target, tries=tries, shorten=_shorten)
         try:
@@ -62,7 +62,7 @@ def find_orders(history: History, broken: Collection[Any], *, undecided: bool = 
         except TooManyStatesError:
             continue
         tries = linearizer.tries
-        is_broken = Interner.token(target.key) in tokens
+        is_broken = Interner.token(target.key) in broken_tokens
         has_impossible_answer = any(step.possible for step in order.placed)
         if order.placed and (is_broken or not has_impossible_answer):
             orders.append(order)
@@ -78,7 +78,6 @@ def _shorten(text: str) -> str:
 
 def pack_orders(blobs: Blobs, orders: Sequence[ObjectOrder]) -> None:
     """Pack all orders into shared columns. Positions become offsets into their concatenation."""
-    interner = Interner()
     placed: list[PlacedCall] = []
     object_numbers: list[int] = []
     partials: list[tuple[int, PartialOrder]] = []  # each with the position in `placed` at which its object begins
@@ -86,15 +85,19 @@ def pack_orders(blobs: Blobs, orders: Sequence[ObjectOrder]) -> None:
         partials += [(len(placed), partial) for partial in order.partials]
         placed += order.placed
         object_numbers += [number] * len(order.placed)
-    rest = [item for _, partial in partials for item in partial.rest]
+
+    states = Interner()
     blobs.add("order.object", object_numbers, by_difference=True)
-    blobs.add("order.index", [item.invoke for item in placed], by_difference=True)
-    blobs.add("order.state", [interner.code(item.state) for item in placed], by_difference=True)
-    blobs.add("order.possible", [interner.code(item.possible or None) for item in placed])
-    for name in ("first", "fork", "next"):
-        blobs.add(f"partial.{name}", [begin + getattr(item, name) for begin, item in partials], by_difference=True)
-    blobs.add("partial.size", [len(item.rest) for _, item in partials])
-    blobs.add("partial.behind", [item.begins_behind(placed, begin) for begin, item in partials])
-    blobs.add("partial.index", [item.invoke for item in rest], by_difference=True)
-    blobs.add("partial.state", [interner.code(item.state) for item in rest], by_difference=True)
-    blobs.add_texts("states", ["", *map(str, interner.values[1:])])
+    blobs.add("order.index", [call.invoke for call in placed], by_difference=True)
+    blobs.add("order.state", [states.code(call.state) for call in placed], by_difference=True)
+    blobs.add("order.possible", [states.code(call.possible or None) for call in placed])
+
+    blobs.add("partial.first", [begin + partial.first for begin, partial in partials], by_difference=True)
+    blobs.add("partial.fork", [begin + partial.fork for begin, partial in partials], by_difference=True)
+    blobs.add("partial.next", [begin + partial.next for begin, partial in partials], by_difference=True)
+    blobs.add("partial.size", [len(partial.rest) for _, partial in partials])
+    blobs.add("partial.behind", [partial.begins_behind(placed, begin) for begin, partial in partials])
+    rest = [call for _, partial in partials for call in partial.rest]
+    blobs.add("partial.index", [call.invoke for call in rest], by_difference=True)
+    blobs.add("partial.state", [states.code(call.state) for call in rest], by_difference=True)
+    blobs.add_texts("states", ["", *map(str, states.values[1:])])  # code 0 is None

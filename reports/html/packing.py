@@ -14,7 +14,7 @@ lowest bit (1000, 6, 3), so that small differences need one byte. The browser in
 A text is a pattern and the numbers in it: ["a",1] and ["a",2] share the pattern ["a",#]. A million different values
 then take a few hundred kilobytes, and the browser builds a text only to display it.
 
-Limits: numbers are cut at 2^47.
+Limits: numbers are clipped to ±2^46, so that a difference with its sign fits into six bytes.
 """
 
 from __future__ import annotations
@@ -60,15 +60,23 @@ class Blobs:
             numbers = np.diff(numbers, prepend=0)
             numbers = np.where(numbers < 0, -2 * numbers - 1, 2 * numbers)
         assert not len(numbers) or numbers.min() >= 0, f"column {name} has a negative number"
-        width = (int(numbers.max(initial=0)).bit_length() + 7) // 8
+        width = (int(numbers.max(initial=0)).bit_length() + 7) // 8  # bytes per number; 0 if all are zero
         line = 0 if name.partition(".")[0] in FIRST else 1
-        location = {"line": line, "offset": len(self._lines[line]), "width": width, "rows": len(numbers)}
-        self.layout[name] = {**location, "difference": by_difference}
-        self._lines[line].extend(numbers.astype("<u8").view(np.uint8).reshape(-1, 8)[:, :width].T.tobytes())
+        self.layout[name] = {
+            "line": line,
+            "offset": len(self._lines[line]),
+            "width": width,
+            "rows": len(numbers),
+            "difference": by_difference,
+        }
+        # uint8, shape (rows, 8), lowest byte first: 1000 and 6 are [232, 3, 0, …] and [6, 0, 0, …].
+        digits = numbers.astype("<u8").view(np.uint8).reshape(-1, 8)
+        planes = digits[:, :width].T  # shape (width, rows): [232, 6] and [3, 0]
+        self._lines[line].extend(planes.tobytes())
 
     def add_texts(self, name: str, texts: Sequence[str]) -> None:
         """Pack texts that hold no control character."""
-        whole = "\n".join(texts)
+        whole = "\n".join(texts)  # one search of all texts is faster than one for each
         codes: dict[str, int] = {}
         patterns = _NUMBER.sub(HOLE, whole).split("\n") if texts else []
         self.add(f"{name}.pattern", [codes.setdefault(pattern, len(codes)) for pattern in patterns])
@@ -77,5 +85,5 @@ class Blobs:
 
 
 def _deflate(raw: bytearray) -> str:
-    compressor = zlib.compressobj(6, zlib.DEFLATED, -15)
+    compressor = zlib.compressobj(level=6, wbits=-15)  # negative: a raw stream, without header and checksum
     return base64.b64encode(compressor.compress(raw) + compressor.flush()).decode()

@@ -1,4 +1,4 @@
-"""Assembles the page of a run: the values for the template, and the data for the script.
+"""Renders the page of a run: this module prepares the values for `template.html`.
 
 Everything that comes from a system under test reaches the page in one of two ways: through the template, which escapes
 it, or through data blocks, which the script only ever writes as text.
@@ -12,37 +12,31 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-import msgspec
 from markupsafe import Markup, escape
 
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history import History
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.result import FaultProof, Result
-from splitbrain.harness.history.verdict import Outcome, Verdict
+from splitbrain.harness.history.result import FaultProof, Gap, Result
+from splitbrain.harness.history.verdict import Anomaly, Outcome, Verdict
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.reports.html.clocks import plot_clocks
 from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, draw_levels
-from splitbrain.reports.html.messages import NetworkMessage, pack_messages
-from splitbrain.reports.html.operations import pack_operations
-from splitbrain.reports.html.orders import find_orders, pack_orders
-from splitbrain.reports.html.packing import Blobs
+from splitbrain.reports.html.messages import NetworkMessage
 from splitbrain.reports.html.picture import draw_story
-from splitbrain.reports.html.shell import bundle_scripts, content_policy, load_template, read_assets
+from splitbrain.reports.html.shell import bundle_scripts, content_policy, embed_json, load_template, read_assets
+from splitbrain.reports.html.timeline_data import ANOMALIES_MAX, FAULTS_MAX, TimelineData, build_timeline_data
 from splitbrain.reports.levels import choose_lattice, find_level_states
-from splitbrain.reports.rows import find_rows, has_times, list_dependencies
+from splitbrain.reports.rows import find_rows, list_dependencies
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import TimedLogLine
 from splitbrain.reports.story.nodes import describe_versions
-from splitbrain.reports.story.structure import AnomalyGroup, LogLine, Moment
+from splitbrain.reports.story.structure import AnomalyGroup, Moment
 from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
     NumberedAnomaly,
     format_fault_name,
-    format_outcome,
     list_findings,
     sort_worst_first,
     summarize_faults,
@@ -53,7 +47,6 @@ from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import (
     format_count,
     format_duration,
-    format_json,
     format_moment,
     format_name,
     format_number,
@@ -80,15 +73,21 @@ SCRIPTS: Final = (
     "page",
 )
 """In the order in which they are joined into one script."""
-ANOMALIES_MAX = 100
-EXAMPLES_MAX = 5
-FAULTS_MAX = 500
+EXAMPLES_MAX: Final = 5
+"""How many anomalies of each group are written out."""
+GROUP_KEYS_MAX: Final = 4
+CYCLE_KEYS_MAX: Final = 3
+FAULT_KINDS_MAX: Final = 4
+EVIDENCE_MAX: Final = 8
+FIGURES_MAX: Final = 60
+"""How many figures, and how many parts, of a verdict are listed."""
 _ICON: Final = (
     '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 32 32"><circle cx="16" cy="16" r="16" fill="{}"/>'
     '<text x="16" y="24" font-size="22" text-anchor="middle" fill="#fff" font-family="sans-serif">{}</text></svg>'
 )
 _ICON_COLOURS: Final[dict[Outcome, str]] = {"valid": "#1b7350", "violation": "#b3261e"}
-_WORDS: Final = {"infrastructure": "run failed", "harness": "splitbrain failed"}
+_UNDECIDED_COLOUR: Final = "#8a5a00"
+_OUTCOME_WORDS: Final = {"infrastructure": "run failed", "harness": "splitbrain failed"}
 _ANSWERS: Final = {"valid": "held", "invalid": "broken", "unknown": "not decided"}
 FILTERS: Final = (
     ("p:3|4  k:k17  n:n2", "client, key, node"),
@@ -133,199 +132,277 @@ class Content:
 
 
 def render_html(content: Content) -> str:
-    """The page as text."""
-    result = content.result
-    story = content.story
-    history = content.history
-    all_findings = list_findings(result)
+    """Return the page as self-contained HTML."""
+    findings = list_findings(content.result)
+    timeline = TimelineData(facts={}, columns="")
+    if content.history is not None:
+        timeline = build_timeline_data(
+            content.result, content.story, content.history, content.logs, content.messages, content.wall_ns
+        )
     style = read_assets("page.css")
     script = bundle_scripts(*SCRIPTS)
-    data, packed = _build_script_data(content, all_findings) if history is not None else ({}, "")
-    example = _find_story_finding(all_findings, story)
-    cycle = draw_cycle(example.anomaly, history.operations) if example and history and story.links else None
-    decisive = [moment.operation for moment in story.moments if moment.decisive and moment.operation is not None]
-    gaps = [gap for gap in result.gaps if not gap.is_tolerated] if result.outcome == "untested" else []
     return load_template("template.html").render(
-        outcome=result.outcome,
-        word=_WORDS.get(result.outcome, format_outcome(result).lower()).capitalize(),
-        sign=GLYPHS[result.outcome][0],
-        icon=_ICON.format(_ICON_COLOURS.get(result.outcome, "#8a5a00"), GLYPHS[result.outcome][0]),
-        title=sanitize(result.title, 200),
-        seed=f"seed {format_name(result.plan['seed'], 24)}" if "seed" in result.plan else "",
-        story=story,
-        lead="" if gaps else story.summary,
-        notes=[
-            sanitize(note, 4000) for note in ("" if gaps else result.reason, result.truncated, *result.notes) if note
-        ],
-        gaps=[sanitize(gap.detail, 800) for gap in gaps],
-        errors=[(sanitize(error.error, 200), error.count) for error in result.errors],
-        advice=[sanitize(advice, 400) for advice in dict.fromkeys(gap.advice for gap in gaps)],
-        shown=list_shown(result),
-        facts=_list_facts(content),
-        steps=_format_moments(story.moments),
-        why=_mark_up(story.why.text, option=story.why.option) if story.why else "",
-        cycle=cycle,
-        components=_list_cycles(all_findings, history) if history else {},
-        picture=draw_story(story),
-        as_text=format_story(story),
-        decisive=decisive[0] if decisive else next((operation.index for operation in story.operations), 0),
-        examples=len(data.get("anomalies", ())),
-        anomalies_total=sum(group.count for group in story.groups),
-        groups=[_describe_group(group, all_findings, content) for group in story.groups],
-        tested=[(_format_title(passed.checker), passed.summary) for passed in story.tested],
-        undecided=[
-            (_format_title(sanitize(verdict.checker, 60)), summarize_verdict(verdict))
-            for verdict in result.verdicts
-            if verdict.answer == "unknown" and not (gaps and verdict.role == "coverage")
-        ],
-        untested=(*story.untested, *list_blind_spots(result)),
-        levels=None if gaps else _describe_levels(content),
-        commands=content.commands,
-        versions=content.versions,
-        is_simulated=environment_traits(result.plan.get("on")).is_simulated,
-        faults=[_describe_fault(number, fault) for number, fault in enumerate(result.faults[:FAULTS_MAX])],
-        faults_total=len(result.faults),
-        fault_summary=summarize_faults(result),
-        figure_names=FIGURES,
-        clocks=plot_clocks(history, result.duration_ns) if history else (),
-        checkers=[_describe_checker(verdict) for verdict in sort_worst_first(result.verdicts)],
-        plan=list_settings(result),
+        **_describe_verdict(content),
+        **_describe_story(content, findings),
+        **_describe_findings(content, findings),
+        **_describe_run(content),
+        examples=len(timeline.facts.get("anomalies", ())),
         filters=FILTERS,
         trouble=sanitize(content.trouble, 1000),
-        packed=packed,
+        data=embed_json(timeline.facts),
+        packed=timeline.columns,
         policy=content_policy(style, script),
         style=style,
         script=script,
-        data=format_json(data).replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e"),
     )
 
 
-def _mark_up(text: str, names: Sequence[str] = (), option: str = "") -> Markup:
-    """Escape a sentence of the story, with node names in bold and the option as code."""
-    marked = str(escape(text)).replace("&#34;done&#34;", "“done”")
-    for name in names:
-        marked = re.sub(
-            rf"(?<![\w-]){re.escape(str(escape(name)))}(?![\w-])", lambda match: f"<b>{match[0]}</b>", marked
-        )
-    if option:
-        marked = marked.replace(str(escape(option)), f"<code>{escape(option)}</code>")
-    return Markup(marked)  # noqa: S704 - everything in it is escaped
+# ── the verdict ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _format_title(text: str) -> str:
-    return f"{text[:1].upper()}{text[1:]}".replace("-", " ")
+def _describe_verdict(content: Content) -> dict[str, Any]:
+    """Return the values for the top of the page."""
+    result = content.result
+    sign = GLYPHS[result.outcome].unicode
+    gaps = _find_fatal_gaps(result)
+    notes = [result.truncated, *result.notes]
+    lead = ""
+    if not gaps:  # the gaps of an untested run say more than these two
+        lead = content.story.summary
+        notes.insert(0, result.reason)
+    seed = f"seed {format_name(result.plan['seed'], 24)}" if "seed" in result.plan else ""
+    return {
+        "outcome": result.outcome,
+        "word": _OUTCOME_WORDS.get(result.outcome, result.outcome).capitalize(),
+        "sign": sign,
+        "icon": _ICON.format(_ICON_COLOURS.get(result.outcome, _UNDECIDED_COLOUR), sign),
+        "title": sanitize(result.title, 200),
+        "seed": seed,
+        "lead": lead,
+        "notes": [sanitize(note, 4000) for note in notes if note],
+        "facts": _list_facts(content),
+        "gaps": [sanitize(gap.detail, 800) for gap in gaps],
+        "errors": [(sanitize(error.error, 200), error.count) for error in result.errors],
+        "advice": [sanitize(advice, 400) for advice in dict.fromkeys(gap.advice for gap in gaps)],
+        "shown": list_shown(result),
+        "untested": (*content.story.untested, *list_blind_spots(result)),
+    }
 
 
-# ── the first screen ─────────────────────────────────────────────────────────────────────────────────────────────────
+def _find_fatal_gaps(result: Result) -> list[Gap]:
+    """Return the gaps that make a run untested."""
+    if result.outcome != "untested":
+        return []
+    return [gap for gap in result.gaps if not gap.is_tolerated]
 
 
 def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
-    """Summarize system, load and faults, as (label, text)."""
+    """Summarize system, load, faults and versions, as (label, text)."""
     result = content.result
-    plan = content.result.plan
-    on = plan.get("on")
-    where = "simulated" if environment_traits(on).is_simulated else f"on {sanitize(str(on), 20)}"
-    if plan:
-        nodes = format_count(int(plan["nodes"]), "node") if isinstance(plan.get("nodes"), int) else ""
-        yield "System", ", ".join(filter(None, (sanitize(short_name(str(plan.get("system"))), 40), nodes, where)))
-    operations = format_count(result.counts.operations, "operation")
-    length = f" in {format_duration(result.duration_ns)}" if result.duration_ns > 0 else ""
-    clients = f"{format_count(plan['concurrency'], 'client')}, " if isinstance(plan.get("concurrency"), int) else ""
-    if before := content.shrunk.get("before"):
-        operations = f"shrunk to {operations} of {format_number(before['operations'])}"
-        clients = ""
-    yield "Load", f"{clients}{operations}{length}"
+    if result.plan:
+        yield "System", _summarize_system(result.plan)
+    yield "Load", _summarize_load(result, content.shrunk)
     if result.faults:
-        kinds = Counter(sanitize(fault.kind, 24) for fault in result.faults)
-        proven = all(fault.proven for fault in result.faults)
-        leaders = all(fault.roles == ("leader",) for fault in result.faults)
-        named = ", ".join(format_count(count, kind) for kind, count in kinds.most_common(4))
-        yield "Faults", f"{named}{' of the leader' if leaders else ''}, {'all proven' if proven else 'some unproven'}"
-    elif plan:
+        yield "Faults", _summarize_fault_kinds(result.faults)
+    elif result.plan:
         yield "Faults", "none"
     for row in content.story.nodes:
         if row.versions:
             yield f"Version of {row.node}", describe_versions(row)
 
 
+def _summarize_system(plan: Mapping[str, Any]) -> str:
+    system = sanitize(short_name(str(plan.get("system"))), 40)
+    nodes = format_count(plan["nodes"], "node") if isinstance(plan.get("nodes"), int) else ""
+    environment = plan.get("on")
+    where = "simulated" if environment_traits(environment).is_simulated else f"on {sanitize(str(environment), 20)}"
+    return ", ".join(filter(None, (system, nodes, where)))
+
+
+def _summarize_load(result: Result, shrunk: Mapping[str, Any]) -> str:
+    text = format_count(result.counts.operations, "operation")
+    if before := shrunk.get("before"):
+        text = f"shrunk to {text} of {format_number(before['operations'])}"
+    elif isinstance(result.plan.get("concurrency"), int):
+        text = f"{format_count(result.plan['concurrency'], 'client')}, {text}"
+    if result.duration_ns > 0:
+        text += f" in {format_duration(result.duration_ns)}"
+    return text
+
+
+def _summarize_fault_kinds(faults: Sequence[FaultProof]) -> str:
+    kinds = Counter(sanitize(fault.kind, 24) for fault in faults)
+    text = ", ".join(format_count(count, kind) for kind, count in kinds.most_common(FAULT_KINDS_MAX))
+    if all(fault.roles == ("leader",) for fault in faults):
+        text += " of the leader"
+    evidence = "all proven" if all(fault.proven for fault in faults) else "some unproven"
+    return f"{text}, {evidence}"
+
+
+# ── the story ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _describe_story(content: Content, findings: Sequence[NumberedAnomaly]) -> dict[str, Any]:
+    """Return the values for the section "What happened"."""
+    story = content.story
+    history = content.history
+    cycle = None
+    if history and story.links and (finding := _find_story_finding(findings, story)):
+        cycle = draw_cycle(finding.anomaly, history.operations)
+    return {
+        "story": story,
+        "steps": _format_moments(story.moments),
+        "why": _mark_up(story.why.text, option=story.why.option) if story.why else "",
+        "cycle": cycle,
+        "components": _list_cycles(findings, history) if history else {},
+        "picture": draw_story(story),
+        "as_text": format_story(story),
+        "decisive": _find_decisive_index(story),
+    }
+
+
+def _find_decisive_index(story: Story) -> int:
+    """Return the operation that "Show on the timeline" selects."""
+    for moment in story.moments:
+        if moment.decisive and moment.operation is not None:
+            return moment.operation
+    return story.operations[0].index if story.operations else 0
+
+
 def _format_moments(moments: Sequence[Moment]) -> list[dict[str, Any]]:
-    """The numbered lines, with times as exact as they need to be."""
-    times = [moment.time_ns for moment in moments if moment.time_ns is not None]
-    step_ns = max(1_000_000, (max(times) - min(times)) // 10_000) if times else 0
-    return [
-        {
-            "number": moment.number,
-            "time": "" if moment.time_ns is None else format_moment(moment.time_ns, step_ns).removesuffix(" s"),
-            "text": _mark_up(moment.text, () if moment.decisive else moment.nodes),
-            "decisive": moment.decisive,
-            "log": moment.log,
-        }
-        for moment in moments
-    ]
+    times_ns = [moment.time_ns for moment in moments if moment.time_ns is not None]
+    # Show enough digits for a 10,000th of the story's length, but no more than milliseconds.
+    step_ns = max(1_000_000, (max(times_ns, default=0) - min(times_ns, default=0)) // 10_000)
+    steps = []
+    for moment in moments:
+        time = "" if moment.time_ns is None else format_moment(moment.time_ns, step_ns).removesuffix(" s")
+        bold_nodes = () if moment.decisive else moment.nodes
+        text = _mark_up(moment.text, bold_nodes)
+        steps.append(
+            {"number": moment.number, "time": time, "text": text, "decisive": moment.decisive, "log": moment.log}
+        )
+    return steps
 
 
-def _find_story_finding(candidates: Sequence[NumberedAnomaly], story: Story) -> NumberedAnomaly | None:
-    """Return the checker's finding that the story is about, if there is one."""
+def _mark_up(text: str, nodes: Sequence[str] = (), option: str = "") -> Markup:
+    """Escape a sentence of the story, with the names of these nodes in bold and the option as code."""
+    html = str(escape(text)).replace("&#34;done&#34;", "“done”")
+    for node in nodes:
+        whole_word = rf"(?<![\w-]){re.escape(str(escape(node)))}(?![\w-])"
+        html = re.sub(whole_word, r"<b>\g<0></b>", html)
+    if option:
+        html = html.replace(str(escape(option)), f"<code>{escape(option)}</code>")
+    return Markup(html)  # noqa: S704 - everything in it is escaped
+
+
+def _find_story_finding(findings: Sequence[NumberedAnomaly], story: Story) -> NumberedAnomaly | None:
+    """Return the checker's finding that the story is about, if there is one. Prefer one of the story's own kind."""
     # Beside the transactions that it names, a story may show reads that only bear witness.
     named = {operation.index for operation in story.operations if operation.name}
-    shown = named or {operation.index for operation in story.operations}
-    fitting = [finding for finding in candidates if shown and shown <= set(finding.anomaly.ops)]
+    required = named or {operation.index for operation in story.operations}
+    if not required:
+        return None
+    fitting = [finding for finding in findings if required <= set(finding.anomaly.ops)]
     return min(fitting, key=lambda finding: finding.anomaly.name != story.groups[0].name, default=None)
 
 
-def _list_cycles(all_findings: Sequence[NumberedAnomaly], history: History) -> dict[str, list[tuple[int, str]]]:
+def _list_cycles(findings: Sequence[NumberedAnomaly], history: History) -> dict[str, list[tuple[int, str]]]:
     """List the page's dependency cycles as (finding number, description), by strongly connected component."""
     cycles: dict[str, list[tuple[int, str]]] = {}
-    for finding in all_findings[:ANOMALIES_MAX]:
-        edges = list_dependencies(finding.anomaly)
-        if not edges:
+    for finding in findings[:ANOMALIES_MAX]:
+        if not list_dependencies(finding.anomaly):
             continue
-        keys = list(dict.fromkeys(format_name(edge[3], 24) for edge in edges if edge[3] is not None))
-        text = f"{sanitize(finding.anomaly.name, 60)}: {format_count(len(edges), 'transaction')}"
-        text += f" on {', '.join(keys[:3])}{' and others' if len(keys) > 3 else ''}" if keys else ""
-        began_ns = [
-            int(history.operations.invoke_ns[row]) for row in find_rows(history.operations, finding.anomaly.ops)
-        ]
-        text += f", from {format_moment(min(began_ns))}" if began_ns and min(began_ns) >= 0 else ""
         match finding.anomaly.certificate.get("component"):
             case {"first": int(first), "size": int(size)}:
                 component = f"Component of {format_count(size, 'transaction')}, from event {format_number(first)}"
             case _:
                 component = "Component not computed"
-        cycles.setdefault(component, []).append((finding.number, text))
+        cycles.setdefault(component, []).append((finding.number, _summarize_cycle(finding.anomaly, history)))
     return cycles
 
 
-# ── findings, levels, faults, checkers ───────────────────────────────────────────────────────────────────────────────
+def _summarize_cycle(anomaly: Anomaly, history: History) -> str:
+    """Return a text such as "G1c: 2 transactions on k1, k2, from 4.20 s"."""
+    edges = list_dependencies(anomaly)
+    text = f"{sanitize(anomaly.name, 60)}: {format_count(len(edges), 'transaction')}"
+    keys = list(dict.fromkeys(format_name(edge.key, 24) for edge in edges if edge.key is not None))
+    if keys:
+        text += f" on {', '.join(keys[:CYCLE_KEYS_MAX])}"
+    if len(keys) > CYCLE_KEYS_MAX:
+        text += " and others"
+    rows = find_rows(history.operations, anomaly.ops)
+    start_ns = min((int(history.operations.invoke_ns[row]) for row in rows), default=-1)
+    if start_ns >= 0:
+        text += f", from {format_moment(start_ns)}"
+    return text
 
 
-def _describe_group(group: AnomalyGroup, all_findings: Sequence[NumberedAnomaly], content: Content) -> dict[str, Any]:
-    """One kind of anomaly, with a few examples."""
-    own = [item for item in all_findings if item.anomaly.name == group.name and item.verdict.checker == group.checker]
-    names = [format_name(key, 24) for key in group.keys[:4]]
-    keys = format_count(len(group.keys), "key") if len(group.keys) > 4 else ", ".join(names)
-    operations = content.history.operations if content.history else None
-    examples = [
-        {
-            "sentence": sanitize(item.anomaly.sentence, 2000),
-            "op": item.anomaly.culprit if item.anomaly.culprit is not None else next(iter(item.anomaly.ops), None),
-            "cycle": draw_cycle(item.anomaly, operations) if operations else None,
-        }
-        for item in own[:EXAMPLES_MAX]
+# ── findings and levels ──────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _describe_findings(content: Content, findings: Sequence[NumberedAnomaly]) -> dict[str, Any]:
+    """Return the values for the sections on what went wrong, and on what holds."""
+    story = content.story
+    has_gaps = bool(_find_fatal_gaps(content.result))
+    undecided = []
+    for verdict in content.result.verdicts:
+        is_shown_as_gap = has_gaps and verdict.role == "coverage"
+        if verdict.answer == "unknown" and not is_shown_as_gap:
+            undecided.append((_format_title(sanitize(verdict.checker, 60)), summarize_verdict(verdict)))
+    return {
+        "anomalies_total": sum(group.count for group in story.groups),
+        "groups": [_describe_group(group, findings, content) for group in story.groups],
+        "tested": [(_format_title(check.checker), check.summary) for check in story.tested],
+        "undecided": undecided,
+        "levels": None if has_gaps else _describe_levels([*content.result.verdicts, *content.levels]),
+    }
+
+
+def _format_title(name: str) -> str:
+    """Turn "read-your-writes" into "Read your writes"."""
+    return f"{name[:1].upper()}{name[1:]}".replace("-", " ")
+
+
+def _describe_group(group: AnomalyGroup, findings: Sequence[NumberedAnomaly], content: Content) -> dict[str, Any]:
+    """Describe one kind of anomaly, with a few examples."""
+    anomalies = [
+        finding.anomaly
+        for finding in findings
+        if finding.anomaly.name == group.name and finding.verdict.checker == group.checker
     ]
+    examples = [_describe_example(anomaly, content.history) for anomaly in anomalies[:EXAMPLES_MAX]]
+    if not examples and group.ops:  # the story found this kind by itself
+        examples = [{"sentence": "", "op": group.ops[0], "cycle": None}]
+    more = ""
+    if len(anomalies) > EXAMPLES_MAX:
+        more = f"{format_number(group.count - EXAMPLES_MAX)} more like these"
+
+    if len(group.keys) > GROUP_KEYS_MAX:
+        keys = format_count(len(group.keys), "key")
+    else:
+        keys = ", ".join(format_name(key, 24) for key in group.keys)
+    guarantee = sanitize(group.guarantee, 60).replace("-", " ")
     return {
         "count": group.count,
         "at_least": group.at_least,
-        "text": f"{group.phrase}{', ' if group.cause else ''}{group.cause}",
-        "note": " · ".join(filter(None, (sanitize(group.guarantee, 60).replace("-", " "), keys, group.more))),
+        "text": f"{group.phrase}, {group.cause}" if group.cause else group.phrase,
+        "note": " · ".join(filter(None, (guarantee, keys, group.more))),
         "density": draw_density(group.density, content.result.faults, content.result.duration_ns),
         "parts": [
             {"count": part.count, "text": part.text, "time": _format_interval(part.start_ns, part.stop_ns)}
             for part in group.parts
         ],
-        "examples": examples or [{"sentence": "", "op": op, "cycle": None} for op in group.ops[:1]],
-        "more": f"{format_number(group.count - EXAMPLES_MAX)} more like these" if len(own) > EXAMPLES_MAX else "",
+        "examples": examples,
+        "more": more,
     }
+
+
+def _describe_example(anomaly: Anomaly, history: History | None) -> dict[str, Any]:
+    index = anomaly.culprit
+    if index is None and anomaly.ops:
+        index = anomaly.ops[0]
+    cycle = draw_cycle(anomaly, history.operations) if history else None
+    return {"sentence": sanitize(anomaly.sentence, 2000), "op": index, "cycle": cycle}
 
 
 def _format_interval(start_ns: int | None, stop_ns: int | None) -> str:
@@ -334,37 +411,52 @@ def _format_interval(start_ns: int | None, stop_ns: int | None) -> str:
     return f"{start_ns / 1e9:.2f} to {format_moment(stop_ns)}"
 
 
-def _describe_levels(content: Content) -> dict[str, Any] | None:
-    """The levels of consistency as a picture, and as rows for a small screen."""
-    verdicts = [*content.result.verdicts, *content.levels]
+def _describe_levels(verdicts: Sequence[Verdict]) -> dict[str, Any] | None:
+    """Show the levels of consistency as a picture, and as rows for a small screen."""
     levels = choose_lattice(verdicts)
-    states = find_level_states(verdicts)
     if not levels:
         return None
-    rows = [
-        {
-            "state": states[level.name].state,
-            "sign": SIGNS[states[level.name].state],
-            "title": level.title,
-            "meaning": level.meaning,
-            "note": states[level.name].note,
-        }
-        for level in levels
-    ]
+    states = find_level_states(verdicts)
+    rows = []
+    for level in levels:
+        state, note = states[level.name]
+        rows.append(
+            {"state": state, "sign": SIGNS[state], "title": level.title, "meaning": level.meaning, "note": note}
+        )
     return {"picture": draw_levels(levels, states), "rows": rows}
 
 
+# ── commands, faults, checkers and plan ──────────────────────────────────────────────────────────────────────────────
+
+
+def _describe_run(content: Content) -> dict[str, Any]:
+    """Return the values for the sections on how the run was made and judged."""
+    result = content.result
+    return {
+        "commands": content.commands,
+        "versions": content.versions,
+        "is_simulated": environment_traits(result.plan.get("on")).is_simulated,
+        "faults": [_describe_fault(number, fault) for number, fault in enumerate(result.faults[:FAULTS_MAX])],
+        "faults_total": len(result.faults),
+        "fault_summary": summarize_faults(result),
+        "figure_names": FIGURES,
+        "clocks": plot_clocks(content.history, result.duration_ns) if content.history else (),
+        "checkers": [_describe_checker(verdict) for verdict in sort_worst_first(result.verdicts)],
+        "plan": list_settings(result),
+    }
+
+
 def _describe_checker(verdict: Verdict) -> dict[str, Any]:
-    figures = [(name.replace("_", " "), format_number(number)) for name, number in verdict.counts.items()]
-    figures += [(name.replace("_", " "), f"{number:,.4g}") for name, number in verdict.measures.items()]
+    figures = [(name, format_number(count)) for name, count in verdict.counts.items()]
+    figures += [(name, f"{measure:,.4g}") for name, measure in verdict.measures.items()]
     return {
         "name": sanitize(verdict.checker, 60),
         "answer": verdict.answer,
-        "sign": ANSWER_GLYPHS[verdict.answer][0],
+        "sign": ANSWER_GLYPHS[verdict.answer].unicode,
         "word": _ANSWERS[verdict.answer],
         "said": summarize_verdict(verdict),
-        "figures": [(sanitize(name, 60), number) for name, number in figures[:60]],
-        "parts": [_describe_checker(part) for part in sort_worst_first(verdict.parts)][:60],
+        "figures": [(sanitize(name.replace("_", " "), 60), text) for name, text in figures[:FIGURES_MAX]],
+        "parts": [_describe_checker(part) for part in sort_worst_first(verdict.parts)[:FIGURES_MAX]],
     }
 
 
@@ -377,129 +469,22 @@ def _describe_fault(number: int, fault: FaultProof) -> dict[str, Any]:
         "proven": fault.proven,
         "hit": describe_circumstance(fault),
         "figures": format_figures(fault),
-        "evidence": [sanitize(sentence, 400) for sentence in fault.evidence[:8]],
+        "evidence": [sanitize(sentence, 400) for sentence in fault.evidence[:EVIDENCE_MAX]],
     }
 
 
 def list_settings(result: Result) -> list[tuple[str, str]]:
-    """List (name, value) for every field of the plan, with its options flattened in."""
-    options = result.plan.get("options")
-    settings = {
-        name: value for name, value in result.plan.items() if name != "options" or not isinstance(options, dict)
-    }
-    settings |= options if isinstance(options, dict) else {}
+    """List (name, value) for every field of the plan. Its options stand beside the other fields."""
+    settings = dict(result.plan)
+    if isinstance(settings.get("options"), dict):
+        options = settings.pop("options")
+        settings.update(options)
     return [(sanitize(name, 60), _format_setting(value)) for name, value in sorted(settings.items())]
 
 
 def _format_setting(value: Any) -> str:
-    if isinstance(value, list) and all(isinstance(item, str) for item in value):
+    if value in ("", None):
+        return "–"
+    if isinstance(value, list) and all(isinstance(element, str) for element in value):
         return sanitize(", ".join(value), 400) or "–"
-    return format_name(value, 400) if value not in ("", None) else "–"
-
-
-# ── what the script gets ─────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def _build_script_data(content: Content, all_findings: Sequence[NumberedAnomaly]) -> tuple[dict[str, Any], str]:
-    """What the timeline needs: plain facts, and the packed columns."""
-    history = content.history
-    story = content.story
-    result = content.result
-    assert history is not None
-    blobs = Blobs()
-    anomalies = list_examples(story, all_findings[:ANOMALIES_MAX])
-    marked = [index for anomaly in anomalies for index in anomaly["ops"]]
-    facts = pack_operations(blobs, history, marked)
-    broken = [finding.anomaly.key for finding in all_findings if finding.verdict.answer == "invalid"]
-    undecided = any(verdict.answer == "unknown" for verdict in result.verdicts)
-    pack_orders(blobs, find_orders(history, broken, undecided=undecided))
-    events = _fault_events(history, result) if has_times(history.operations) else {}
-    lines = [line for pair in events.values() for line in pair]
-    _pack_logs(blobs, sorted([*content.logs, *lines], key=lambda line: line.time_ns))
-    pack_messages(blobs, content.messages)
-    data = {
-        **facts,
-        "columns": blobs.layout,
-        "nodes": msgspec.to_builtins(story.nodes),
-        "began_ms": None if content.wall_ns is None else content.wall_ns / 1e6,
-        "faults": [
-            _fault_data(fault) | {"events": [line.log.line for line in events.get(fault.fault, ())]}
-            for fault in result.faults[:FAULTS_MAX]
-        ],
-        "anomalies": anomalies,
-    }
-    return data, blobs.text
-
-
-def list_examples(story: Story, all_findings: Sequence[NumberedAnomaly]) -> list[dict[str, Any]]:
-    """The anomalies that a reader steps through, the one of the story first."""
-    shown = [operation.index for operation in story.operations]
-    anomalies: list[dict[str, Any]] = [
-        {
-            "name": sanitize(finding.anomaly.name, 60),
-            "guarantee": sanitize(finding.anomaly.guarantee, 60),
-            "sentence": sanitize(finding.anomaly.sentence, 1000),
-            "ops": list(finding.anomaly.ops[:200]),
-            "culprit": finding.anomaly.culprit,
-            "finding": finding.number,
-        }
-        for finding in all_findings
-    ]
-    if shown:
-        decisive = next((operation.index for operation in story.operations if operation.decisive), shown[-1])
-        group = story.groups[0]
-        first: dict[str, Any] = {
-            "name": sanitize(group.name, 60),
-            "guarantee": sanitize(group.guarantee, 60),
-            "sentence": story.summary,
-            "ops": shown,
-            "culprit": decisive,
-        }
-        same = [one for one in anomalies if one["culprit"] == decisive and {*shown} <= {*one["ops"]}][:1]
-        anomalies = [*(same or [first]), *(one for one in anomalies if one not in same)]
-    return anomalies
-
-
-def _fault_data(fault: FaultProof) -> dict[str, Any]:
-    return {
-        "id": sanitize(fault.fault, 60),
-        "kind": sanitize(fault.kind, 40),
-        "name": format_fault_name(fault),
-        "start": fault.start_ns / 1000,
-        "stop": None if fault.stop_ns is None else fault.stop_ns / 1000,
-        "proven": fault.proven,
-    }
-
-
-def _fault_events(history: History, result: Result) -> dict[str, list[TimedLogLine]]:
-    """Return the start and stop events of each fault as log lines, by fault id."""
-    shown = {fault.fault for fault in result.faults[:FAULTS_MAX]}
-    events = {op.index: op for op in history.fault_events}
-    lines = {}
-    for window in fault_windows(history.fault_events):
-        ends = [events[index] for index in (window.certain_from, window.stop_index) if index in events]
-        if window.id in shown:
-            lines[window.id] = [
-                TimedLogLine(op.time or 0, LogLine("fault", "", op.index, _event_text(op)), "fault") for op in ends
-            ]
-    return lines
-
-
-def _event_text(op: Op) -> str:
-    """Describe a fault event: "start-partition: n1 | n2 n3, the link is cut"."""
-    value = op.value if isinstance(op.value, dict) else {}
-    evidence = value["evidence"] if isinstance(value.get("evidence"), list) else [value.get("evidence")]
-    parts = [value.get("detail") or " ".join(map(str, value.get("nodes") or ())), *evidence, op.error]
-    return sanitize(f"{op.f}: {', '.join(str(part) for part in parts if part)}", 400)
-
-
-def _pack_logs(blobs: Blobs, logs: Sequence[TimedLogLine]) -> None:
-    """The lines of all servers and the events of faults, by time."""
-    files = list(dict.fromkeys((line.log.node, line.log.file) for line in logs))
-    codes = {file: code for code, file in enumerate(files)}
-    blobs.add("log.time", [line.time_ns // 1000 for line in logs], by_difference=True)
-    blobs.add("log.file", [codes[line.log.node, line.log.file] for line in logs])
-    blobs.add("log.line", [line.log.line for line in logs], by_difference=True)
-    blobs.add("log.kind", [("", "event", "error", "fault").index(line.kind) for line in logs])
-    blobs.add_texts("log.texts", [line.log.text for line in logs])
-    blobs.add_texts("log.nodes", [sanitize(node, 60) for node, _ in files])
+    return format_name(value, 400)

@@ -1,4 +1,4 @@
-"""What all pages share: templates, assets and the content security policy."""
+"""Provides what all pages share: templates, assets and the content security policy."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import jinja2
 
-from splitbrain.reports.text import format_count, format_number
+from splitbrain.reports.text import format_count, format_json, format_number
 
 HERE: Final = Path(__file__).parent
 
@@ -27,7 +27,9 @@ def render_page(template: str, scripts: Sequence[str] = (), *, connects: bool = 
     """
     style = read_assets("page.css", "runs.css")
     script = bundle_scripts("shell", *scripts)
-    policy = content_policy(style, script) + ("; connect-src 'self'" if connects else "")
+    policy = content_policy(style, script)
+    if connects:
+        policy += "; connect-src 'self'"
     page = load_template(template).render(style=style, script=script, policy=policy, **values)
     return page.encode(errors="backslashreplace")  # a path may hold any bytes
 
@@ -50,6 +52,11 @@ def bundle_scripts(*names: str) -> str:
     return "\n".join(['"use strict";', "(() => {", *code, "})();", ""])
 
 
+def embed_json(data: Any) -> str:
+    """Encode data as JSON that can stand in a script element: no text in it can close the element."""
+    return format_json(data).replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e")
+
+
 def content_policy(style: str, script: str) -> str:
     """Return a content security policy that allows only this style and this script, and no network access."""
     return (
@@ -60,7 +67,8 @@ def content_policy(style: str, script: str) -> str:
 
 def hash_source(text: str) -> str:
     """Return the expression with which a content security policy allows this inline text."""
-    return f"'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"
+    digest = hashlib.sha256(text.encode()).digest()
+    return f"'sha256-{base64.b64encode(digest).decode()}'"
 
 
 @cache

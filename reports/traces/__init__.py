@@ -1,1 +1,1 @@
-"""Runs as traces, for Perfetto and for reading line by line."""
+"""Renders runs as traces, for Perfetto and for reading line by line."""

@@ -1,10 +1,11 @@
-"""A run as a Chrome trace, for Perfetto (ui.perfetto.dev) and chrome://tracing.
+"""Renders a run as a Chrome trace, for Perfetto (ui.perfetto.dev) and chrome://tracing.
 
 Each client, each node and the faults are tracks. Operations and faults are asynchronous slices, because ordinary slices
 must nest. Log lines are instant events. With a full recording, each node also becomes a process with its messages, disk
 calls, timers and tasks (`full_trace.py`). Times are microseconds on the nodes' clock.
 
-Format: "Trace Event Format", the Chromium project.
+Format: "Trace Event Format", the Chromium project. The field "ph" is the type of an event: "M" names a process or a
+thread, "b" and "e" begin and end an asynchronous slice, and "i" is an instant.
 """
 
 from __future__ import annotations
@@ -22,45 +23,50 @@ if TYPE_CHECKING:
 CLIENTS: Final = 1
 NODES: Final = 2
 FAULTS: Final = 3
+"""The process ids of the three groups of tracks."""
 
 
 def build_chrome_trace(
     events: Sequence[Op],
     logs: Mapping[str, Sequence[str]],
     started_ns: int,
-    happened: Sequence[RecordedEvent] = (),
+    recording: Sequence[RecordedEvent] = (),
 ) -> dict[str, Any]:
-    """The trace as JSON data.
+    """Return the trace as JSON data.
 
     Args:
-        events: the history.
-        logs: each node's log lines, which begin with the time in seconds.
-        started_ns: the nodes' clock when the history began.
-        happened: the full recording, if there is one.
+        events: The history.
+        logs: Each node's log lines, which begin with the time in seconds.
+        started_ns: The nodes' clock when the history began.
+        recording: The full recording, if there is one.
     """
-    tracks = {CLIENTS: "clients", NODES: "nodes", FAULTS: "faults"}
-    metadata = [
-        {"ph": "M", "name": "process_name", "pid": pid, "tid": 0, "args": {"name": name}}
-        for pid, name in tracks.items()
-    ]
-    entries = [*_operation_slices(events, started_ns), *_fault_slices(events, started_ns), *_log_instants(logs)]
-    return {"traceEvents": [*metadata, *entries, *full_trace.list_chrome_events(happened)]}
+    entries: list[dict[str, Any]] = []
+    for pid, name in ((CLIENTS, "clients"), (NODES, "nodes"), (FAULTS, "faults")):
+        entries.append({"ph": "M", "name": "process_name", "pid": pid, "tid": 0, "args": {"name": name}})
+    entries += _operation_slices(events, started_ns)
+    entries += _fault_slices(events, started_ns)
+    entries += _log_instants(logs)
+    entries += full_trace.list_chrome_events(recording)
+    return {"traceEvents": entries}
 
 
 def _operation_slices(events: Sequence[Op], started_ns: int) -> Iterator[dict[str, Any]]:
-    begun: dict[int | str, Op] = {}
+    invocations: dict[int | str, Op] = {}  # the open one of each process
     for op in events:
         if op.process == NEMESIS:
             continue
-        phase = "b" if op.type == "invoke" else "e"
-        first = op if phase == "b" else begun.pop(op.process)
-        if phase == "b":
-            begun[op.process] = op
+        if op.type == "invoke":
+            invocation = invocations[op.process] = op
+            phase = "b"
+        else:
+            invocation = invocations.pop(op.process)
+            phase = "e"
+        key = "" if invocation.key is None else invocation.key
         yield {
             "ph": phase,
             "cat": "operation",
-            "id": first.index,
-            "name": f"{first.f} {first.key if first.key is not None else ''}".strip(),
+            "id": invocation.index,
+            "name": f"{invocation.f} {key}".strip(),
             "pid": CLIENTS,
             "tid": op.process,
             "ts": ((op.time or 0) + started_ns) / 1000,
@@ -69,7 +75,9 @@ def _operation_slices(events: Sequence[Op], started_ns: int) -> Iterator[dict[st
 
 
 def _fault_slices(events: Sequence[Op], started_ns: int) -> Iterator[dict[str, Any]]:
-    end_ns = max((op.time or 0 for op in events[-1:]), default=0)
+    if not events:
+        return
+    end_ns = events[-1].time or 0
     for number, window in enumerate(fault_windows(events)):
         facts = {"cat": "fault", "id": number, "name": f"{window.id}: {window.detail}", "pid": FAULTS, "tid": number}
         stop_ns = end_ns if window.stop_ns is None else window.stop_ns

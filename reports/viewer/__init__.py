@@ -1,4 +1,4 @@
-"""`splitbrain show`: stored runs in the terminal. Only `app.py` and `frame.py` need Textual.
+"""Shows stored runs in the terminal, for `splitbrain show`. Only `app.py` and `frame.py` need Textual.
 
 | file | holds |
 |---|---|

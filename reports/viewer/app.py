@@ -1,4 +1,4 @@
-"""The screens of the viewer: all runs of a store, and one run. Their keys are those of the two pages."""
+"""Defines the screens of the viewer: all runs of a store, and one run. Their keys are those of the two pages."""
 
 from __future__ import annotations
 
@@ -33,11 +33,14 @@ from splitbrain.reports.viewer.timeline import TimeWindow, draw_clients, draw_no
 
 TABS: Final = ("Story", "Findings", "Operations", "Timeline", "Logs", "Faults", "Plan")
 LIST_LINES: Final = 12
-"""Lines of the screen that the timeline leaves to everything else, at least."""
+"""The timeline leaves at least this many lines of the screen to everything else."""
+FIT_FACTOR: Final = 6
+"""Fitted to an operation, the window is this many times as long as the operation."""
 DARK: Final = [
     parse_rgb_hex(code) for code in ("0c1015", "ff8a7d", "6fd3a6", "f0c36a", "7fb0ff", "d9a0e8", "7fd8e0", "e9ebee")
 ]
 """Black, red, green, yellow, blue, magenta, cyan and white. In Textual's own dark palette, magenta is red."""
+_DIRECTIONS: Final = {1: "later", -1: "earlier"}
 
 
 @dataclass(frozen=True)
@@ -82,12 +85,13 @@ class RunsScreen(TabScreen):
         urgent = format_count(len(self._triage.of(*URGENT)), "finding needs", "findings need")
         self.fill("title", Text(f" splitbrain   {runs}, {urgent} a look   {sanitize(str(self._store))}"))
         self.fill("tabs")
-        self.fill("picture", *(Text(sanitize(f" chosen: {one.headline}, {one.run}")) for one in self._chosen))
+        chosen = [Text(sanitize(f" chosen: {record.headline}, {record.run}")) for record in self._chosen]
+        self.fill("picture", *chosen)
         keys = {"j k": "move", "⏎": "open", "x": "choose", "c": "compare", "/": "filter", "?": "keys", "q": "quit"}
         self.fill("keys", format_keys(keys.items()))
 
     def _find_run(self) -> Record | None:
-        """The selected run if it can be opened; otherwise say why not."""
+        """Return the selected run if it can be opened; otherwise say why not."""
         if self.tab.number is None:
             return None
         record = self._records[self.tab.number]
@@ -107,18 +111,22 @@ class RunsScreen(TabScreen):
             self.say(str(error))
 
     def action_choose(self) -> None:
-        if record := self._find_run():
-            others = [one for one in self._chosen if one is not record]
-            self._chosen = others if record in self._chosen else [*others[-1:], record]
-            self.redraw()
+        record = self._find_run()
+        if record is None:
+            return
+        if record in self._chosen:
+            self._chosen = [other for other in self._chosen if other is not record]
+        else:
+            self._chosen = [*self._chosen[-1:], record]  # a third run replaces the first
+        self.redraw()
 
     def action_compare(self) -> None:
         if len(self._chosen) < 2:
             self.say("Choose two runs with x first.")
             return
-        older, newer = (self._store / one.run for one in sorted(self._chosen, key=lambda one: one.at))
+        older, newer = sorted(self._chosen, key=lambda record: record.at)
         try:
-            lines = format_comparison(self._commands.compare(older, newer))
+            lines = format_comparison(self._commands.compare(self._store / older.run, self._store / newer.run))
         except SplitbrainError as error:
             self.say(str(error))
         else:
@@ -156,19 +164,23 @@ class RunScreen(TabScreen):
         super().__init__()
         self._path = path
         self._commands = commands
-        self._run = run = commands.load(path)
+        run = commands.load(path)
+        self._run = run
         self._operations = tabs.list_operations(run)
         self._tabs = {
             "Story": tabs.list_story(run),
-            "Findings": tabs.list_findings_tab(run),
+            "Findings": tabs.list_findings(run),
             "Operations": self._operations,
             "Timeline": self._operations,
             "Logs": tabs.list_logs(run),
             "Faults": tabs.list_faults(run),
             "Plan": tabs.list_plan(run),
         }
-        self._shown, self.tab, self._window = "Story", self._tabs["Story"], TimeWindow(run.end_ns)
-        self._culprits = list(dict.fromkeys(one.culprit for one in run.examples if one.culprit is not None))
+        self._shown = "Story"
+        self.tab = self._tabs["Story"]
+        self._window = TimeWindow(run.end_ns)
+        culprits = [example.culprit for example in run.examples if example.culprit is not None]
+        self._culprits = list(dict.fromkeys(culprits))
         self._operations.move(self._culprits[0] if self._culprits else 0)
         self._select_log(self.tab.current)
 
@@ -178,45 +190,61 @@ class RunScreen(TabScreen):
 
     def redraw(self) -> None:
         super().redraw()
-        result = self._run.result
-        verdict = f"{format_outcome(result)} {GLYPHS[result.outcome][0]}  {self._run.story.headline}"
-        extra = [*list_facts(result), result.title] if self.app.size.width >= WIDE else list_facts(result)[:2]
-        self.fill("title", Text(sanitize(f" {'   '.join([verdict, *extra])}", 1000)))
-        names = (
-            (f" {place} {name} ", "bold blue reverse" if name == self._shown else "")
-            for place, name in enumerate(TABS, 1)
-        )
-        self.fill("tabs", Text.assemble(*names))
+        self.fill("title", self._format_title())
+        self.fill("tabs", self._format_tab_names())
         self.fill("picture", *self._draw_picture())
+        self.fill("keys", format_keys(self._list_keys().items()))
+
+    @property
+    def _is_wide(self) -> bool:
+        return self.app.size.width >= WIDE
+
+    def _format_title(self) -> Text:
+        result = self._run.result
+        verdict = f"{format_outcome(result)} {GLYPHS[result.outcome].unicode}  {self._run.story.headline}"
+        facts = list_facts(result)
+        parts = [verdict, *facts, result.title] if self._is_wide else [verdict, *facts[:2]]
+        return Text(sanitize(" " + "   ".join(parts), 1000))
+
+    def _format_tab_names(self) -> Text:
+        line = Text()
+        for number, name in enumerate(TABS, 1):
+            style = "bold blue reverse" if name == self._shown else ""
+            line.append(f" {number} {name} ", style)
+        return line
+
+    def _list_keys(self) -> dict[str, str]:
+        """Return the most useful keys of this tab, with what they do."""
         if self.tab is self._operations:
             keys = {"n": "anomaly", "e": "failed", "k": "key", "w s": "zoom", "l": "logs"}
-            keys |= {"b": "fault", "f": "fit", "a d": "move", "o": "page"} if self.app.size.width >= WIDE else {}
+            if self._is_wide:
+                keys |= {"b": "fault", "f": "fit", "a d": "move", "o": "page"}
         else:
-            keys = {
-                "⏎": "log line" if self.tab.current.log else "operation",
-                "l": "logs",
-                "n": "anomaly",
-                "esc": "back",
-            }
-        self.fill("keys", format_keys({**keys, "/": "filter", "?": "keys", "q": "quit"}.items()))
+            destination = "log line" if self.tab.current.log else "operation"
+            keys = {"⏎": destination, "l": "logs", "n": "anomaly", "esc": "back"}
+        return keys | {"/": "filter", "?": "keys", "q": "quit"}
 
     def _draw_picture(self) -> list[Text]:
-        run, (width, height) = self._run, self.app.size
+        run = self._run
+        width, height = self.app.size
         if self._shown in ("Findings", "Plan"):
             return []
         if self._shown == "Story" and run.story.moments:
             return draw_story(run.story, width - 1)
         self._window.follow(self._time_ns)
         axis = self._window.make_axis(width)
-        lines = draw_nodes(run, axis, max(1, (height - LIST_LINES) // 2 - 1))
-        if self._shown == "Timeline" and self.tab.number is not None:
-            room = max(1, min(height - LIST_LINES, height * 2 // 3) - len(lines) - 2)
-            *clients, legend = draw_clients(run, axis, self.tab.kept, self.tab.number, room)
-            return [*lines, *clients, draw_ruler(axis, self._time_ns), legend]
-        return [*lines, draw_ruler(axis, self._time_ns)]
+        ruler = draw_ruler(axis, self._time_ns)
+        free_lines = height - LIST_LINES
+        nodes = draw_nodes(run, axis, most=max(1, free_lines // 2 - 1))
+        if self._shown != "Timeline" or self.tab.number is None:
+            return [*nodes, ruler]
+        client_lines = min(free_lines, height * 2 // 3) - len(nodes) - 2  # the ruler and the legend take two
+        *clients, legend = draw_clients(run, axis, self.tab.kept, self.tab.number, most=max(1, client_lines))
+        return [*nodes, *clients, ruler, legend]
 
     def action_show(self, name: str) -> None:
-        self._shown, self.tab = name, self._tabs[name]
+        self._shown = name
+        self.tab = self._tabs[name]
         self.redraw()
 
     def action_turn(self, step: int) -> None:
@@ -230,14 +258,19 @@ class RunScreen(TabScreen):
 
     def _show_operation(self, row: int) -> None:
         self._operations.reveal(row)
-        self.action_show("Timeline" if self._shown == "Timeline" else "Operations")
+        tab_name = "Timeline" if self._shown == "Timeline" else "Operations"
+        self.action_show(tab_name)
 
     def _show_time(self, time_ns: int, direction: int = 1) -> None:
         """Select the nearest operation after (1) or before (-1) a moment, among those that the filter keeps."""
         kept = self._operations.kept
-        if len(kept):
-            place = int(np.searchsorted(self._run.start_ns[kept], time_ns)) - (direction < 0)
-            self._show_operation(int(kept[max(0, min(place, len(kept) - 1))]))
+        if not len(kept):
+            return
+        place = int(np.searchsorted(self._run.start_ns[kept], time_ns))
+        if direction < 0:
+            place -= 1
+        place = max(0, min(place, len(kept) - 1))
+        self._show_operation(int(kept[place]))
 
     def action_follow(self) -> None:
         item = self.tab.current
@@ -251,9 +284,11 @@ class RunScreen(TabScreen):
             self.action_details()
 
     def _select_log(self, item: tabs.Item) -> None:
+        """Put the cursor of the logs on an item's own log line, or else on the last line before the item."""
         logs = self._run.logs
-        before = bisect_right(logs, item.time_ns or 0, key=lambda line: line.time_ns) - 1
-        self._tabs["Logs"].reveal(next((number for number, line in enumerate(logs) if line.log == item.log), before))
+        last_before = bisect_right(logs, item.time_ns or 0, key=lambda line: line.time_ns) - 1
+        number = next((number for number, line in enumerate(logs) if line.log == item.log), last_before)
+        self._tabs["Logs"].reveal(number)
 
     def action_logs(self) -> None:
         if self._shown != "Logs":
@@ -271,32 +306,40 @@ class RunScreen(TabScreen):
             self._show_operation(culprits[0])
 
     def action_failure(self, step: int) -> None:
-        ahead = self._operations.kept[self._operations.cursor :: step][1:]
+        tab = self._operations
+        ahead = tab.kept[tab.cursor :: step][1:]  # the rows beyond the cursor, the nearest first
         failed = ahead[self._run.operations.status[ahead] != OK]
         if len(failed):
             self._show_operation(int(failed[0]))
         else:
-            self.say(f"Every {'later' if step > 0 else 'earlier'} operation succeeded.")
+            self.say(f"Every {_DIRECTIONS[step]} operation succeeded.")
 
     def action_fault(self, step: int) -> None:
         tab = self._operations
         starts_ns = sorted(fault.start_ns for fault in self._run.result.faults)
-        places = np.searchsorted(self._run.start_ns[tab.kept], starts_ns)
+        places = np.searchsorted(self._run.start_ns[tab.kept], starts_ns)  # of the first operation after each start
         ahead = [start_ns for start_ns, place in zip(starts_ns, places, strict=True) if (place - tab.cursor) * step > 0]
-        if ahead:
-            self._show_time(ahead[::step][0])
+        if not ahead:
+            self.say(f"There is no {_DIRECTIONS[step]} fault.")
+        elif step > 0:
+            self._show_time(ahead[0])
         else:
-            self.say(f"There is no {'later' if step > 0 else 'earlier'} fault.")
+            self._show_time(ahead[-1])
 
     def _toggle_filter(self, text: str) -> None:
-        self.apply_filter("" if self.tab.filter == text else text)
+        if self.tab.filter == text:
+            text = ""
+        self.apply_filter(text)
 
     def action_only_key(self) -> None:
         if self.tab is not self._operations:
-            self.action_move(-1)
+            self.action_move(-1)  # in the other tabs, k means "up", as on every screen
         elif (row := self.tab.number) is not None:
-            key = format_name(self._run.operations.keys[self._run.operations.key[row]], 120)
-            self._toggle_filter(f"k:{key}" if key.isalnum() else f'k:"{key}"')
+            operations = self._run.operations
+            key = format_name(operations.keys[operations.key[row]], 120)
+            if not key.isalnum():
+                key = f'"{key}"'
+            self._toggle_filter(f"k:{key}")
 
     def action_only_anomaly(self) -> None:
         row = self.tab.current.row
@@ -304,20 +347,23 @@ class RunScreen(TabScreen):
             self.say("Select an anomaly with n first.")
             return
         self._show_operation(row)
-        self._toggle_filter(f"anomaly:{self._run.examples.index(self._run.example_of[row]) + 1}")
+        number = self._run.examples.index(self._run.example_of[row]) + 1
+        self._toggle_filter(f"anomaly:{number}")
 
     def action_zoom(self, factor: float) -> None:
         self._window.center(self._time_ns, self._window.length_ns * factor)
         self.redraw()
 
     def action_pan(self, share: float) -> None:
-        self._show_time(self._time_ns + int(share * self._window.length_ns), 1 if share > 0 else -1)
-        self.action_zoom(1)
+        direction = 1 if share > 0 else -1
+        self._show_time(self._time_ns + int(share * self._window.length_ns), direction)
+        self.action_zoom(1)  # centres the window on the new selection
 
     def action_fit(self) -> None:
         if (row := self.tab.current.row) is not None:
             self._show_operation(row)
-            self.action_zoom(6 * int(self._run.stop_ns[row] - self._run.start_ns[row]) / self._window.length_ns)
+            duration_ns = int(self._run.stop_ns[row] - self._run.start_ns[row])
+            self.action_zoom(FIT_FACTOR * duration_ns / self._window.length_ns)
 
     def action_whole(self) -> None:
         self._window = TimeWindow(self._run.end_ns)
@@ -345,10 +391,11 @@ class Viewer(App[None]):
 
     async def on_event(self, event: events.Event) -> None:
         """Give keys to the filter box while it is open, before any binding sees them."""
-        frame = self.screen if isinstance(event, events.Key | events.Paste) else None
-        if not isinstance(frame, TabScreen) or frame.typed is None:
+        screen = self.screen if isinstance(event, events.Key | events.Paste) else None
+        if not isinstance(screen, TabScreen) or screen.typed is None:
             await super().on_event(event)
         elif isinstance(event, events.Key):
-            frame.edit_filter(event.key, (event.character or "") if event.is_printable else "")
+            character = event.character if event.is_printable else None
+            screen.edit_filter(event.key, character or "")
         elif isinstance(event, events.Paste):
-            frame.edit_filter("", event.text)
+            screen.edit_filter("", event.text)

@@ -1,4 +1,4 @@
-"""The layout that the screens share: title, tabs, picture, a list beside or above its details, filter, keys."""
+"""Defines the layout that the screens share: title, tabs, picture, a list with its details, filter and keys."""
 
 from __future__ import annotations
 
@@ -30,36 +30,46 @@ in one burst, as over SSH, the text of a filter would reach the screen before th
 class VisibleLines(Widget):
     """The visible lines of a tab. Textual's own tables hold every row, which is too slow for a long history."""
 
-    def __init__(self, frame: TabScreen) -> None:
+    def __init__(self, owner: TabScreen) -> None:
         super().__init__()
-        self._frame = frame
-        self._top = 0
+        self._owner = owner
+        self._top = 0  # the place in `Tab.kept` of the first visible line
 
     def render(self) -> Text:
-        tab = self._frame.tab
-        width = self.size.width
+        tab = self._owner.tab
         lines = [Text(f" {tab.heading}", "dim")] if tab.heading else []
         height = max(1, self.size.height - len(lines))
-        if not self._top - 1 <= tab.cursor <= self._top + height:  # a jump: show what is around its target
-            self._top = tab.cursor - height // 2
-        self._top = max(0, tab.cursor - height + 1, min(self._top, tab.cursor, len(tab.kept) - height))
+        self._follow_cursor(tab, height)
         for place, number in enumerate(tab.kept[self._top : self._top + height], self._top):
             item = tab.make_item(int(number))
-            mark, style = ("›", f"{item.style} not dim reverse") if place == tab.cursor else (" ", item.style)
-            lines.append(Text(mark + sanitize(item.text, 1000), style.strip()))
+            text = sanitize(item.text, 1000)
+            if place == tab.cursor:
+                lines.append(Text(f"›{text}", f"{item.style} not dim reverse".strip()))
+            else:
+                lines.append(Text(f" {text}", item.style))
         for line in lines:
-            line.truncate(width, overflow="ellipsis", pad=True)
+            line.truncate(self.size.width, overflow="ellipsis", pad=True)
         return Text("\n").join(lines)
 
+    def _follow_cursor(self, tab: Tab, height: int) -> None:
+        """Scroll as little as possible to show the cursor. After a jump, show what is around it."""
+        has_jumped = not self._top - 1 <= tab.cursor <= self._top + height
+        top = tab.cursor - height // 2 if has_jumped else self._top
+        latest_top = min(tab.cursor, len(tab.kept) - height)
+        earliest_top = max(0, tab.cursor - height + 1)
+        self._top = max(earliest_top, min(top, latest_top))
+
     def on_click(self, event: events.Click) -> None:
-        tab = self._frame.tab
-        self._frame.action_move(self._top + event.y - bool(tab.heading) - tab.cursor)
+        tab = self._owner.tab
+        heading_lines = 1 if tab.heading else 0
+        place = self._top + event.y - heading_lines
+        self._owner.action_move(place - tab.cursor)
 
     def on_mouse_scroll_down(self) -> None:
-        self._frame.action_move(1)
+        self._owner.action_move(1)
 
     def on_mouse_scroll_up(self) -> None:
-        self._frame.action_move(-1)
+        self._owner.action_move(-1)
 
 
 class Sheet(ModalScreen[None]):
@@ -79,8 +89,12 @@ class Sheet(ModalScreen[None]):
 
 
 def format_keys(keys: Iterable[tuple[str, str]]) -> Text:
-    """A line of keys, each with what it does."""
-    return Text.assemble(*(part for key, does in keys for part in ((f" {key}", "bold blue"), f" {does} ")))
+    """Format a line of keys, each with what it does."""
+    line = Text()
+    for key, action in keys:
+        line.append(f" {key}", "bold blue")
+        line.append(f" {action} ")
+    return line
 
 
 class TabScreen(Screen[None]):
@@ -116,11 +130,16 @@ class TabScreen(Screen[None]):
     tab: Tab
     typed: str | None = None
     """The text in the filter box; None while it is closed."""
+    _selected_before_filter: int | None = None
+    """A half-typed filter often hides everything, so the selected item is remembered while the box is open."""
 
     def compose(self) -> ComposeResult:
-        yield from (Static(id=name) for name in ("title", "tabs", "picture"))
+        yield Static(id="title")
+        yield Static(id="tabs")
+        yield Static(id="picture")
         yield Container(VisibleLines(self), Static(id="details"), id="body")
-        yield from (Static(id=name) for name in ("status", "keys"))
+        yield Static(id="status")
+        yield Static(id="keys")
 
     def on_resize(self) -> None:
         self.set_class(self.app.size.width >= WIDE, "wide")
@@ -159,23 +178,32 @@ class TabScreen(Screen[None]):
         self.app.push_screen(Sheet(format_details(self.tab.current)))
 
     def action_filter(self) -> None:
-        # A half-typed filter often hides everything, so the selected item is remembered here.
-        self.typed, self._selected = self.tab.filter, self.tab.number
+        self.typed = self.tab.filter
+        self._selected_before_filter = self.tab.number
         self.edit_filter("", "")
 
     def edit_filter(self, key: str, text: str) -> None:
         """Take a key, or the text that was typed or pasted, while the filter box is open."""
         typed = self.typed or ""
-        typed = {"backspace": typed[:-1], "ctrl+u": "", "escape": "", "ctrl+c": ""}.get(key, typed + text)
-        is_done = self.apply_filter(typed) and key in ("enter", "escape", "ctrl+c")
-        self.typed = None if is_done else typed
-        if not is_done:
-            self.fill("keys", Text.assemble((" /", "bold blue"), sanitize(typed[4 - self.size.width :]), "█"))
+        if key == "backspace":
+            typed = typed[:-1]
+        elif key in ("ctrl+u", "escape", "ctrl+c"):
+            typed = ""
+        else:
+            typed += text
+        is_valid = self.apply_filter(typed)
+        if is_valid and key in ("enter", "escape", "ctrl+c"):
+            self.typed = None
+            return
+        self.typed = typed
+        room = self.size.width - 4  # the prompt and the cursor need the rest
+        self.fill("keys", Text.assemble((" /", "bold blue"), sanitize(typed[-room:]), "█"))
 
     def apply_filter(self, text: str) -> bool:
         """Filter the tab. If the filter is not valid, say why, keep the last result, and return False."""
+        near = None if self.typed is None else self._selected_before_filter
         try:
-            self.tab.apply(text.strip(), None if self.typed is None else self._selected)
+            self.tab.apply(text.strip(), near)
         except UsageError as error:
             self.say(str(error))
             return False
@@ -194,11 +222,12 @@ class TabScreen(Screen[None]):
             self.app.pop_screen()
 
     def action_help(self) -> None:
-        bindings = [
-            one for one in (*self.BINDINGS, *TabScreen.BINDINGS) if isinstance(one, Binding) and one.description
-        ]
         lines = [Text("Keys", "bold")]
-        lines += [format_keys([(f"{one.key_display or one.key:<10}", one.description)]) for one in bindings]
-        lines += [Text("\nFilters: all words must match, | is or, ! is not", "bold")]
-        lines += [format_keys([(f"{example:<30}", meaning)]) for example, meaning in self.FILTERS]
+        for binding in (*self.BINDINGS, *TabScreen.BINDINGS):
+            if isinstance(binding, Binding) and binding.description:
+                key = binding.key_display or binding.key
+                lines.append(format_keys([(key.ljust(10), binding.description)]))
+        lines.append(Text("\nFilters: all words must match, | is or, ! is not", "bold"))
+        for example, meaning in self.FILTERS:
+            lines.append(format_keys([(example.ljust(30), meaning)]))
         self.app.push_screen(Sheet(Text("\n").join(lines)))

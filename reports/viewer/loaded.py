@@ -1,4 +1,4 @@
-"""One run in memory, with the lookups that the viewer needs."""
+"""Holds one run in memory, with the lookups that the viewer needs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import pair
 from splitbrain.harness.history.result import Result
 from splitbrain.reports.html.operations import encode_errors, format_values, measure_times
-from splitbrain.reports.html.page import list_examples
+from splitbrain.reports.html.timeline_data import MarkedAnomaly, list_examples
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import TimedLogLine
@@ -34,7 +34,7 @@ class LoadedRun:
 
     Attributes:
         trouble: Why the history cannot be read; "" if it can.
-        start_ns, stop_ns, took_ns: One for each operation, in whole microseconds as on the page. An operation without
+        start_ns, stop_ns, took_ns: int64, one for each operation, rounded to microseconds as on the page. One without
             an answer lasts to the end of the run, and its `took_ns` is negative.
         error, errors: A code for each operation, and the texts that the codes stand for.
         example_of: The first anomaly that each row is part of.
@@ -48,18 +48,13 @@ class LoadedRun:
         self.logs = logs
         self.trouble = trouble
         self.operations = pair([]) if history is None else history.operations
-        self.start_ns, self.took_ns = (column * 1000 for column in measure_times(self.operations, True))
+        start_us, took_us = measure_times(self.operations, timed=True)
+        self.start_ns = start_us * 1000
+        self.took_ns = took_us * 1000
         self.end_ns = max(result.duration_ns, int((self.start_ns + self.took_ns).max(initial=1)))
         self.stop_ns = np.where(self.took_ns < 0, self.end_ns, self.start_ns + self.took_ns)
         self.error, self.errors = encode_errors(self.operations, np.arange(len(self.operations)))
-        self.examples: list[LoadedAnomaly] = []
-        for anomaly in list_examples(story, list_findings(result)):
-            rows = find_rows(self.operations, anomaly["ops"])
-            culprit = self.find_row(anomaly["culprit"])
-            culprit = rows[-1] if culprit is None and rows else culprit
-            self.examples.append(
-                LoadedAnomaly(anomaly["name"], anomaly["guarantee"], anomaly["sentence"], rows, culprit)
-            )
+        self.examples = [self._locate(anomaly) for anomaly in list_examples(story, list_findings(result))]
         self.example_of = {row: example for example in reversed(self.examples) for row in example.rows}
 
     @cached_property
@@ -68,5 +63,17 @@ class LoadedRun:
         return format_values(self.operations.values)
 
     def find_row(self, index: int | None) -> int | None:
-        """The row of the operation that an event of the history invokes."""
-        return None if index is None else next(iter(find_rows(self.operations, [index])), None)
+        """Return the row of the operation that this event invokes; None if it invokes none."""
+        if index is None:
+            return None
+        rows = find_rows(self.operations, [index])
+        return rows[0] if rows else None
+
+    def _locate(self, anomaly: MarkedAnomaly) -> LoadedAnomaly:
+        rows = find_rows(self.operations, anomaly.ops)
+        culprit = self.find_row(anomaly.culprit)
+        if culprit is None and rows:
+            culprit = rows[-1]
+        return LoadedAnomaly(
+            name=anomaly.name, guarantee=anomaly.guarantee, sentence=anomaly.sentence, rows=rows, culprit=culprit
+        )

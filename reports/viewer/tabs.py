@@ -1,4 +1,4 @@
-"""What the tabs of the viewer list, and the details of each line."""
+"""Builds the lists that the viewer's tabs show, with the details of each line."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import STATES, Triage
 from splitbrain.reports.html.index_page import format_night
 from splitbrain.reports.html.page import list_settings
-from splitbrain.reports.story.calls import describe_call, label_call, read_call
+from splitbrain.reports.story.calls import ClientCall, describe_call, label_call, read_call
 from splitbrain.reports.story.logs import LINES_MAX
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.strength import list_blind_spots, list_shown
@@ -27,6 +27,10 @@ from splitbrain.reports.viewer.loaded import LoadedRun
 
 BAD: Final = "bold red"
 NEAR_LINES: Final = 4
+"""How many log lines the details of an operation show."""
+_OUTCOME_STYLES: Final = ("", "magenta", "yellow")
+"""For ok, fail and info."""
+_LOG_STYLES: Final = {"error": "red", "event": ""}
 _STATE_STYLES: Final = {"new": BAD, "open": "red", "flaky": "yellow", "untested": "yellow", "known": "dim"}
 
 
@@ -81,7 +85,8 @@ class Tab:
     def current(self) -> Item:
         """The selected item, or one that says why there is none."""
         if self.number is None:
-            return Item("", details=["Nothing matches the filter." if self.total else self.empty])
+            reason = "Nothing matches the filter." if self.total else self.empty
+            return Item("", details=[reason])
         return self.make_item(self.number)
 
     def move(self, cursor: int) -> None:
@@ -90,10 +95,11 @@ class Tab:
 
     def apply(self, text: str, near: int | None = None) -> None:
         """Filter, and keep the cursor near an item. An invalid filter raises UsageError and changes nothing."""
-        before = (self.number or 0) if near is None else near
+        if near is None:
+            near = self.number or 0
         self.kept = self.select(text)
         self.filter = text
-        self.move(int(np.searchsorted(self.kept, before)))
+        self.move(int(np.searchsorted(self.kept, near)))
 
     def reveal(self, number: int) -> None:
         """Select an item, and drop a filter that hides it."""
@@ -103,167 +109,232 @@ class Tab:
 
 
 def _make_tab(items: Sequence[Item], heading: str = "", empty: str = "") -> Tab:
+    """Make a tab of items that all have the same fields."""
+    field_names = [name for name in items[0].fields if name] if items else []
+
     def select(text: str) -> NDArray[np.int64]:
-        terms = list(parse_filter(text, [name for item in items[:1] for name in item.fields if name]))
+        terms = list(parse_filter(text, field_names))
         return np.flatnonzero([match_line(terms, {"": item.text, **item.fields}) for item in items])
 
-    return Tab(len(items), items.__getitem__, select, heading, empty)
+    return Tab(total=len(items), make_item=items.__getitem__, select=select, heading=heading, empty=empty)
 
 
 def format_details(item: Item) -> Text:
-    """The details of an item, with a bold title."""
-    return Text("\n").join(
-        Text(sanitize(part, 4000), "" if index else "bold") for index, part in enumerate(item.details)
-    )
+    """Format the details of an item, with a bold title."""
+    paragraphs = [Text(sanitize(paragraph, 4000)) for paragraph in item.details]
+    if paragraphs:
+        paragraphs[0].style = "bold"
+    return Text("\n").join(paragraphs)
 
 
 def _format_time(time_ns: int | None) -> str:
     return " " * 7 if time_ns is None else f"{time_ns / 1e9:7.3f}"
 
 
+# ── all runs ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
 def list_runs(triage: Triage) -> tuple[Tab, list[Record]]:
-    """The runs of a store, the newest night first and its most urgent runs on top; and the record of each item."""
-    findings = {(one.configuration.key, one.fault, one.anomaly): one for one in triage.findings}
+    """List a store's runs, the newest night first and its most urgent runs on top. Also return each item's record."""
+    findings = {(finding.configuration.key, finding.fault, finding.anomaly): finding for finding in triage.findings}
+    by_urgency = (*STATES, "valid")
 
     def find_state(record: Record) -> str:
-        own = [findings.get((*record.combination, found.anomaly)) for found in record.findings]
-        states = [one.state if one and record.date >= one.since else "resolved" for one in own]
-        return min(states, key=STATES.index) if states else "valid" if record.decided else "untested"
+        if not record.findings:
+            return "valid" if record.decided else "untested"
+        states = []
+        for seen in record.findings:
+            finding = findings.get((*record.combination, seen.anomaly))
+            states.append(finding.state if finding and record.date >= finding.since else "resolved")
+        return min(states, key=by_urgency.index)
 
-    runs = [(record, find_state(record)) for record in (*triage.older, *triage.records)]
-    runs.sort(key=lambda run: (run[0].date, -(*STATES, "valid").index(run[1]), run[0].at), reverse=True)
-    items = []
-    for record, state in runs:
-        where, fault = record.combination
-        seed = f"{record.runs} × {record.kind}" if record.seed is None else f"seed {record.seed}"
-        text = f"{state:<8}  {format_night(record.date):<12}  {set_cell_size(record.headline, 34)}  {fault:<9}  {where}"
-        details = [record.headline, f"{where}, {fault}, {seed}", *filter(None, [record.reason])]
-        details += [*(found.text for found in record.findings), "", record.run]
-        details += [f"{name} {version}" for name, version in record.versions.items()]
-        fields = {
-            "is": state,
-            "fault": fault,
-            "seed": str(record.seed),
-            "night": record.date,
-            "": f"{text} {record.headline}",
-        }
-        items.append(Item(text, _STATE_STYLES.get(state, ""), details, fields=fields))
+    def sort_key(record: Record) -> tuple[str, int, str]:
+        return record.date, -by_urgency.index(find_state(record)), record.at
+
+    records = sorted((*triage.older, *triage.records), key=sort_key, reverse=True)
+    items = [_make_run_item(record, find_state(record)) for record in records]
     heading = f"{'state':<10}{'night':<14}{'found':<36}{'fault':<11}configuration"
-    return _make_tab(items, heading), [record for record, _ in runs]
+    return _make_tab(items, heading), records
+
+
+def _make_run_item(record: Record, state: str) -> Item:
+    configuration, fault = record.combination
+    night = format_night(record.date)
+    text = f"{state:<8}  {night:<12}  {set_cell_size(record.headline, 34)}  {fault:<9}  {configuration}"
+    seed = f"{record.runs} × {record.kind}" if record.seed is None else f"seed {record.seed}"
+    details = [record.headline, f"{configuration}, {fault}, {seed}"]
+    if record.reason:
+        details.append(record.reason)
+    details += [seen.text for seen in record.findings]
+    details += ["", record.run]
+    details += [f"{name} {version}" for name, version in record.versions.items()]
+    fields = {
+        "is": state,
+        "fault": fault,
+        "seed": str(record.seed),
+        "night": record.date,
+        "": f"{text} {record.headline}",  # the line has only the start of the headline
+    }
+    return Item(text, style=_STATE_STYLES.get(state, ""), details=details, fields=fields)
+
+
+# ── one run ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def list_story(run: LoadedRun) -> Tab:
-    """The numbered moments, or what was checked if there are none. The cursor begins at the last log line."""
+    """List the numbered moments, or what was checked if there are none. The cursor begins at the last log line."""
     story = run.story
+    ending = []
+    if conclusion := story.conclusion or story.summary:
+        ending.append(conclusion)
+    if story.why:
+        ending.append(f"Why: {story.why.text}")
+
     items = []
-    ending = [text for text in (story.conclusion or story.summary, story.why and f"Why: {story.why.text}") if text]
     for moment in story.moments:
-        source = [f"{moment.log.file}, line {moment.log.line}: {moment.log.text}"] if moment.log else []
-        text = f"{moment.number} {_format_time(moment.time_ns)}  {moment.text}"
-        style = BAD if moment.decisive else ""
-        row = run.find_row(moment.operation)
-        items.append(Item(text, style, [moment.text, *source, *ending], moment.time_ns, row, moment.log))
-    notes = [("why", text) for text in (run.result.reason, run.result.truncated) if text]
-    notes += [("found", group.text) for group in story.groups]
-    if not story.moments:
-        notes += [("checked", f"{passed.checker}: {passed.summary}") for passed in story.tested]
-        notes += [("shown", text) for text in list_shown(run.result)]
-        notes += [("untested", text) for text in (*story.untested, *list_blind_spots(run.result))]
-    items += [Item(f"{name:>9}  {text}", details=[text, *ending]) for name, text in notes]
+        details = [moment.text]
+        if moment.log:
+            details.append(f"{moment.log.file}, line {moment.log.line}: {moment.log.text}")
+        item = Item(
+            text=f"{moment.number} {_format_time(moment.time_ns)}  {moment.text}",
+            style=BAD if moment.decisive else "",
+            details=details + ending,
+            time_ns=moment.time_ns,
+            row=run.find_row(moment.operation),
+            log=moment.log,
+        )
+        items.append(item)
+    items += [Item(f"{label:>9}  {text}", details=[text, *ending]) for label, text in _list_notes(run)]
     tab = _make_tab(items, empty=story.headline)
     tab.move(max((index for index, item in enumerate(items) if item.log), default=0))
     return tab
 
 
-def list_findings_tab(run: LoadedRun) -> Tab:
-    """Each kind of anomaly with its stored examples, then what each checker says."""
-    examples: dict[str, list[Item]] = {}
+def _list_notes(run: LoadedRun) -> list[tuple[str, str]]:
+    """Return the lines below the story's moments, as (label, text)."""
+    story = run.story
+    notes = [("why", text) for text in (run.result.reason, run.result.truncated) if text]
+    notes += [("found", group.text) for group in story.groups]
+    if not story.moments:
+        notes += [("checked", f"{check.checker}: {check.summary}") for check in story.tested]
+        notes += [("shown", text) for text in list_shown(run.result)]
+        notes += [("untested", text) for text in (*story.untested, *list_blind_spots(run.result))]
+    return notes
+
+
+def list_findings(run: LoadedRun) -> Tab:
+    """List each kind of anomaly, then the stored examples by kind, then what each checker says."""
+    examples_by_kind: dict[str, list[Item]] = {}
     for number, example in enumerate(run.examples, 1):
         time_ns = None if example.culprit is None else int(run.start_ns[example.culprit])
-        details = [f"Anomaly {number}: {example.name}, breaks {example.guarantee}", example.sentence]
-        text = f"{_format_time(time_ns)}  {example.name}: {example.sentence}"
-        examples.setdefault(example.name, []).append(Item(text, "", details, time_ns, example.culprit))
+        item = Item(
+            text=f"{_format_time(time_ns)}  {example.name}: {example.sentence}",
+            details=[f"Anomaly {number}: {example.name}, breaks {example.guarantee}", example.sentence],
+            time_ns=time_ns,
+            row=example.culprit,
+        )
+        examples_by_kind.setdefault(example.name, []).append(item)
+
     items = []
     for group in run.story.groups:
-        own = examples.get(group.name, [])
-        details = [*filter(None, (group.text, group.cause, group.more)), f"{format_count(len(own), 'example')} below"]
+        examples = examples_by_kind.get(group.name, [])
+        details = [text for text in (group.text, group.cause, group.more) if text]
+        details.append(f"{format_count(len(examples), 'example')} below")
         details += [f"{format_number(part.count)} {part.text}" for part in group.parts]
-        first = own[0] if own else Item("")
-        items.append(Item(group.text, BAD, details, first.time_ns, first.row))
-    items += [item for own in examples.values() for item in own]
+        first = examples[0] if examples else Item("")
+        items.append(Item(group.text, style=BAD, details=details, time_ns=first.time_ns, row=first.row))
+    for examples in examples_by_kind.values():
+        items += examples
     for verdict in sort_worst_first(run.result.verdicts):
         title = f"{verdict.checker}: {verdict.answer}"
-        items.append(Item(f"{title}. {summarize_verdict(verdict)}", "dim", [title, summarize_verdict(verdict)]))
+        summary = summarize_verdict(verdict)
+        items.append(Item(f"{title}. {summary}", style="dim", details=[title, summary]))
     return _make_tab(items, empty="No checker judged this run.")
 
 
 def list_operations(run: LoadedRun) -> Tab:
-    """Every operation of the clients; the number of an item is its row."""
-
-    def make_item(row: int) -> Item:
-        call = read_call(run.operations, row)
-        status = int(run.operations.status[row])
-        took_ns = int(run.took_ns[row])
-        key = set_cell_size("" if call.key is None else format_name(call.key), 6)
-        what = set_cell_size(format_json(call.result) if call.f == "txn" else label_call(call), 26)
-        took = format_duration(took_ns) if took_ns >= 0 else ""
-        ending = f"{OUTCOMES[status][1]:<9} {call.node:<3} {took:>8}"
-        text = f"{_format_time(call.start_ns)}  {call.client:<4} {key} {what} {ending}"
-        style = BAD if row in run.example_of else ("", "magenta", "yellow")[status]
-        return Item(text, style, list(_describe_operation(run, row)), int(run.start_ns[row]), row)
-
-    heading = f"{'second':>7}  {'who':<4} {'key':<6} {'what':<26} {'outcome':<9} {'by':<3} {'took':>8}"
-    empty = run.trouble or "The history has no operations."
+    """List every operation of the clients. The number of an item is its row."""
     return Tab(
-        len(run.operations), make_item, lambda text: np.flatnonzero(select_operations(run, text)), heading, empty
+        total=len(run.operations),
+        make_item=lambda row: _make_operation_item(run, row),
+        select=lambda text: np.flatnonzero(select_operations(run, text)),
+        heading=f"{'second':>7}  {'who':<4} {'key':<6} {'what':<26} {'outcome':<9} {'by':<3} {'took':>8}",
+        empty=run.trouble or "The history has no operations.",
     )
 
 
-def _describe_operation(run: LoadedRun, row: int) -> Iterator[str]:
+def _make_operation_item(run: LoadedRun, row: int) -> Item:
     call = read_call(run.operations, row)
+    status = int(run.operations.status[row])
+    _, outcome = OUTCOMES[status]
+    key = "" if call.key is None else format_name(call.key)
+    what = format_json(call.result) if call.f == "txn" else label_call(call)
+    took_ns = int(run.took_ns[row])
+    took = format_duration(took_ns) if took_ns >= 0 else ""
+    text = (
+        f"{_format_time(call.start_ns)}  {call.client:<4} {set_cell_size(key, 6)} {set_cell_size(what, 26)}"
+        f" {outcome:<9} {call.node:<3} {took:>8}"
+    )
+    style = BAD if row in run.example_of else _OUTCOME_STYLES[status]
+    details = list(_describe_operation(run, call))
+    return Item(text, style=style, details=details, time_ns=int(run.start_ns[row]), row=row)
+
+
+def _describe_operation(run: LoadedRun, call: ClientCall) -> Iterator[str]:
     yield describe_call(call)
-    if example := run.example_of.get(row):
+    if example := run.example_of.get(call.row):
         yield f"{example.name}: {example.sentence}"
-    if error := run.errors[run.error[row]]:
+    if error := run.errors[run.error[call.row]]:
         yield f"Error: {error}"
     answer = f", answered {format_json(call.result)}" if call.status == "ok" else ""
     yield f"Event {call.index}: {call.f} {format_json(call.argument)}{answer}"
-    if after := bisect_right(run.logs, int(run.stop_ns[row]), key=lambda line: line.time_ns):
-        yield from ("", "The last log lines before it ended:")
-        for line in run.logs[max(0, after - NEAR_LINES) : after]:
+    earlier_count = bisect_right(run.logs, int(run.stop_ns[call.row]), key=lambda line: line.time_ns)
+    if earlier_count:
+        yield ""
+        yield "The last log lines before it ended:"
+        for line in run.logs[max(0, earlier_count - NEAR_LINES) : earlier_count]:
             yield f"{_format_time(line.time_ns)}  {line.log.node}  {line.log.text}"
 
 
 def list_logs(run: LoadedRun) -> Tab:
-    """The logs of all servers on the clock of the history. A line of the story has its number in front."""
+    """List the logs of all servers on the clock of the history. A line of the story has its number in front."""
     moments = {moment.log: moment for moment in run.story.moments}
     items = []
     for line in run.logs:
         log = line.log
-        moment = moments.get(line.log)
-        text = f"{moment.number if moment else ' '} {_format_time(line.time_ns)}  {log.node:<4} {log.text}"
-        details = [f"nodes/{log.file}, line {log.line}", log.text, *([f"Story: {moment.text}"] if moment else [])]
-        style = BAD if moment else {"error": "red", "event": ""}.get(line.kind, "dim")
-        items.append(Item(text, style, details, line.time_ns, fields={"n": log.node, "t": line.time_ns}))
-    limit = f" (only {format_number(LINES_MAX)} lines; nodes/ has all)" if len(items) >= LINES_MAX else ""
+        number = " "
+        style = _LOG_STYLES.get(line.kind, "dim")
+        details = [f"nodes/{log.file}, line {log.line}", log.text]
+        if moment := moments.get(log):
+            number = str(moment.number)
+            style = BAD
+            details.append(f"Story: {moment.text}")
+        text = f"{number} {_format_time(line.time_ns)}  {log.node:<4} {log.text}"
+        fields = {"n": log.node, "t": line.time_ns}
+        items.append(Item(text, style=style, details=details, time_ns=line.time_ns, fields=fields))
+    heading = f"{'second':>9}  node line"
+    if len(items) >= LINES_MAX:
+        heading += f" (only {format_number(LINES_MAX)} lines; nodes/ has all)"
     empty = "No log line has a time that fits the history. The run's folder nodes/ has the files, if there are any."
-    return _make_tab(items, f"{'second':>9}  node line{limit}", empty)
+    return _make_tab(items, heading, empty)
 
 
 def list_faults(run: LoadedRun) -> Tab:
-    """The faults with their evidence."""
+    """List the faults with their evidence."""
     items = []
     for fault in run.result.faults:
-        length = "for good" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns)
-        text = f"{_format_time(fault.start_ns)}  {length:>8}  "
-        text += f"{format_fault_name(fault)}{'' if fault.proven else ', unproven'}"
-        items.append(
-            Item(text, "" if fault.proven else "yellow", [format_fault_name(fault), *fault.evidence], fault.start_ns)
-        )
+        name = format_fault_name(fault)
+        duration = "for good" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns)
+        text = f"{_format_time(fault.start_ns)}  {duration:>8}  {name}"
+        style = ""
+        if not fault.proven:
+            text += ", unproven"
+            style = "yellow"
+        items.append(Item(text, style=style, details=[name, *fault.evidence], time_ns=fault.start_ns))
     return _make_tab(items, f"{'second':>7}  {'lasted':>8}  fault", "This run had no faults.")
 
 
 def list_plan(run: LoadedRun) -> Tab:
-    """The command that repeats the run, and every setting."""
+    """List the command that repeats the run, and every setting."""
     settings = [("run it again", run.result.repeat), *list_settings(run.result)]
     return _make_tab([Item(f"{name:<24} {value}", details=[name, value]) for name, value in settings if value])

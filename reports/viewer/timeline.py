@@ -11,7 +11,8 @@ from rich.cells import set_cell_size
 from rich.text import Text
 
 from splitbrain.harness.history.op import process_name
-from splitbrain.reports.story.picture import Axis, draw_window
+from splitbrain.harness.history.operations import FAIL, INFO, OK
+from splitbrain.reports.story.picture import NAME_PADDING, Axis, draw_window
 from splitbrain.reports.text import format_count, format_moment, sanitize
 from splitbrain.reports.viewer.loaded import LoadedRun
 
@@ -37,7 +38,7 @@ class TimeWindow:
         self.end_ns = end_ns
 
     def center(self, time_ns: int, length_ns: float) -> None:
-        """Show so much time around a moment, but nothing outside of the run."""
+        """Show this much time around a moment, but nothing outside the run."""
         self.length_ns = min(self.end_ns, max(SHORTEST_NS, int(length_ns)))
         self.start_ns = max(0, min(time_ns - self.length_ns // 2, self.end_ns - self.length_ns))
 
@@ -48,78 +49,91 @@ class TimeWindow:
 
     def make_axis(self, width: int) -> Axis:
         """Map the window to the cells that a line has behind its name."""
-        return Axis((self.start_ns, self.start_ns + self.length_ns), (0, max(TICK_CELLS, width - NAME_WIDTH - 5)))
+        last_column = max(TICK_CELLS, width - NAME_WIDTH - NAME_PADDING - 2)
+        return Axis(times=(self.start_ns, self.start_ns + self.length_ns), columns=(0, last_column))
 
 
 def draw_nodes(run: LoadedRun, axis: Axis, most: int) -> list[Text]:
-    """Draw the nodes and the faults.
-
-    Args:
-        run: The run that the viewer shows.
-        axis: Maps the times of the window to columns.
-        most: How many nodes there is room for; those of the story come first.
-    """
-    nodes = sorted(sorted(run.story.nodes, key=lambda row: not row.place)[:most], key=run.story.nodes.index)
-    hidden = len(run.story.nodes) - len(nodes)
-    return draw_window(nodes, axis, NAME_WIDTH) + (
-        [Text(f" {format_count(hidden, 'more node')}", "dim")] if hidden else []
-    )
+    """Draw at most `most` nodes, and their faults. Nodes of the story are preferred."""
+    all_nodes = run.story.nodes
+    preferred = sorted(all_nodes, key=lambda row: not row.place)[:most]
+    lines = draw_window([row for row in all_nodes if row in preferred], axis, NAME_WIDTH)
+    hidden_count = len(all_nodes) - len(preferred)
+    if hidden_count:
+        lines.append(Text(f" {format_count(hidden_count, 'more node')}", "dim"))
+    return lines
 
 
 def draw_ruler(axis: Axis, cursor_ns: int) -> Text:
-    """Times along the axis, and ▲ under the selected moment."""
-    (start_ns, stop_ns), last = axis.times, axis.columns[-1]
-    cell_ns = (stop_ns - start_ns) // last
+    """Draw times along the axis, and ▲ under the selected moment."""
+    start_ns, stop_ns = axis.times
+    last_column = axis.columns[-1]
+    cell_ns = (stop_ns - start_ns) // last_column
     time = format_moment(cursor_ns, cell_ns)
-    column = axis.column(cursor_ns)
-    left, mark = (column, f"▲ {time}") if column + len(time) + 2 <= last else (column - len(time) - 1, f"{time} ▲")
-    labels = {left: (mark, "bold")}
-    for tick in range(0, last, TICK_CELLS):
-        label = format_moment(start_ns + tick * cell_ns, cell_ns)
-        if tick + len(label) < left or left + len(mark) < tick <= last - len(label):
-            labels[tick] = (label, "dim")
+    marker = f"▲ {time}"
+    marker_column = axis.column(cursor_ns)
+    if marker_column + len(marker) > last_column:
+        marker = f"{time} ▲"
+        marker_column -= len(marker) - 1
+
+    labels = {marker_column: (marker, "bold")}
+    for column in range(0, last_column, TICK_CELLS):
+        label = format_moment(start_ns + column * cell_ns, cell_ns)
+        fits_before_marker = column + len(label) < marker_column
+        fits_after_marker = marker_column + len(marker) < column <= last_column - len(label)
+        if fits_before_marker or fits_after_marker:
+            labels[column] = (label, "dim")
     line = Text()
-    for place in sorted(labels):
-        line.append(" " * (NAME_WIDTH + 3 + place - len(line))).append(*labels[place])
+    for column, (label, style) in sorted(labels.items()):
+        line.append(" " * (NAME_WIDTH + NAME_PADDING + column - len(line)))
+        line.append(label, style)
     return line
 
 
 def draw_clients(run: LoadedRun, axis: Axis, rows: NDArray[np.int64], selected: int, most: int) -> Iterator[Text]:
-    """Draw a row for each client that has an operation in the window, and the legend.
+    """Draw a line for each client that has an operation in the window, and last the legend.
 
     Args:
-        run: The run that the viewer shows.
-        axis: Maps the times of the window to columns.
         rows: The operations that the filter keeps.
         selected: The row of one of them.
-        most: How many clients there is room for; those around the selected one are drawn.
+        most: How many clients there is room for. Those around the selected one are drawn.
     """
     operations = run.operations
-    width = axis.columns[-1] + 1
-    rows = rows[(run.start_ns[rows] <= axis.times[1]) & (run.stop_ns[rows] >= axis.times[0])]
+    start_ns, stop_ns = axis.times
+    rows = rows[(run.start_ns[rows] <= stop_ns) & (run.stop_ns[rows] >= start_ns)]
     processes = operations.process[rows]
     clients = np.unique(processes)
-    first = max(0, min(int(np.searchsorted(clients, operations.process[selected])) - most // 2, len(clients) - most))
+    selected_place = int(np.searchsorted(clients, operations.process[selected]))
+    first = max(0, min(selected_place - most // 2, len(clients) - most))
     for client in clients[first : first + most]:
-        own = rows[processes == client]
-        left, right = (
-            np.rint(np.interp(times[own], axis.times, axis.columns)).astype(int)
-            for times in (run.start_ns, run.stop_ns)
-        )
-        layers = [
-            *(operations.status[own] == status for status in range(3)),
-            np.isin(own, [*run.example_of]),
-            own == selected,
-        ]
-        cells = [(" ", "")] * width
-        for (sign, style, _), layer in zip(CELLS, layers, strict=True):
-            # +1 where an operation begins, -1 behind its end: the running sum is positive in every covered cell.
-            steps = np.bincount(left[layer], minlength=width + 1) - np.bincount(right[layer] + 1, minlength=width + 1)
-            for column in np.flatnonzero(steps.cumsum()):
-                cells[column] = (sign, style)
         name = set_cell_size(sanitize(process_name(operations.names[client])), NAME_WIDTH)
-        yield Text.assemble((f" {name}  ", "dim"), *cells)
+        yield Text.assemble((f" {name}  ", "dim"), *_draw_cells(run, axis, rows[processes == client], selected))
+
     legend = Text(" ")
     for sign, style, meaning in CELLS:
         legend.append(sign, style).append(f" {meaning}  ", "dim")
-    yield legend.append(f" {most} of {len(clients)} clients" if len(clients) > most else "", "dim")
+    if len(clients) > most:
+        legend.append(f" {most} of {len(clients)} clients", "dim")
+    yield legend
+
+
+def _draw_cells(run: LoadedRun, axis: Axis, rows: NDArray[np.int64], selected: int) -> list[tuple[str, str]]:
+    """Return (sign, style) for each column of the axis, given the operations of one client."""
+    left = _find_columns(axis, run.start_ns[rows])
+    right = _find_columns(axis, run.stop_ns[rows])
+    status = run.operations.status[rows]
+    # One mask over `rows` for each of CELLS.
+    layers = [status == OK, status == FAIL, status == INFO, np.isin(rows, list(run.example_of)), rows == selected]
+    cells = [(" ", "")] * axis.width
+    for (sign, style, _), layer in zip(CELLS, layers, strict=True):
+        # Count +1 where an operation begins and -1 after its end: the running sum is positive in every covered cell.
+        begins = np.bincount(left[layer], minlength=axis.width + 1)
+        ends = np.bincount(right[layer] + 1, minlength=axis.width + 1)
+        for column in np.flatnonzero((begins - ends).cumsum()):
+            cells[column] = (sign, style)
+    return cells
+
+
+def _find_columns(axis: Axis, times_ns: NDArray[np.int64]) -> NDArray[np.int64]:
+    """Do `Axis.column` for many times at once."""
+    return np.rint(np.interp(times_ns, axis.times, axis.columns)).astype(np.int64)

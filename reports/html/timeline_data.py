@@ -1,0 +1,169 @@
+"""Collects the data from which the page's script draws the timeline.
+
+Small things, such as faults and anomalies, become JSON. Operations, log lines and messages become packed columns
+(`packing.py`). `assets/data.js` reads both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.history import History
+from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.result import FaultProof, Result
+from splitbrain.reports.html.messages import NetworkMessage, pack_messages
+from splitbrain.reports.html.operations import pack_operations
+from splitbrain.reports.html.orders import find_orders, pack_orders
+from splitbrain.reports.html.packing import Blobs
+from splitbrain.reports.rows import has_times
+from splitbrain.reports.story import Story
+from splitbrain.reports.story.logs import TimedLogLine
+from splitbrain.reports.story.structure import LogLine
+from splitbrain.reports.summary import NumberedAnomaly, format_fault_name, list_findings
+from splitbrain.reports.text import sanitize
+
+ANOMALIES_MAX: Final = 100
+FAULTS_MAX: Final = 500
+MARKED_OPS_MAX: Final = 200
+"""How many operations of each anomaly are marked."""
+_LOG_KINDS: Final = ("", "event", "error", "fault")
+"""The position of a kind is its code in the column "log.kind"."""
+
+
+class TimelineData(NamedTuple):
+    """What the script gets: `facts` to encode as JSON, and the packed `columns` as base64."""
+
+    facts: dict[str, Any]
+    columns: str
+
+
+class MarkedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """An anomaly that a reader can step to on the timeline.
+
+    Attributes:
+        ops, culprit: Invocation indices, as in `Anomaly`.
+        finding: Its `NumberedAnomaly.number`; None if the story found it by itself.
+    """
+
+    name: str
+    guarantee: str
+    sentence: str
+    ops: tuple[int, ...]
+    culprit: int | None
+    finding: int | None = None
+
+
+def build_timeline_data(
+    result: Result,
+    story: Story,
+    history: History,
+    logs: Sequence[TimedLogLine],
+    messages: Sequence[NetworkMessage],
+    wall_ns: int | None,
+) -> TimelineData:
+    """Pack a run for the timeline. The last three arguments are as in `Content`."""
+    findings = list_findings(result)
+    anomalies = list_examples(story, findings[:ANOMALIES_MAX])
+    faults = result.faults[:FAULTS_MAX]
+    blobs = Blobs()
+    facts = pack_operations(blobs, history, marked=[index for anomaly in anomalies for index in anomaly.ops])
+
+    broken_keys = [finding.anomaly.key for finding in findings if finding.verdict.answer == "invalid"]
+    is_undecided = any(verdict.answer == "unknown" for verdict in result.verdicts)
+    pack_orders(blobs, find_orders(history, broken_keys, undecided=is_undecided))
+
+    lines_by_fault = _list_fault_events(history, faults) if has_times(history.operations) else {}
+    fault_lines = [line for lines in lines_by_fault.values() for line in lines]
+    _pack_logs(blobs, sorted([*logs, *fault_lines], key=lambda line: line.time_ns))
+    pack_messages(blobs, messages)
+
+    facts["columns"] = blobs.layout
+    facts["nodes"] = msgspec.to_builtins(story.nodes)
+    facts["began_ms"] = None if wall_ns is None else wall_ns / 1e6
+    facts["faults"] = [_describe_fault(fault, lines_by_fault.get(fault.fault, ())) for fault in faults]
+    facts["anomalies"] = msgspec.to_builtins(anomalies)
+    return TimelineData(facts=facts, columns=blobs.text)
+
+
+def list_examples(story: Story, findings: Sequence[NumberedAnomaly]) -> list[MarkedAnomaly]:
+    """Return the anomalies that a reader steps through. The one of the story comes first."""
+    anomalies = [
+        MarkedAnomaly(
+            name=sanitize(finding.anomaly.name, 60),
+            guarantee=sanitize(finding.anomaly.guarantee, 60),
+            sentence=sanitize(finding.anomaly.sentence, 1000),
+            ops=tuple(finding.anomaly.ops[:MARKED_OPS_MAX]),
+            culprit=finding.anomaly.culprit,
+            finding=finding.number,
+        )
+        for finding in findings
+    ]
+    story_ops = tuple(operation.index for operation in story.operations)
+    if not story_ops:
+        return anomalies
+    decisive = next((operation.index for operation in story.operations if operation.decisive), story_ops[-1])
+    for anomaly in anomalies:
+        if anomaly.culprit == decisive and set(story_ops) <= set(anomaly.ops):
+            anomalies.remove(anomaly)
+            return [anomaly, *anomalies]
+    # No checker reported the story's example.
+    example = MarkedAnomaly(
+        name=sanitize(story.groups[0].name, 60),
+        guarantee=sanitize(story.groups[0].guarantee, 60),
+        sentence=story.summary,
+        ops=story_ops,
+        culprit=decisive,
+    )
+    return [example, *anomalies]
+
+
+def _describe_fault(fault: FaultProof, lines: Sequence[TimedLogLine]) -> dict[str, Any]:
+    """Times are in microseconds, and "events" are indices in the history."""
+    return {
+        "id": sanitize(fault.fault, 60),
+        "kind": sanitize(fault.kind, 40),
+        "name": format_fault_name(fault),
+        "start": fault.start_ns / 1000,
+        "stop": None if fault.stop_ns is None else fault.stop_ns / 1000,
+        "proven": fault.proven,
+        "events": [line.log.line for line in lines],
+    }
+
+
+def _list_fault_events(history: History, faults: Sequence[FaultProof]) -> dict[str, list[TimedLogLine]]:
+    """Return the start and stop events of these faults as log lines, by fault id."""
+    ids = {fault.fault for fault in faults}
+    events = {op.index: op for op in history.fault_events}
+    lines = {}
+    for window in fault_windows(history.fault_events):
+        if window.id in ids:
+            indices = (window.certain_from, window.stop_index)
+            lines[window.id] = [_make_log_line(events[index]) for index in indices if index in events]
+    return lines
+
+
+def _make_log_line(op: Op) -> TimedLogLine:
+    """Turn a fault event into a line such as "start-partition: n1 | n2 n3, the link is cut"."""
+    value = op.value if isinstance(op.value, dict) else {}
+    where = value.get("detail") or " ".join(map(str, value.get("nodes") or ()))
+    evidence = value.get("evidence")
+    if not isinstance(evidence, list):
+        evidence = [evidence]
+    details = ", ".join(str(part) for part in (where, *evidence, op.error) if part)
+    log = LogLine(node="fault", file="", line=op.index, text=sanitize(f"{op.f}: {details}", 400))
+    return TimedLogLine(time_ns=op.time or 0, log=log, kind="fault")
+
+
+def _pack_logs(blobs: Blobs, logs: Sequence[TimedLogLine]) -> None:
+    files = list(dict.fromkeys((line.log.node, line.log.file) for line in logs))
+    codes = {file: code for code, file in enumerate(files)}
+    blobs.add("log.time", [line.time_ns // 1000 for line in logs], by_difference=True)
+    blobs.add("log.file", [codes[line.log.node, line.log.file] for line in logs])
+    blobs.add("log.line", [line.log.line for line in logs], by_difference=True)
+    blobs.add("log.kind", [_LOG_KINDS.index(line.kind) for line in logs])
+    blobs.add_texts("log.texts", [line.log.text for line in logs])
+    blobs.add_texts("log.nodes", [sanitize(node, 60) for node, _ in files])
