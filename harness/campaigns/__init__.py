@@ -1,8 +1,12 @@
-"""Campaigns: commands that make many runs. `runner` runs them all.
+"""Campaigns are the commands that make many runs. Each says which case comes next, and `runner` does the rest.
+
+The machinery:
 
 - `cases`: one run as data, and its result
-- `runner`, `tally`, `storing`: which case starts when, what they come to, and how their runs get into the store
-- `executors`, `supervisor`, `worker`: this machine or a Dask cluster, the thread that waits, and the process that runs
+- `runner`: starts cases, retries them, and handles Ctrl-C; `tally` counts the results, and `storing` keeps the runs
+- `executors`: this machine or a Dask cluster; there, a `supervisor` thread waits for the `worker` process of a case
 - `options`: --jobs, --executor and --shard
-- `nightly`, `matrix`, `planted_bugs`, `known_anomalies`, `hunt`, `scenarios`: the campaigns
+- `batch_records`, `night_summary`, `statistics`: what the index and the summaries say about many runs
+
+The campaigns: `seeds`, `scenarios`, `nightly`, `matrix`, `hunt`, `planted_bugs`, `known_anomalies` and `reduction`.
 """

@@ -11,34 +11,44 @@ from splitbrain.harness.archive.record import DECIDED, Record, RecordedAnomaly, 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
-from splitbrain.harness.history.verdict import FAILED, are_enough_decided
-from splitbrain.harness.plan import Plan
+from splitbrain.harness.history.verdict import FAILED, Outcome, are_enough_decided
+from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs.records import configuration_of, variant_of
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.matrix.table import MatrixTable
     from splitbrain.reports.hunt import HuntReport
-    from splitbrain.reports.terminal.bugs import BugsReport
+    from splitbrain.reports.terminal.bugs import BugRow, BugsReport, CorrectRow
+
+PRACTICE_STORE = "leader-follower"
 
 
-def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "") -> Record:
-    """The record of `splitbrain hunt`. What its rounds drew makes no finding of its own.
+def make_hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "") -> Record:
+    """Sum up a hunt in one record. The faults and settings that its rounds drew do not tell its findings apart.
 
     Args:
-        folder: Its directory in the store.
+        folder: The hunt's directory in the store.
         plan: What the user described.
-        report: Its result.
         night: The night that it belongs to; "" for none.
     """
-    findings = []
-    for finding in report.findings:
-        findings.append(
-            RecordedAnomaly(finding.anomaly, finding.headline, finding.sentence, finding.promised, finding.rounds)
+    findings = [
+        RecordedAnomaly(
+            anomaly=finding.anomaly,
+            headline=finding.headline,
+            text=finding.sentence,
+            promised=finding.promised,
+            failed=finding.rounds,
         )
-    is_partial = not findings and bool(report.faults_noun) and report.tried < len(report.fault_rows)
-    is_evidence = are_enough_decided(report.decided, report.rounds)
-    failed_rounds = sum(report.outcomes.get(outcome, 0) for outcome in FAILED)
-    record = _record(
+        for finding in report.findings
+    ]
+    reason = ""
+    if report.problems and not are_enough_decided(report.decided, report.rounds):
+        reason = report.problems[0].reason
+    caveat = ""
+    has_untried_faults = bool(report.faults_noun) and report.tried < len(report.fault_rows)
+    if has_untried_faults and not findings:
+        caveat = report.describe_reach()
+    record = _make_record(
         folder,
         plan.system,
         kind="hunt",
@@ -46,8 +56,8 @@ def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "")
         faults=tuple(sorted(plan.nemesis)),
         variant=variant_of(plan),
         findings=findings,
-        reason=report.problems[0].reason if report.problems and not is_evidence else "",
-        caveat=report.describe_reach() if is_partial else "",
+        reason=reason,
+        caveat=caveat,
         seed=plan.seed,
         runs=report.rounds,
         decided=report.decided,
@@ -58,10 +68,13 @@ def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "")
         return msgspec.structs.replace(
             record, outcome="untested", headline=report.headline, reason=report.problems[0].reason, decided=0
         )
+
+    failed_rounds = sum(report.outcomes.get(outcome, 0) for outcome in FAILED)
     if not failed_rounds:
         return record
     reason = f"{failed_rounds} of the {report.rounds} rounds of this hunt failed."
-    if failures := [problem for problem in report.problems if problem.outcome in FAILED]:
+    failures = [problem for problem in report.problems if problem.outcome in FAILED]
+    if failures:
         reason += f" Round {failures[0].round}: {failures[0].reason}"
     return msgspec.structs.replace(
         record, outcome=report.outcome, headline=report.headline, reason=reason, failed_runs=failed_rounds
@@ -69,81 +82,113 @@ def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "")
 
 
 def hunted_configuration(plan: Plan) -> RunConfiguration:
-    """The configuration of a hunt. It differs from that of a run, which would otherwise resolve the hunt's findings."""
+    """Return a hunt's configuration. It differs from a run's, or a clean run would resolve the hunt's findings."""
     configuration = configuration_of(plan)
     settings = dict(sorted({**configuration.settings, "search": "hunt"}.items()))
     return msgspec.structs.replace(configuration, settings=settings)
 
 
-def matrix_records(folder: Run, table: MatrixTable) -> Iterator[Record]:
-    """A record for each row of the table, which is a configuration under faults."""
+def make_matrix_records(folder: Run, table: MatrixTable) -> Iterator[Record]:
+    """Make a record for each row of the table, which is one configuration under one set of faults."""
     from splitbrain.reports.story.kinds import find_kind
 
     for number, row in enumerate(table.rows):
         cell = row.cell
-        settings = {name: value for name, value in cell.configuration.items() if value != table.usual.get(name)}
-        yield _record(
+        unusual = {name: value for name, value in cell.configuration.items() if value != table.usual.get(name)}
+        configuration = RunConfiguration(
+            system=table.system, workload=cell.workload, on=table.on, settings=unusual | dict(cell.options)
+        )
+        findings = [
+            RecordedAnomaly(
+                anomaly=observation.guarantee,
+                headline=find_kind(observation.guarantee).headline,
+                text=observation.sentence,
+                promised=observation.promise.holds,
+                failed=observation.broken,
+            )
+            for observation in row.observations
+            if observation.broken
+        ]
+        yield _make_record(
             folder,
             table.system,
             kind="matrix",
-            configuration=RunConfiguration(table.system, cell.workload, table.on, settings | dict(cell.options)),
+            configuration=configuration,
             faults=tuple(sorted(cell.faults)),
-            findings=tuple(
-                RecordedAnomaly(
-                    one.guarantee, find_kind(one.guarantee).headline, one.sentence, one.promise.holds, one.broken
-                )
-                for one in row.observations
-                if one.broken
-            ),
+            findings=findings,
             runs=len(row.runs),
             decided=sum(run.outcome in DECIDED for run in row.runs),
-            reason=" ".join(row.troubles[:1]),
+            reason=row.troubles[0] if row.troubles else "",
             page=f"matrix.html#row-{number}",
         )
 
 
-def bug_records(folder: Run, report: BugsReport) -> list[Record]:
-    """The records of `splitbrain demo bugs`. Missed bugs and false alarms count as findings."""
-    missed = "A planted bug was not found"
-    records = [
-        _record(
-            folder,
-            "leader-follower",
-            kind="bugs",
-            configuration=RunConfiguration("leader-follower", row.workload, "sim", {"bug": row.name}),
-            findings=() if row.runs else (RecordedAnomaly("missed-bug", missed, row.safeguard, True, row.given_up),),
-            runs=sum(row.runs) + row.given_up * row.limit,
-            decided=len(row.runs) + row.given_up,
-            page="bugs.md",
-        )
-        for row in report.bugs
-    ]
-    for correct in report.correct:
-        alarm = RecordedAnomaly("false-alarm", "The correct store was flagged", "", True, len(correct.alarms))
-        records.append(
-            _record(
-                folder,
-                "leader-follower",
-                kind="bugs",
-                configuration=RunConfiguration(
-                    "leader-follower", correct.workload, "sim", {"setting": correct.setting}
-                ),
-                findings=(alarm,) if correct.alarms else (),
-                runs=sum(correct.outcomes.values()),
-                decided=sum(correct.outcomes.get(outcome, 0) for outcome in DECIDED),
-                page="bugs.md",
+def make_bug_records(folder: Run, report: BugsReport) -> list[Record]:
+    """Make the records of `splitbrain demo bugs`. Missed bugs and false alarms count as findings."""
+    bug_records = [_make_search_record(folder, row) for row in report.bugs]
+    correct_records = [_make_correct_store_record(folder, row) for row in report.correct]
+    return bug_records + correct_records
+
+
+def _make_search_record(folder: Run, row: BugRow) -> Record:
+    findings = []
+    if not row.runs:  # no search found the bug
+        headline = "A planted bug was not found"
+        findings.append(
+            RecordedAnomaly(
+                anomaly="missed-bug", headline=headline, text=row.safeguard, promised=True, failed=row.given_up
             )
         )
-    return records
+    return _make_record(
+        folder,
+        PRACTICE_STORE,
+        kind="bugs",
+        configuration=RunConfiguration(PRACTICE_STORE, workload=row.workload, on="sim", settings={"bug": row.name}),
+        findings=findings,
+        runs=sum(row.runs) + row.given_up * row.limit,
+        decided=len(row.runs) + row.given_up,
+        page="bugs.md",
+    )
 
 
-def _record(folder: Run, system: str, *, findings: Sequence[RecordedAnomaly], decided: int, **fields: Any) -> Record:
-    outcome = "violation" if findings else "valid" if decided else "untested"
-    headline = findings[0].headline if findings else "Nothing found" if decided else "No run proves anything"
+def _make_correct_store_record(folder: Run, row: CorrectRow) -> Record:
+    findings = []
+    if row.alarms:
+        headline = "The correct store was flagged"
+        findings.append(
+            RecordedAnomaly(anomaly="false-alarm", headline=headline, promised=True, failed=len(row.alarms))
+        )
+    settings: dict[str, Setting] = {"setting": row.setting}
+    return _make_record(
+        folder,
+        PRACTICE_STORE,
+        kind="bugs",
+        configuration=RunConfiguration(PRACTICE_STORE, workload=row.workload, on="sim", settings=settings),
+        findings=findings,
+        runs=sum(row.outcomes.values()),
+        decided=sum(row.outcomes.get(outcome, 0) for outcome in DECIDED),
+        page="bugs.md",
+    )
+
+
+def _make_record(
+    folder: Run, system: str, *, findings: Sequence[RecordedAnomaly], decided: int, **fields: Any
+) -> Record:
+    """Make a record whose outcome and headline follow from its findings and its number of decided runs."""
+    outcome: Outcome
+    if findings:
+        outcome = "violation"
+        headline = findings[0].headline
+    elif decided:
+        outcome = "valid"
+        headline = "Nothing found"
+    else:
+        outcome = "untested"
+        headline = "No run proves anything"
     return Record(
         run=f"{folder.path.parent.name}/{folder.run_id}",
         at=clock.utc_now().isoformat(timespec="seconds"),
-        outcome=outcome,  # type: ignore[arg-type]  # one of the three
+        outcome=outcome,
         headline=headline,
         findings=tuple(findings),
         decided=decided,

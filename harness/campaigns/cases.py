@@ -87,8 +87,6 @@ class Case(Generic[Facts]):
 
     Attributes:
         name: Its configuration. Cases of one name are counted together, and at least half of them must be decided.
-        plan: What to run.
-        expect: What the configuration should show.
         base_image: For docker: the image that node images are built from.
     """
 
@@ -126,24 +124,23 @@ class Workbench:
     cut_off_by: str = ""
 
     def execute(self, test: Test, observers: Sequence[Observer] = (), *, is_search: bool = False) -> FinishedRun:
-        """Make the case's run. One that is told to end early is returned too.
+        """Make the case's run, and return it even if it was interrupted.
 
         Args:
-            test: What to run.
-            observers: Follow the run.
             is_search: Whether it is one of very many runs. It then gets a limit of processor time, since a broken
                 store may exchange messages forever. And it records no messages, which is faster.
         """
         if self.cut_off_by:
             return judge_remains(test, self.run, self.cut_off_by, [self.watchdog])
         self.run.log("run", repeat=repeat_command_of(test), versions=find_versions(test.plan.system))
+        record: Detail = "messages"
+        processor_limit_s = None
+        if is_search:
+            record = "nothing"
+            processor_limit_s = _search_limit_s(test.plan)
         try:
             finished = execute(
-                test,
-                self.run.path,
-                [self.watchdog, *observers],
-                record="nothing" if is_search else "messages",
-                processor_limit_s=_search_limit_s(test.plan) if is_search else None,
+                test, self.run.path, [self.watchdog, *observers], record=record, processor_limit_s=processor_limit_s
             )
         except RunInterrupted as interruption:
             finished = interruption.finished
@@ -152,7 +149,7 @@ class Workbench:
         return replace(finished, run=self.run)
 
     def repeat(self, finished: FinishedRun, record: Detail = "nothing") -> FinishedRun:
-        """Make a simulated run once more. Its files lie in the first run's, so a killed worker leaves none behind."""
+        """Repeat a simulated run. It writes inside the first run's directory, so a killed worker leaves no files."""
         with tempfile.TemporaryDirectory(dir=self.run.path) as folder:
             limit = _search_limit_s(finished.plan)
             return execute(finished.test, Path(folder), [self.watchdog], record=record, processor_limit_s=limit)
@@ -164,8 +161,8 @@ class Workbench:
         if self.cut_off_by and finished.result.outcome != "violation":
             is_worth_keeping = False
         if is_worth_keeping:
-            is_shown = finished.result.outcome == "violation" and finished.test.environment.is_simulated
-            if is_shown and finished.recording is None:  # the page of a violation shows the messages
+            is_simulated_violation = finished.result.outcome == "violation" and finished.test.environment.is_simulated
+            if is_simulated_violation and finished.recording is None:  # the page of a violation shows the messages
                 with suppress(OSError, StoreError):  # keep the violation even if the disk is full
                     finished = replace(finished, recording=self.repeat(finished, "messages").recording)
             self.watchdog.on_phase("report")
@@ -182,11 +179,14 @@ class Workbench:
 
 
 def _search_limit_s(plan: Plan) -> float:
-    """At least STUCK_S, so that the supervisor is the one who ends code that never awaits, and says so."""
+    """Return the processor time that one run of a search may take.
+
+    It is at least `STUCK_S`, so that the supervisor ends code that never awaits, and names that cause.
+    """
     return max(choose_limit_s(plan), STUCK_S)
 
 
 @cache
 def find_versions(system: str) -> dict[str, str]:
-    """The versions of the code that tests a system. They are cached: asking git takes longer than a short run."""
+    """Return the versions of the code that tests a system. They are cached, as git takes longer than a short run."""
     return current_versions(find_system(system))

@@ -1,7 +1,9 @@
-"""Where the cases of a campaign run: on this machine, or on a Dask cluster. Both are a `concurrent.futures.Executor`.
+"""Where the cases of a campaign run: on this machine, or on a Dask cluster.
 
-with open_workers(jobs=4, address=None, plans=[plan]) as workers:
-    run_campaign(campaign, workers, store)
+Both are a `concurrent.futures.Executor`:
+
+    with open_workers(jobs=4, address=None, plans=[plan]) as workers:
+        run_campaign(campaign, workers, store)
 """
 
 from __future__ import annotations
@@ -73,7 +75,8 @@ def open_workers(jobs: int | None, address: str | None, plans: Iterable[Plan]) -
             jobs = 1
     if address is None:
         is_simulated = all(kind.is_simulated for kind in kinds.values())
-        opened = _open_local(jobs or (count_cores() if is_simulated else 1))
+        default_jobs = count_cores() if is_simulated else 1
+        opened = _open_local(jobs or default_jobs)
     else:
         opened = _open_dask(address.removeprefix(DASK), jobs)
     with opened as workers:
@@ -84,7 +87,7 @@ def open_workers(jobs: int | None, address: str | None, plans: Iterable[Plan]) -
 
 
 def count_cores() -> int:
-    """How many cores this process may use."""
+    """Count the cores that this process may use."""
     if sys.platform == "linux":
         return len(os.sched_getaffinity(0))
     return os.cpu_count() or 1
@@ -96,7 +99,7 @@ def _open_local(jobs: int) -> Iterator[Workers]:
     with ThreadPoolExecutor(jobs, thread_name_prefix="supervisor") as executor:
         yield Workers(
             executor=executor,
-            make=partial(supervisor.make_case, pool_id, True),
+            make=partial(supervisor.make_case, pool_id=pool_id, shares_store=True),
             count=lambda: jobs,
             dismiss=partial(supervisor.dismiss, pool_id),
             shares_store=True,
@@ -123,25 +126,25 @@ def _open_dask(scheduler: str, jobs: int | None) -> Iterator[Workers]:
         if not client.nthreads():
             sys.stderr.write(f"The Dask cluster at {scheduler} has no worker yet. The runs wait for one.\n")
         yield Workers(
-            executor=_Opaque(client.get_executor(pure=False)),
-            make=partial(supervisor.make_case, pool_id, False),
+            executor=_PicklingExecutor(client.get_executor(pure=False)),
+            make=partial(supervisor.make_case, pool_id=pool_id, shares_store=False),
             count=count,
             dismiss=dismiss,
-            cases_each=1 if jobs else 2,  # --jobs is a limit: runs may share their nodes
+            cases_each=1 if jobs else 2,  # never exceed --jobs, since runs may share their nodes
         )
 
 
-class _Opaque(Executor):
+class _PicklingExecutor(Executor):
     """Gives Dask each task as bytes. Otherwise it searches and hashes the whole plan, several times for each case."""
 
     def __init__(self, executor: Executor) -> None:
         self._executor = executor
 
     def submit(self, task: Callable[..., T], /, *args: Any, **settings: Any) -> Future[T]:
-        return self._executor.submit(_call, cloudpickle.dumps(partial(task, *args, **settings)))
+        return self._executor.submit(_run_pickled, cloudpickle.dumps(partial(task, *args, **settings)))
 
 
-def _call(task: bytes) -> Any:
+def _run_pickled(task: bytes) -> Any:
     return cloudpickle.loads(task)()
 
 
@@ -166,7 +169,7 @@ def _connect(scheduler: str) -> Any:
 
 
 def _read_tls(distributed: Any) -> Any:
-    """The certificates that Dask's own configuration names."""
+    """Load the certificates that Dask's own configuration names."""
     security = distributed.Security(require_encryption=True)
     if not (security.tls_ca_file and security.tls_client_cert):
         raise UsageError(

@@ -13,7 +13,7 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock, registry
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.system_files import short_name
-from splitbrain.harness.campaigns.batch_records import matrix_records
+from splitbrain.harness.campaigns.batch_records import make_matrix_records
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
@@ -35,7 +35,7 @@ from splitbrain.harness.interfaces.matrix import (
 )
 from splitbrain.harness.interfaces.matrix.figures import measure
 from splitbrain.harness.interfaces.options import prefix_clashing
-from splitbrain.harness.interfaces.protocols import Simulated, Tunable
+from splitbrain.harness.interfaces.protocols import Environment, Simulated, Tunable
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs.finished import FinishedRun
@@ -58,6 +58,7 @@ BASE: Final[dict[str, Any]] = {
 """Short runs with many faults: if a fault breaks a promise, one of the first few does."""
 TIMING: Final = ("interval_s", "duration_s", "time_limit_s", "quiet_s")
 CHOSEN_BY_ROW: Final = ("workload", "nemesis")
+"""The fields of a plan for which a product's defaults are ignored."""
 TARGETS: Final = ("leader", "random", "minority", "one")
 POWER_TARGETS: Final = ("all", "leader", "random", "minority")
 """Targets of the first, second, ... run of a row. A power cut of all nodes loses the most, so it comes first."""
@@ -68,7 +69,6 @@ class TableOptions:
     """Which rows to run, and how: the options of `splitbrain run --matrix`.
 
     Attributes:
-        system: The name of the system.
         on: The environment; "" for the system's default.
         rows: One of `ROWS`.
         only: Text that a row must contain.
@@ -110,14 +110,16 @@ class MatrixCase(Case[RunReport]):
         breaks_promise = any(report.answers.get(guarantee) == "invalid" for guarantee in self.promised)
         if not breaks_promise and "durability" in self.promised:
             # The row loses no writes, so it allows at most stale reads. They do not explain every anomaly.
-            bugs = classify_anomalies(finished.test, finished.result)
-            sentences = {anomaly.name: anomaly.sentence for anomaly in finished.anomalies() if bugs.get(anomaly.name)}
+            is_bug = classify_anomalies(finished.test, finished.result)
+            bugs = [anomaly for anomaly in finished.anomalies() if is_bug.get(anomaly.name)]
+            sentences = {anomaly.name: anomaly.sentence for anomaly in bugs}
             report = msgspec.structs.replace(report, unexplained=report.unexplained | sentences)
         is_broken = breaks_promise or bool(report.unexplained)
         has_failed = report.outcome in FAILED
         result = bench.conclude(finished, report, is_worth_keeping=is_broken or has_failed)
         # The table judges each guarantee by itself, so a run can decide some although it is untested as a whole.
-        has_answer = report.tested and not has_failed and "valid" in map(report.answers.get, self.judged)
+        keeps_a_guarantee = any(report.answers.get(guarantee) == "valid" for guarantee in self.judged)
+        has_answer = report.tested and not has_failed and keeps_a_guarantee
         return replace(result, is_surprising=is_broken, is_decided=result.is_decided or has_answer)
 
 
@@ -130,7 +132,8 @@ def _report_run(finished: FinishedRun, judged: Sequence[str]) -> RunReport:
         if verdict.answer == "invalid":
             sentences |= dict.fromkeys(verdict.guarantees, _first_sentence(verdict))
     answers = answers_by_guarantee(result.verdicts)
-    unexplained = finished.malfunctions()  # a broken guarantee takes others with it, but excuses no crash
+    # A broken guarantee can explain the violations that other checkers find, but never a server's crash.
+    unexplained = finished.malfunctions()
     if not any(answers.get(guarantee) == "invalid" for guarantee in judged):
         unexplained += [verdict for verdict in result.verdicts if verdict.answer == "invalid"]
     # A configuration that sends every read to the leader is tested, too, although its sessions never hop.
@@ -170,22 +173,20 @@ class MatrixCampaign(Campaign):
         self.command = command
         self.on = options.on or (Plan().on if isinstance(system, Simulated) else system.on)
         environment_kind = find_environment(self.on)
-        environment = environment_kind(options.seed, None)
         self.is_simulated = environment_kind.is_simulated
-        lacking = environment.lacking({}) if isinstance(environment, Tunable) else {}
-        offered = environment.faults | system_faults(system)
-        kinds = {name for name, kind in usable_faults().items() if kind.needs <= offered and name not in lacking}
-        self.promises: Promises = NarrowedPromises.to(system.promises, system.options, kinds)
-        cells = [cell for cell in self._cells() if options.only in _searchable(cell)]
+        fault_kinds = _find_fault_kinds(system, environment_kind(options.seed, None))
+        self.promises: Promises = NarrowedPromises.to(system.promises, system.options, fault_kinds)
+        cells = [cell for cell in self._select_cells() if options.only in _describe_cell(cell)]
         if not cells:
             raise UsageError(f"No row of the table contains {options.only!r}; add --dry to list them.")
         self.cells = options.shard.select(cells)  # whole rows, since a row is judged by all its runs
-        self.runs_each = options.runs or (SIMULATED_RUNS if self.is_simulated else 1)
+        default_runs = SIMULATED_RUNS if self.is_simulated else 1
+        self.runs_each = options.runs or default_runs
         self.size = len(self.cells) * self.runs_each
         self.shard = options.shard
         self.identity = identify(replace(options, shard=WHOLE))
         self.summary_folder = f"matrix-{short_name(options.system)}"
-        self.table = self._table([build_row(cell, ()) for cell in self.cells])
+        self.table = self._build_table([build_row(cell, ()) for cell in self.cells])
         self._reports: dict[int, list[RunReport]] = {}
         self._remaining = self._list_cases()
         self._began_ns = clock.monotonic_ns()
@@ -212,28 +213,28 @@ class MatrixCampaign(Campaign):
         for row, reports in sorted(self._reports.items()):  # after Ctrl-C, some rows have no run
             rows.append(build_row(self.cells[row], sorted(reports, key=lambda report: report.seed)))
         self.table = msgspec.structs.replace(
-            self._table(rows),
+            self._build_table(rows),
             seconds=(clock.monotonic_ns() - self._began_ns) / 1e9,
             jobs=result.workers,
             runs=result.total.runs,
         )
         folder.write("matrix.json", msgspec.json.format(msgspec.json.encode(self.table), indent=1))
         folder.write("matrix.html", render_matrix_page(self.table).encode(errors="backslashreplace"))
-        return list(matrix_records(folder, self.table))
+        return list(make_matrix_records(folder, self.table))
 
     def _list_cases(self) -> Iterator[MatrixCase]:
         for row, cell in enumerate(self.cells):
             for number in range(self.runs_each):
                 yield MatrixCase(
-                    name=_searchable(cell),
-                    plan=plan_of(cell, self.options, self.on, number),
+                    name=_describe_cell(cell),
+                    plan=build_row_plan(cell, self.options, self.on, number),
                     expect=Expect.MAY_BREAK,
                     row=row,
                     judged=tuple(cell.promises),
                     promised=tuple(guarantee for guarantee, promise in cell.promises.items() if promise.holds),
                 )
 
-    def _cells(self) -> list[Cell]:
+    def _select_cells(self) -> list[Cell]:
         """Select the rows. On Docker, "all" means only the named rows that are marked as suitable for it."""
         promises = self.promises
         rows = self.options.rows
@@ -242,10 +243,16 @@ class MatrixCampaign(Campaign):
         if not self.is_simulated and promises.scenarios:
             suitable = {scenario.name for scenario in promises.scenarios if scenario.docker}
             named = [cell for cell in named if cell.name in suitable]
-            rows = "named" if rows == "all" else rows
-        return [*(named if rows != "pairs" else []), *(choose_cells(promises, judged) if rows != "named" else [])]
+            if rows == "all":
+                rows = "named"
+        if rows == "named":
+            return list(named)
+        pairs = choose_cells(promises, judged)
+        if rows == "pairs":
+            return list(pairs)
+        return [*named, *pairs]
 
-    def _table(self, rows: Sequence[MatrixRow]) -> MatrixTable:
+    def _build_table(self, rows: Sequence[MatrixRow]) -> MatrixTable:
         observed = [observation.guarantee for row in rows for observation in row.observations]
         return MatrixTable(
             system=self.options.system,
@@ -254,24 +261,34 @@ class MatrixCampaign(Campaign):
             usual={name: values[0] for name, values in self.promises.dimensions.items()},
             guarantees=tuple(dict.fromkeys([*self.promises.guarantees, *observed])),
             rows=tuple(rows),
-            statements=self._statements(rows),
+            statements=self._check_statements(rows),
         )
 
-    def _statements(self, rows: Sequence[MatrixRow]) -> tuple[CheckedStatement, ...]:
+    def _check_statements(self, rows: Sequence[MatrixRow]) -> tuple[CheckedStatement, ...]:
         """Judge each of the system's statements whose rows were all run."""
         figures = {row.cell.name: row.figures for row in rows if row.cell.name and row.figures is not None}
-        return tuple(
-            CheckedStatement(
-                statement.sentence,
-                *statement.judge({name: figures[name] for name in statement.scenarios}),
-                statement.scenarios,
+        checked = []
+        for statement in self.promises.statements:
+            if not all(name in figures for name in statement.scenarios):
+                continue
+            is_shown, evidence = statement.judge({name: figures[name] for name in statement.scenarios})
+            checked.append(
+                CheckedStatement(
+                    sentence=statement.sentence, shown=is_shown, figures=evidence, rows=statement.scenarios
+                )
             )
-            for statement in self.promises.statements
-            if figures.keys() >= set(statement.scenarios)
-        )
+        return tuple(checked)
 
 
-def _searchable(cell: Cell) -> str:
+def _find_fault_kinds(system: System, environment: Environment) -> set[str]:
+    """Return the kinds of faults that can be injected into this system in this environment."""
+    lacking = environment.lacking({}) if isinstance(environment, Tunable) else {}
+    offered = environment.faults | system_faults(system)
+    return {name for name, kind in usable_faults().items() if kind.needs <= offered and name not in lacking}
+
+
+def _describe_cell(cell: Cell) -> str:
+    """Describe a row in one line. This is also the text that --only searches."""
     return f"{cell.name} | {cell.describe({})} | {cell.format_faults()} | {cell.workload}"
 
 
@@ -283,34 +300,36 @@ def _base_settings(system: System) -> dict[str, Any]:
     return base | {name: value for name, value in defaults.items() if name not in CHOSEN_BY_ROW}
 
 
-def plan_of(cell: Cell, given: TableOptions, on: str, number: int) -> Plan:
-    """The plan of a row's run.
-
-    Args:
-        cell: The row.
-        given: The options of the table.
-        on: The environment.
-        number: Which run it is, from 0.
-    """
-    system = registry.load("systems", given.system)
+def build_row_plan(cell: Cell, table_options: TableOptions, on: str, number: int) -> Plan:
+    """Build the plan of a row's run in the environment `on`. `number` counts the row's runs from 0."""
+    system = registry.load("systems", table_options.system)
     workload = registry.load("workloads", cell.workload)
-    chosen = {**cell.configuration, **cell.options}
-    named = prefix_clashing(system.options, system.name, workload.options)
-    options: dict[str, Setting] = {
-        renamed.name: chosen.pop(option.name, option.default)
-        for option, renamed in zip(system.options, named, strict=True)
-    }
-    targets = POWER_TARGETS if "power" in cell.faults else TARGETS
-    target = {"target": targets[number % len(targets)]} if cell.faults else {}
-    time_limit = {"time_limit_s": given.time_limit} if given.time_limit else {}
+
+    # Every option of the system gets a value, under another name if the workload has an option of the same name.
+    # What remains in `row_options` is for the workload.
+    row_options = {**cell.configuration, **cell.options}
+    renamed_options = prefix_clashing(system.options, system.name, workload.options)
+    system_options: dict[str, Setting] = {}
+    for option, renamed in zip(system.options, renamed_options, strict=True):
+        system_options[renamed.name] = row_options.pop(option.name, option.default)
+
+    fields = _base_settings(system)
+    if cell.faults:
+        targets = POWER_TARGETS if "power" in cell.faults else TARGETS
+        fields["target"] = targets[number % len(targets)]
+    fields["combine"] = len(cell.faults) > 1
+    fields.update(cell.settings)
+    if table_options.time_limit:
+        fields["time_limit_s"] = table_options.time_limit
+
     plan = Plan(
-        system=given.system,
+        system=table_options.system,
         workload=cell.workload,
         on=on,
-        seed=given.seed + number,
+        seed=table_options.seed + number,
         nemesis=cell.faults,
-        options=options | chosen,
-        **{**_base_settings(system), **target, "combine": len(cell.faults) > 1, **cell.settings, **time_limit},
+        options=system_options | row_options,
+        **fields,
     )
     # `select` adapts the workload to the system, such as one without compare-and-set. So the defaults come after it.
     defaults = {option.name: option.default for option in workload.options}

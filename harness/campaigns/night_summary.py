@@ -9,6 +9,7 @@ import argparse
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.evidence import NightGap
@@ -18,8 +19,11 @@ from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.archive.triage import Triage, triage
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.campaigns.statistics import describe_rate
-from splitbrain.harness.campaigns.tally import most_urgent
+from splitbrain.harness.campaigns.tally import SURPRISE_CODE, most_urgent
 from splitbrain.harness.runs import overview, records
+
+if TYPE_CHECKING:
+    from splitbrain.reports.night import NightSummary
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -38,31 +42,54 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--annotate", choices=("github", "gitlab"), help="also report findings to this CI service")
 
 
-def finish_night(night: str, made: Sequence[Run], gaps: Sequence[NightGap], given: argparse.Namespace) -> int:
+def finish_night(night: str, made: Sequence[Run], gaps: Sequence[NightGap], options: argparse.Namespace) -> int:
     """Write `store/nights/` and the page of all runs, and print the findings; returns the exit code.
 
     Args:
         night: Its name, from `name_night`.
         made: Its runs, which --keep never removes.
         gaps: The evidence that it lacks, from `find_gaps`.
-        given: The options of `add_options`, and `known`, the file of marks.
+        options: Those of `add_options`, and `known`, the file of marks.
     """
-    from splitbrain.reports.ci import night as formats
-    from splitbrain.reports.html.night_page import render_night
-    from splitbrain.reports.night import DETAIL_MAX, NightSummary, describe_place, format_frequency
-    from splitbrain.reports.text import sanitize
+    summary = _summarize_night(night, made, gaps, options)
+    exit_code = summary.exit_code(options.fail_on)
+    if exit_code == SURPRISE_CODE:
+        shutdown.exit_code = SURPRISE_CODE  # a disk that is too full for the pages must not hide a finding
+    _print_summary(summary)
+    _write_summary(summary, options)
+    return most_urgent(exit_code, *(gap.exit_code for gap in gaps))
 
-    store: Path = given.store
-    if given.keep:
-        overview.prune(store, given.keep, given.known, made)
-    triaged = triage(index.read(store), read_marks(given.known), night)
+
+def _summarize_night(
+    night: str, made: Sequence[Run], gaps: Sequence[NightGap], options: argparse.Namespace
+) -> NightSummary:
+    from splitbrain.reports.night import NightSummary
+
+    store: Path = options.store
+    if options.keep:
+        overview.prune(store, options.keep, options.known, made)
+    triaged = triage(index.read(store), read_marks(options.known), night)
     if night not in triaged.nights:  # it has no judged run, and must not show an earlier night's
         triaged = Triage()
-    examples = {finding.example.run for finding in triaged.of("new")}
-    stories = {run: story for run in examples if (story := records.read_story(Run(store / run)))}
-    summary = NightSummary(night, triaged, gaps, stories, str(store), given.store_url, str(given.known))
-    if summary.exit_code(given.fail_on) == 1:
-        shutdown.exit_code = 1  # it stands even if the disk is too full for the pages
+    stories = {}
+    for run in {finding.example.run for finding in triaged.of("new")}:
+        story = records.read_story(Run(store / run))
+        if story is not None:
+            stories[run] = story
+    return NightSummary(
+        night=night,
+        triage=triaged,
+        gaps=gaps,
+        stories=stories,
+        store=str(store),
+        url=options.store_url,
+        known=str(options.known),
+    )
+
+
+def _print_summary(summary: NightSummary) -> None:
+    from splitbrain.reports.night import DETAIL_MAX, describe_place, format_frequency
+    from splitbrain.reports.text import sanitize
 
     sys.stdout.write(f"{summary.headline}\n{summary.lead}\n")
     failed = sum(combination.failed for combination in summary.combinations())
@@ -72,27 +99,33 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[NightGap], give
     elif not any(record.kind == "hunt" for record in summary.records):  # its rounds differ, so they have no one rate
         sys.stdout.write(f"{describe_rate(0, decided)}\n")
     sys.stdout.write("\n")
-    for gap in gaps:
+    for gap in summary.gaps:
         sys.stdout.write(f"  {gap.state:<10} {sanitize(gap.subject)}\n")
         sys.stdout.write(f"             {sanitize(gap.detail, DETAIL_MAX)}\n")
-    for finding in triaged.findings:
+    for finding in summary.triage.findings:
         sys.stdout.write(f"  {finding.word:<10} {sanitize(finding.headline)}: {format_frequency(finding)}\n")
         sys.stdout.write(f"             {describe_place(finding)}\n")
         if finding.state == "untested" and finding.why:
             sys.stdout.write(f"             why: {sanitize(finding.why)}\n")
 
-    folder = Run(store / overview.NIGHTS)
-    for suffix, content in (
-        ("html", render_night(summary)),
-        ("md", formats.render_night_markdown(summary).encode(errors="backslashreplace")),
-        ("xml", formats.render_night_junit(summary)),
-    ):
-        folder.write(f"{night}.{suffix}", content)
+
+def _write_summary(summary: NightSummary, options: argparse.Namespace) -> None:
+    """Write the night's pages, the page of all runs, and the annotations for a CI service."""
+    from splitbrain.reports.ci import night as formats
+    from splitbrain.reports.html.night_page import render_night
+
+    folder = Run(options.store / overview.NIGHTS)
+    contents = {
+        "html": render_night(summary),
+        "md": formats.render_night_markdown(summary).encode(errors="backslashreplace"),
+        "xml": formats.render_night_junit(summary),
+    }
+    for suffix, content in contents.items():
+        folder.write(f"{summary.night}.{suffix}", content)
         folder.write(f"latest.{suffix}", content)  # a copy, since artefacts of CI services lose links
-    overview.write_overview(store, given.known)
-    sys.stdout.write(f"\nsummary  {folder.path / night}.html\n")
-    if given.annotate == "github":
+    overview.write_overview(options.store, options.known)
+    sys.stdout.write(f"\nsummary  {folder.path / summary.night}.html\n")
+    if options.annotate == "github":
         sys.stdout.write(formats.render_github_annotations(summary))
-    elif given.annotate == "gitlab":
+    elif options.annotate == "gitlab":
         folder.write("annotations.json", formats.render_gitlab_annotations(summary))
-    return most_urgent(summary.exit_code(given.fail_on), *(gap.exit_code for gap in gaps))

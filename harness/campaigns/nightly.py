@@ -31,6 +31,7 @@ from splitbrain.harness.campaigns.cases import Case, Expect
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
+from splitbrain.harness.campaigns.tally import FAILED_CODE, SURPRISE_CODE, UNDECIDED_CODE
 from splitbrain.harness.plan import Plan, read_plan
 from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.runs import records
@@ -40,10 +41,12 @@ SEEDS_A_NIGHT: Final = 1000
 
 
 def first_seed(day: date) -> int:
-    """$SPLITBRAIN_SEED, else a number derived from the date."""
+    """Return the first seed of a night: $SPLITBRAIN_SEED, or else a number derived from the date."""
     text = os.environ.get("SPLITBRAIN_SEED", "")
+    if not text:
+        return day.toordinal() * SEEDS_A_NIGHT
     try:
-        return int(text) if text else day.toordinal() * SEEDS_A_NIGHT
+        return int(text)
     except ValueError as error:
         raise UsageError(f"SPLITBRAIN_SEED must be a whole number, not {text!r}.") from error
 
@@ -83,27 +86,23 @@ def read_night(path: Path) -> Night:
         raise PlanError(f"{path}: cannot be read: {error.strerror}.") from error
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise PlanError(f"{path}: this does not describe a night: {error}.") from error
-    read_plan(path)
-    return Night((fields,))
+    read_plan(path)  # only to validate it
+    return Night(configurations=(fields,))
 
 
 def list_configurations(night: Night, seed: int) -> list[dict[str, Any]]:
-    """The fields of each configuration under each set of faults.
-
-    Args:
-        night: The parsed file.
-        seed: The first seed, unless a configuration sets one.
+    """Return the plan fields of each configuration under each set of faults. `seed` is their default seed.
 
     Raises:
-        PlanError: A field is wrong.
+        PlanError: A field is invalid.
     """
     configurations = []
-    for own in night.configurations:
-        if not all(isinstance(part.get("options", {}), dict) for part in (night.plan, own)):
+    for own_fields in night.configurations:
+        if not all(isinstance(part.get("options", {}), dict) for part in (night.plan, own_fields)):
             raise PlanError('The options of a configuration must be a table, such as { replication = "quorum" }.')
-        options = {**night.plan.get("options", {}), **own.get("options", {})}
-        fields = {"seed": seed, **night.plan, **own, "options": options}
-        if night.faults and "nemesis" not in own:
+        options = {**night.plan.get("options", {}), **own_fields.get("options", {})}
+        fields = {"seed": seed, **night.plan, **own_fields, "options": options}
+        if night.faults and "nemesis" not in own_fields:
             configurations += [{**fields, "nemesis": faults} for faults in night.faults]
         else:
             configurations.append(fields)
@@ -121,7 +120,7 @@ class NightCampaign(Campaign):
     The night's `hunts` are campaigns of their own. This one only gives them the night's name.
     """
 
-    provisional_codes = (1, 2, 255)  # a night is judged by its summary alone
+    provisional_codes = (SURPRISE_CODE, UNDECIDED_CODE, FAILED_CODE)  # a night is judged by its summary alone
 
     def __init__(self, plans: Sequence[Plan], runs: int, shard: Shard, store: Path, hunts: Sequence[Hunt] = ()) -> None:
         self._plans = plans
@@ -138,31 +137,36 @@ class NightCampaign(Campaign):
         for hunt in hunts:
             hunt.night = self.night
             hunt.provisional_codes = self.provisional_codes
-        planned = [self._identify(position) for position in self._positions]
+        planned = [self._locate_run(position) for position in self._positions]
         self.planned = tuple((", ".join(combination), seed) for combination, seed in planned)
 
     def next_case(self) -> Case[None] | None:
         position = next(self._remaining, None)
         if position is None:
             return None
-        combination, seed = self._identify(position)
+        combination, seed = self._locate_run(position)
         plan = draw_choices(msgspec.structs.replace(self._plans[position // self._runs], seed=seed))
         # Whether a violation counts depends on promises, marks and earlier nights. The summary decides that.
         return Case(name=", ".join(combination), plan=plan, expect=Expect.MAY_BREAK)
 
-    def _identify(self, position: int) -> tuple[tuple[str, str], int]:
-        """The combination and the seed of a run. With 3 runs each, position 7 is the second run of the third plan."""
-        plan, number = divmod(position, self._runs)
-        return self._combinations[plan], self._plans[plan].seed + number
+    def _locate_run(self, position: int) -> tuple[tuple[str, str], int]:
+        """Return a run's combination (configuration, faults) and its seed.
+
+        With 3 runs of each plan, position 7 is the second run of the third plan.
+        """
+        plan_index, run_index = divmod(position, self._runs)
+        return self._combinations[plan_index], self._plans[plan_index].seed + run_index
 
     def _name_night(self, store: Path, hunts: Sequence[Hunt]) -> str:
         combinations = set(self._combinations)
-        seeds = {self._identify(position) for position in self._positions}
+        seeds = {self._locate_run(position) for position in self._positions}
         for hunt in hunts:
             plan = hunt.describe_plan()
             combination = (hunted_configuration(plan).key, name_faults(plan.nemesis))
             combinations.add(combination)
             seeds.add((combination, plan.seed))
-        # Shards may share a store. They test the same combinations with other seeds, which repeats nothing.
         earlier = index.read(store, verify=True)
-        return name_night(clock.utc_now(), combinations, earlier, None if self.shard == WHOLE else seeds)
+        # Shards may share a store. Another shard's runs of these combinations have other seeds, and are part of the
+        # same night.
+        own_seeds = None if self.shard == WHOLE else seeds
+        return name_night(clock.utc_now(), combinations, earlier, own_seeds)

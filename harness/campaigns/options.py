@@ -34,13 +34,13 @@ class Shard:
         return items[self.number - 1 :: self.count]
 
 
-WHOLE: Final = Shard(1, 1)
+WHOLE: Final = Shard(number=1, count=1)
 
 
 def add_campaign_options(
     parser: argparse.ArgumentParser | argparse._ArgumentGroup, usual_jobs: str = "one per core on sim, else 1"
 ) -> None:
-    """Add --jobs, --executor and --shard. Each is None unless it is typed. The help names `usual_jobs`."""
+    """Add --jobs, --executor and --shard, which default to None. `usual_jobs` describes the default in the help."""
     parser.add_argument(
         "--jobs",
         "-j",
@@ -72,4 +72,4 @@ def _parse_shard(text: str) -> Shard:
     match = re.fullmatch(r"(\d{1,9})/(\d{1,9})", text, re.ASCII)
     if match is None or not 1 <= int(match[1]) <= int(match[2]):
         raise argparse.ArgumentTypeError(f"must be K/N with K from 1 to N, such as 3/20, not {text!r}")
-    return Shard(int(match[1]), int(match[2]))
+    return Shard(number=int(match[1]), count=int(match[2]))

@@ -19,7 +19,7 @@ from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import UsageError, nearest
-from splitbrain.harness.campaigns.batch_records import bug_records
+from splitbrain.harness.campaigns.batch_records import make_bug_records
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
@@ -42,10 +42,10 @@ ALARMS_KEPT: Final = 20
 
 
 def load(system: str = Plan().system) -> PlantedBugs:
-    """The planted bugs of a system.
+    """Load the planted bugs of a system.
 
     Raises:
-        UsageError: It has none.
+        UsageError: The system has none.
     """
     loaded = registry.load("systems", system)
     if not loaded.bugs:
@@ -62,7 +62,7 @@ class PlantedBugs:
     settings: Mapping[str, Fields]
 
     def choose(self, names: Sequence[str]) -> list[str]:
-        """The named bugs in their usual order; every one for "all" or no name.
+        """Return the named bugs in their usual order. "all", or no name, selects every bug.
 
         Raises:
             UsageError: There is no such bug.
@@ -70,40 +70,32 @@ class PlantedBugs:
         for name in names:
             if name not in self.bugs and name != "all":
                 raise UsageError(f"Unknown planted bug {name!r}.{nearest(name, self.bugs)}")
-        return [name for name in self.bugs if name in names or not names or "all" in names]
+        if not names or "all" in names:
+            return list(self.bugs)
+        return [name for name in self.bugs if name in names]
 
-    def settings_of(self, names: Sequence[str]) -> list[str]:
-        """The settings of these bugs, each once."""
+    def list_settings(self, names: Sequence[str]) -> list[str]:
+        """List the distinct settings of these bugs."""
         return list(dict.fromkeys(self.bugs[name].setting for name in names))
 
     def plan(self, setting: str, bug: str, seed: int) -> Plan:
-        """Build the plan of one run.
-
-        Args:
-            setting: A key of `settings`.
-            bug: The bug to plant; "" for the correct system.
-            seed: The seed of the run.
-        """
+        """Build the plan of one run. `setting` is a key of `settings`, and `bug` is "" for the correct system."""
         own_fields = {"system": self.system, "seed": seed, "check_budget_s": CHECK_BUDGET_S, "options": {"bug": bug}}
         return resolve(merge_fields(self.settings[setting], own_fields)).plan
 
-    def workload_of(self, setting: str) -> str:
-        """The name of a setting's workload."""
+    def find_workload(self, setting: str) -> str:
+        """Return the name of a setting's workload."""
         return select({**self.settings[setting], "system": self.system}).plan.workload
 
-    def first_failure(self, bug: str, first_seed: int, limit: int) -> tuple[int, FinishedRun | None]:
-        """Run one seed after another in this process until a bug shows, for `splitbrain shrink --bugs`.
-
-        Args:
-            bug: The bug to plant.
-            first_seed: The seed of the first run.
-            limit: The maximum number of runs.
+    def find_first_failure(self, bug: str, first_seed: int, limit: int) -> tuple[int, FinishedRun | None]:
+        """Try up to `limit` seeds in this process, until the bug shows. This is for `splitbrain shrink --bugs`.
 
         Returns:
             The number of runs, and the failing run if there was one.
         """
         for number in range(limit):
-            finished = execute_in_scratch(resolve(self.plan(self.bugs[bug].setting, bug, first_seed + number)))
+            plan = self.plan(self.bugs[bug].setting, bug, first_seed + number)
+            finished = execute_in_scratch(resolve(plan))
             if finished.result.outcome == "violation":
                 return number + 1, finished
         return limit, None
@@ -133,19 +125,23 @@ class BugCase(Case[Detection]):
     def make(self, bench: Workbench) -> CaseResult[Detection]:
         finished = bench.execute(resolve(self.plan), is_search=True)
         outcome = finished.result.outcome
-        violation = _describe_violation(finished.result) if outcome == "violation" else None
+        detection = _describe_detection(finished.result) if outcome == "violation" else None
         is_alarming = self.expect is Expect.HOLDS and outcome in ("violation", *FAILED)
-        return bench.conclude(finished, violation, is_worth_keeping=is_alarming)
+        return bench.conclude(finished, detection, is_worth_keeping=is_alarming)
 
 
-def _describe_violation(result: Result) -> Detection:
+def _describe_detection(result: Result) -> Detection:
     broken = [verdict for verdict in flat(result.verdicts) if verdict.answer == "invalid"]
     witnesses = []
     for verdict in broken:
         for anomaly in verdict.anomalies:
-            witnesses.append(BugWitness(verdict.checker, anomaly.sentence, len(anomaly.ops), result.repeat))
+            witness = BugWitness(
+                checker=verdict.checker, sentence=anomaly.sentence, operations=len(anomaly.ops), repeat=result.repeat
+            )
+            witnesses.append(witness)
     smallest = min(witnesses, key=lambda witness: (witness.operations, len(witness.sentence), witness.checker))
-    return Detection(tuple(verdict.checker for verdict in broken if not verdict.parts), smallest)
+    checkers = tuple(verdict.checker for verdict in broken if not verdict.parts)
+    return Detection(checkers=checkers, witness=smallest)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -166,8 +162,13 @@ class SearchOptions:
 
 
 @dataclass
-class _Searches:
-    """The searches for one bug that have ended. `found` has the runs that each took and its violation, by seed."""
+class _EndedSearches:
+    """The searches for one bug that have ended.
+
+    Attributes:
+        found: For each successful search, by the seed that failed: how many runs it took, and what was detected.
+        given_up: How many searches reached the limit.
+    """
 
     found: dict[int, tuple[int, Detection]] = field(default_factory=dict)
     given_up: int = 0
@@ -198,8 +199,9 @@ class BugsCampaign(Campaign):
         self._bugs = bugs
         self._options = options
         self._on_bug = on_bug
-        self._searches = {name: _Searches() for name in shard.select(names)}
-        self._correct_runs = dict(shard.select(_share_out(options.correct, bugs.settings_of(names))))
+        self._searches = {name: _EndedSearches() for name in shard.select(names)}
+        runs_by_setting = _share_out(options.correct, bugs.list_settings(names))
+        self._correct_runs = dict(shard.select(runs_by_setting))
         if not self._searches and not self._correct_runs:
             self.size = 0
         self._rows: list[BugRow] = []
@@ -209,7 +211,9 @@ class BugsCampaign(Campaign):
         self._remaining = self._list_first_cases()
 
     def next_case(self) -> BugCase | None:
-        return self._continued.popleft() if self._continued else next(self._remaining, None)
+        if self._continued:
+            return self._continued.popleft()
+        return next(self._remaining, None)
 
     def wants_run(self, _case: BugCase, _result: CaseResult[Detection]) -> bool:
         self._kept += 1
@@ -229,42 +233,48 @@ class BugsCampaign(Campaign):
             plan = msgspec.structs.replace(case.plan, seed=case.plan.seed + 1)
             self._continued.append(BugCase(name=case.name, plan=plan, expect=Expect.SHOWS, number=case.number + 1))
         # Bugs are shown in their usual order, each as soon as it and all before it are done.
-        for name in list(self._searches)[len(self._rows) :]:
+        for name in self._list_bugs_without_row():
             if not self._is_done(name):
                 break
             self._add_row(name)
 
     def conclude(self, folder: Run, result: CampaignResult) -> Sequence[Record]:
-        for name in list(self._searches)[len(self._rows) :]:
+        for name in self._list_bugs_without_row():
             if self._is_done(name):
                 self._add_row(name)
         correct = []
         for setting, alarms in self._alarms.items():
-            if (tally := result.configurations.get((setting, Expect.HOLDS))) is not None:
-                row = CorrectRow(
-                    setting=setting,
-                    workload=self._bugs.workload_of(setting),
-                    outcomes=dict(sorted(tally.outcomes.items())),
-                    alarms=tuple(alarms[seed] for seed in sorted(alarms)[:ALARMS_KEPT]),
-                )
-                correct.append(row)
+            tally = result.configurations.get((setting, Expect.HOLDS))
+            if tally is None:  # the campaign was interrupted before this setting
+                continue
+            row = CorrectRow(
+                setting=setting,
+                workload=self._bugs.find_workload(setting),
+                outcomes=dict(sorted(tally.outcomes.items())),
+                alarms=tuple(alarms[seed] for seed in sorted(alarms)[:ALARMS_KEPT]),
+            )
+            correct.append(row)
         report = msgspec.structs.replace(self.report, bugs=tuple(self._rows), correct=tuple(correct))
         violations = sum(len(alarms) for alarms in self._alarms.values())
         self.report = msgspec.structs.replace(report, bound=upper_bound(violations, violations + report.clean))
         folder.write("bugs.json", msgspec.json.format(msgspec.json.encode(self.report), indent=1))
         folder.write("bugs.md", render_bugs_markdown(self.report).encode(errors="backslashreplace"))
-        return bug_records(folder, self.report)
+        return make_bug_records(folder, self.report)
 
     def _list_first_cases(self) -> Iterator[BugCase]:
-        """The first run of each search, and then all runs of the correct system."""
+        """Yield the first run of each search, and then all runs of the correct system."""
         for name in self._searches:
             for search in range(self._options.searches):
-                plan = self._bugs.plan(self._bugs.bugs[name].setting, name, self._options.seed + SEEDS_APART * search)
+                first_seed = self._options.seed + SEEDS_APART * search
+                plan = self._bugs.plan(self._bugs.bugs[name].setting, name, first_seed)
                 yield BugCase(name=name, plan=plan, expect=Expect.SHOWS)
         for setting, runs in self._correct_runs.items():
             first = self._bugs.plan(setting, "", self._options.seed)
             for number in range(runs):
                 yield BugCase(name=setting, plan=msgspec.structs.replace(first, seed=first.seed + number))
+
+    def _list_bugs_without_row(self) -> list[str]:
+        return list(self._searches)[len(self._rows) :]
 
     def _is_done(self, name: str) -> bool:
         searches = self._searches[name]
@@ -274,17 +284,17 @@ class BugsCampaign(Campaign):
         bug = self._bugs.bugs[name]
         searches = self._searches[name]
         found = [searches.found[seed] for seed in sorted(searches.found)]
-        witnesses = [violation.witness for _, violation in found]
+        witnesses = [detection.witness for _, detection in found]
         row = BugRow(
             name=name,
             safeguard=bug.safeguard,
             made_by=bug.made_by,
-            workload=self._bugs.workload_of(bug.setting),
+            workload=self._bugs.find_workload(bug.setting),
             setting=bug.setting,
             runs=tuple(runs for runs, _ in found),
             given_up=searches.given_up,
             limit=self._options.limit,
-            checkers=dict(Counter(checker for _, violation in found for checker in violation.checkers)),
+            checkers=dict(Counter(checker for _, detection in found for checker in detection.checkers)),
             witness=min(witnesses, key=lambda witness: (witness.operations, len(witness.sentence)), default=None),
         )
         self._rows.append(row)
@@ -297,6 +307,10 @@ def _share_out(runs: int, settings: Sequence[str]) -> list[tuple[str, int]]:
     >>> _share_out(7, "abc"), _share_out(1, "abc")
     ([('a', 3), ('b', 2), ('c', 2)], [('a', 1)])
     """
-    each, rest = divmod(runs, len(settings))
-    shares = [(setting, each + (number < rest)) for number, setting in enumerate(settings)]
-    return [(setting, share) for setting, share in shares if share > 0]
+    runs_each, remainder = divmod(runs, len(settings))
+    shares = []
+    for position, setting in enumerate(settings):
+        share = runs_each + 1 if position < remainder else runs_each
+        if share > 0:
+            shares.append((setting, share))
+    return shares

@@ -60,11 +60,11 @@ REAL_LIMIT_S: Final = 300.0
 SIMULATED_LIMIT_S: Final = 60.0
 SIMULATED_CONTROLS: Final = 8
 """With how many seeds a shrunk simulated run is made without each of its faults."""
-Report = Callable[[str], None]
+ReportLine = Callable[[str], None]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Reduced:
+class ReducedFinding:
     """A finding after its reduction.
 
     Attributes:
@@ -96,14 +96,13 @@ def reduce_finding(
     executor: str | None = None,
     base_image: str | None = None,
     anomaly: str | None = None,
-    report: Report = lambda _line: None,
-) -> Reduced:
+    report: ReportLine = lambda _line: None,
+) -> ReducedFinding:
     """Confirm and reduce a stored violation. Both its reports and those of the reduced run say what was tried.
 
     A finding that does not repeat is still a finding: it is returned as it is. Call this in the main thread.
 
     Args:
-        run: The violation.
         plan: Its plan, with the passwords that `run` does not store.
         store: Gets the reduced run, but no line in its index.
         time_limit_s: None for the default. In the simulation, it counts processor time.
@@ -121,18 +120,19 @@ def reduce_finding(
     result = run.result()
     wanted = choose_anomalies(result, anomaly)
     if not environment_traits(plan.on).is_simulated:
-        campaign = _Trials(run, plan, wanted, base_image, report)
+        campaign = _TrialCampaign(run, plan, wanted, base_image, report)
         return _reduce_real(campaign, store, time_limit_s or REAL_LIMIT_S, jobs, executor)
     try:
         test = resolve(_read_exact_plan(run, plan))
-        reduced = shrink_simulated(test, store, time_limit_s, jobs, min(wanted)[1], report)
+        _, anomaly_name = min(wanted)  # all wanted anomalies have the same name
+        reduced = shrink_simulated(test, store, time_limit_s, jobs, anomaly_name, report)
     except KeyboardInterrupt:
-        return Reduced(run=run, result=result, story=story_of(run, result), is_interrupted=True)
+        return ReducedFinding(run=run, result=result, story=story_of(run, result), is_interrupted=True)
     except StoreError:
         raise
     except SplitbrainError as error:
         return _annotate(run, ExperimentResults(sentences=(f"It was not reduced. {error}",)))
-    with suppress(StoreError):  # the finding may lie in somebody else's folder
+    with suppress(StoreError):  # the finding may be in somebody else's folder
         _annotate(run, ExperimentResults(sentences=reduced.story.tried))
     return reduced
 
@@ -147,15 +147,17 @@ def _read_exact_plan(run: Run, plan: Plan) -> Plan:
 
 
 def _build_tried(sentences: tuple[str, ...], faults: Sequence[str]) -> ExperimentResults:
-    """The story shows all `faults` that remain, unless they are too many to have been tried one by one."""
-    return ExperimentResults(sentences=sentences, faults=tuple(faults) if len(faults) <= SINGLES_MAX else None)
+    """Record the ids of the remaining `faults` for the story, unless they are too many to have been tried singly."""
+    if len(faults) > SINGLES_MAX:
+        return ExperimentResults(sentences=sentences, faults=None)
+    return ExperimentResults(sentences=sentences, faults=tuple(faults))
 
 
-def _annotate(run: Run, tried: ExperimentResults) -> Reduced:
+def _annotate(run: Run, tried: ExperimentResults) -> ReducedFinding:
     """Store what was tried with a run, and write its reports again."""
     run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
     result = run.result()
-    return Reduced(run=run, result=result, story=write_reports(run, result))
+    return ReducedFinding(run=run, result=result, story=write_reports(run, result))
 
 
 # ── on a real cluster ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -183,7 +185,7 @@ def _classify(finished: FinishedRun, wanted: WantedAnomalies) -> TrialOutcome:
     return "none" if has_run else "unknown"
 
 
-class _Trials(Campaign):
+class _TrialCampaign(Campaign):
     """Makes the runs that `Experiments` asks for.
 
     Attributes:
@@ -196,7 +198,7 @@ class _Trials(Campaign):
     leaves_receipt = False
 
     def __init__(
-        self, finding: Run, plan: Plan, wanted: WantedAnomalies, base_image: str | None, report: Report
+        self, finding: Run, plan: Plan, wanted: WantedAnomalies, base_image: str | None, report: ReportLine
     ) -> None:
         self.finding = finding
         self.plan = plan
@@ -208,7 +210,8 @@ class _Trials(Campaign):
         exact = _read_exact_plan(finding, plan)
         self.suspects = find_suspects(exact, read_history(finding.history_path).fault_events)
         first_s, last_s = _find_witness_s(finding, wanted)
-        self.experiments = Experiments(guess_excerpts(self.suspects, first_s, last_s, plan.time_limit_s), last_s)
+        guesses = guess_excerpts(self.suspects, first_s, last_s, plan.time_limit_s)
+        self.experiments = Experiments(guesses, last_s)
 
     def next_case(self) -> _TrialCase | None:
         excerpt = self.experiments.begin_next()
@@ -240,7 +243,7 @@ class _Trials(Campaign):
 
 
 def _find_witness_s(run: Run, wanted: WantedAnomalies) -> tuple[float, float]:
-    """When the witness began and ended. Without operations, such as a crash, it may lie anywhere in the run."""
+    """Return when the witness began and ended. An anomaly without operations, such as a crash, spans the whole run."""
     result = run.result()
     story = story_of(run, result)
     if story.operations and wanted == choose_anomalies(result):
@@ -248,14 +251,18 @@ def _find_witness_s(run: Run, wanted: WantedAnomalies) -> tuple[float, float]:
         times_ns = [time_ns for shown in story.operations for time_ns in (shown.start_ns, shown.stop_ns)]
     else:
         anomalies = [finding.anomaly for finding in list_findings(result)]
-        anomaly = next(each for each in anomalies if (each.guarantee, each.name) in wanted)
+        anomaly = next(anomaly for anomaly in anomalies if (anomaly.guarantee, anomaly.name) in wanted)
         events = read_history(run.history_path).events
         times_ns = [events[index].time for index in anomaly.ops]
-    known_ns = [time_ns for time_ns in times_ns if time_ns is not None] or [0, result.duration_ns]
+    known_ns = [time_ns for time_ns in times_ns if time_ns is not None]
+    if not known_ns:
+        return 0.0, result.duration_ns / 1e9
     return min(known_ns) / 1e9, max(known_ns) / 1e9
 
 
-def _reduce_real(trials: _Trials, store: Path, limit_s: float, jobs: int | None, executor: str | None) -> Reduced:
+def _reduce_real(
+    trials: _TrialCampaign, store: Path, limit_s: float, jobs: int | None, executor: str | None
+) -> ReducedFinding:
     def end() -> None:
         trials.is_over = True
 
@@ -264,21 +271,27 @@ def _reduce_real(trials: _Trials, store: Path, limit_s: float, jobs: int | None,
         with open_workers(jobs, executor, [trials.plan]) as workers:
             timer.start()
             try:
-                ended = run_campaign(trials, workers, scratch)
+                campaign_result = run_campaign(trials, workers, scratch)
             finally:
                 timer.cancel()
-        if ended.error is not None:
-            trials.trouble = str(ended.error)
-        best = trials.experiments.best
-        sentences = _describe_trials(trials)
-        if best is None or best not in trials.failing:
-            reduced = _annotate(trials.finding, ExperimentResults(sentences=sentences))
-        else:
-            with suppress(StoreError):  # the finding may lie in somebody else's folder
-                _annotate(trials.finding, _build_tried(sentences, [fault.window.id for fault in best.faults]))
-            small = _copy_run(trials.failing[best], store)
-            reduced = _annotate(small, _build_tried(sentences, [fault.fault for fault in small.result().faults]))
-    return replace(reduced, is_interrupted=ended.is_interrupted)
+        if campaign_result.error is not None:
+            trials.trouble = str(campaign_result.error)
+        reduced = _store_best_trial(trials, store)
+    return replace(reduced, is_interrupted=campaign_result.is_interrupted)
+
+
+def _store_best_trial(trials: _TrialCampaign, store: Path) -> ReducedFinding:
+    """Copy the best excerpt's failing run into the store. Both it and the finding get the experiments' results."""
+    best = trials.experiments.best
+    sentences = _describe_trials(trials)
+    if best is None or best not in trials.failing:
+        return _annotate(trials.finding, ExperimentResults(sentences=sentences))
+    with suppress(StoreError):  # the finding may be in somebody else's folder
+        original_ids = [fault.window.id for fault in best.faults]
+        _annotate(trials.finding, _build_tried(sentences, original_ids))
+    reduced_run = _copy_run(trials.failing[best], store)
+    reduced_ids = [fault.fault for fault in reduced_run.result().faults]
+    return _annotate(reduced_run, _build_tried(sentences, reduced_ids))
 
 
 def _copy_run(source: Run, store: Path) -> Run:
@@ -290,30 +303,47 @@ def _copy_run(source: Run, store: Path) -> Run:
     return run
 
 
-def _describe_trials(trials: _Trials) -> tuple[str, ...]:
-    experiments = trials.experiments
-    best = experiments.best
-    trouble = [f"The last run was not judged: {trials.trouble}"] if trials.trouble else []
+def _describe_trials(trials: _TrialCampaign) -> tuple[str, ...]:
+    best = trials.experiments.best
     if best is None:
-        runs = sum(count.runs for count in experiments.counts.values())
-        tried = f"It did not repeat in {format_count(runs, 'run')}" if runs else "No run was made to repeat it"
-        return (f"{tried}. It is still a violation.", *trouble)
+        sentences = [_describe_no_repeat(trials.experiments)]
+    else:
+        sentences = _describe_best(trials, best)
+    if trials.trouble:
+        sentences.append(f"The last run was not judged: {trials.trouble}")
+    return tuple(sentences)
+
+
+def _describe_no_repeat(experiments: Experiments) -> str:
+    runs = sum(count.runs for count in experiments.counts.values())
+    if not runs:
+        return "No run was made to repeat it. It is still a violation."
+    return f"It did not repeat in {format_count(runs, 'run')}. It is still a violation."
+
+
+def _describe_best(trials: _TrialCampaign, best: Excerpt) -> list[str]:
+    """Say how often the best excerpt fails, and what happens without each of its faults."""
+    experiments = trials.experiments
     count = experiments.counts[best]
     repeats = f"again in {count.failures} of {format_count(count.runs, 'run')}"
     if not best.faults:
-        return (f"Needs no fault: without any, it fails {repeats}.", *trouble)
-    share = "its" if len(best.faults) == len(trials.suspects) else f"{len(best.faults)} of"
-    sentences = [f"With {share} {format_count(len(trials.suspects), 'fault')}, it fails {repeats}."]
+        return [f"Needs no fault: without any, it fails {repeats}."]
+
+    all_faults = format_count(len(trials.suspects), "fault")
+    if len(best.faults) == len(trials.suspects):
+        sentences = [f"With its {all_faults}, it fails {repeats}."]
+    else:
+        sentences = [f"With {len(best.faults)} of {all_faults}, it fails {repeats}."]
     if len(best.faults) <= SINGLES_MAX:
         needed = experiments.find_needed()
         for fault, name in zip(best.faults, _name_faults(best.faults, trials.plan), strict=True):
             control = experiments.counts[best.without(fault)]
             sentences.append(describe_control(name, control, is_certain=fault in needed))
-    return (*sentences, *trouble)
+    return sentences
 
 
 def _name_faults(faults: Sequence[Suspect], plan: Plan) -> list[str]:
-    """Name each fault by its role. Those with one name get numbers."""
+    """Name each fault by the roles of its targets. Faults that would have the same name are numbered."""
     names = [describe_fault(fault) for fault in aim_by_roles(faults, plan.node_names())]
     return [f"{name} (fault {number})" if names.count(name) > 1 else name for number, name in enumerate(names, 1)]
 
@@ -322,12 +352,14 @@ def _name_faults(faults: Sequence[Suspect], plan: Plan) -> list[str]:
 
 
 def shrink_simulated(
-    test: Test, store: Path, limit_s: float | None, jobs: int | None, anomaly: str | None, report: Report
-) -> Reduced:
-    """As `reduce_finding`, for a simulated test that fails. The reduced run also gets a listing and a Python test.
+    test: Test, store: Path, limit_s: float | None, jobs: int | None, anomaly: str | None, report: ReportLine
+) -> ReducedFinding:
+    """Shrink a simulated test that fails, and store the reduced run with a listing and a Python test.
+
+    The arguments are as for `reduce_finding`.
 
     Raises:
-        UsageError: It does not fail.
+        UsageError: The test does not fail.
         SplitbrainError: It does not repeat exactly.
     """
     reported: set[str] = set()
@@ -348,13 +380,14 @@ def shrink_simulated(
         raise SplitbrainError(f"The shrunk plan failed a moment ago, but now its run is {small.result.outcome}.")
     run = small.run
     facts = {**shrunk.to_facts(remaining), "run": str(run.path)}
-    tried = _build_tried(_run_controls(small, wanted, budget_s), [fault.fault for fault in small.result.faults])
+    sentences = _run_controls(small, wanted, budget_s)
+    tried = _build_tried(sentences, [fault.fault for fault in small.result.faults])
     run.write("story.txt", list_finished(small, remaining).encode())
     run.write(f"{name_test(remaining)}.py", render_test(small.plan, remaining).encode())
     run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))  # the page shows it
     run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
     kept = keep(small, store, index=False)
-    return Reduced(run=kept.run, result=kept.result, story=kept.story, shrunk=shrunk)
+    return ReducedFinding(run=kept.run, result=kept.result, story=kept.story, shrunk=shrunk)
 
 
 def _run_controls(small: FinishedRun, wanted: WantedAnomalies, budget_s: float) -> tuple[str, ...]:
@@ -372,13 +405,15 @@ def _run_controls(small: FinishedRun, wanted: WantedAnomalies, budget_s: float) 
     if len(suspects) > SINGLES_MAX:
         return tuple(sentences)
     for suspect, name in zip(suspects, _name_faults(suspects, plan), strict=True):
-        control = msgspec.structs.replace(plan, faults=tuple(f for f in plan.faults if f is not suspect.planned))
+        other_faults = tuple(fault for fault in plan.faults if fault is not suspect.planned)
+        control = msgspec.structs.replace(plan, faults=other_faults)
         count = TrialCount()
         for number in range(SIMULATED_CONTROLS):
             if clock.processor_ns() > deadline_ns:
                 break
             test = resolve(reseed(control, number), system=small.test.system, workload=small.test.workload)
             count.runs += 1
-            count.failures += find_wanted(execute_in_scratch(test), wanted) is not None
+            if find_wanted(execute_in_scratch(test), wanted) is not None:
+                count.failures += 1
         sentences.append(describe_control(name, count, is_certain=count.runs == SIMULATED_CONTROLS))
     return tuple(sentences)

@@ -56,17 +56,17 @@ class Campaign:
         size: The number of cases; None if that depends on their results.
         night: The night that its runs belong to in the index; "" for the day on which each began.
         shard: Which share of a larger campaign it is.
-        identity: Equal for all shards of that campaign: `identify(…)` of what decides its cases.
+        identity: A hash of everything that determines its cases, from `identify`. It is equal for all shards.
         series: Set it if a later campaign replaces this one although its identity differs, as the next night does.
-        provisional_codes: The exit codes of a shard that say nothing about the whole. If shards share the runs of a
-            configuration, 2 is one: another shard may have the decided run.
+        provisional_codes: The exit codes of a shard that say nothing about the whole campaign. For example, a shard
+            with too few decided runs exits with 2, but other shards may have enough.
         planned: For a night: the name and the seed of each case, which its receipt records before the first begins.
         leaves_receipt: False if no summary should count it.
         summary_folder: Set it if the index sums the campaign up in a few records. The campaign then gets a directory
             in this folder of the store, with its kept runs in `runs/`. Without it, each run has its own record.
         is_in_order: Whether `add` gets results in the order of the cases, and not as they arrive.
         is_over: Set it to drop the cases that are under way.
-        receipt_folder: Where its receipt lies, once it is announced.
+        receipt_folder: The directory of its receipt, once `announce` has written that.
     """
 
     size: int | None = None
@@ -98,7 +98,7 @@ class Campaign:
         return False
 
     def describe_progress(self, total: RunTally) -> str:
-        """One line that says how far it is; "" if it shows its progress itself."""
+        """Return the status line; "" if the campaign shows its progress itself."""
         size = "" if self.size is None else f" of {self.size}"
         outcomes = f": {total.format_outcomes()}" if total.runs else ""
         return f"{total.runs}{size} runs are done{outcomes}"
@@ -114,7 +114,7 @@ def identify(*parts: object) -> str:
 
 
 def announce(campaign: Campaign, store: Path, folder: Run | None = None) -> receipts.Receipt:
-    """Write the receipt of a campaign, so that a summary misses it unless it ends. `run_campaign` does this too.
+    """Write the receipt of a campaign, so that a summary notices if it never ends. `run_campaign` calls this.
 
     Args:
         folder: The campaign's own directory, once it has one.
@@ -140,7 +140,9 @@ def announce(campaign: Campaign, store: Path, folder: Run | None = None) -> rece
 
 
 def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignResult:
-    """Run all cases of a campaign. Print the result, and call its `finish`, which raises if it ended early.
+    """Run all cases of a campaign.
+
+    The caller prints the result and then calls its `finish`, which raises if the campaign ended early.
 
     Raises:
         StoreError: The campaign's own files cannot be written.
@@ -153,30 +155,40 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
     receipt_folder = campaign.receipt_folder
     if campaign.size == 0:
         sys.stderr.write(f"The shard {campaign.shard} has nothing to run: there are more shards than cases.\n")
-    runner = _Runner(campaign, workers, store if folder is None else folder.path / "runs")
+    runs_folder = store if folder is None else folder.path / "runs"
+    runner = _Runner(campaign, workers, runs_folder)
     result = runner.result
     result.folder = folder
     result.receipt = receipt_folder
     with runner.catch_interrupts():
         runner.run()
         if folder is not None:
-            records = campaign.conclude(folder, result)
-            if result.total.runs and not add_to_index(folder, records):
-                result.unindexed += len(records)
-            if result.total.runs:
-                result.made.append(folder.name_in_store)
+            _index_summary(campaign, folder, result)
         if receipt_folder is not None:
-            receipt = msgspec.structs.replace(
-                receipt,
-                made=tuple(result.made),
-                failed_runs=sum(result.total.outcomes[outcome] for outcome in FAILED),
-                is_complete=result.is_complete and not result.unindexed,
-                exit_code=result.exit_code,
-            )
-            receipts.write_receipt(receipt_folder, receipt)
+            receipts.write_receipt(receipt_folder, _complete_receipt(receipt, result))
     if result.total.runs and not campaign.night:  # a night's summary writes this page, with its own marks
         overview.refresh(store, after_batch=True)
     return result
+
+
+def _index_summary(campaign: Campaign, folder: Run, result: CampaignResult) -> None:
+    """Let the campaign write its own files, and add its records to the index unless it made no run."""
+    records = campaign.conclude(folder, result)
+    if not result.total.runs:
+        return
+    if not add_to_index(folder, records):
+        result.unindexed += len(records)
+    result.made.append(folder.name_in_store)
+
+
+def _complete_receipt(receipt: receipts.Receipt, result: CampaignResult) -> receipts.Receipt:
+    return msgspec.structs.replace(
+        receipt,
+        made=tuple(result.made),
+        failed_runs=sum(result.total.outcomes[outcome] for outcome in FAILED),
+        is_complete=result.is_complete and not result.unindexed,
+        exit_code=result.exit_code,
+    )
 
 
 @dataclass(frozen=True)
@@ -189,6 +201,12 @@ class _RunningCase:
 
 
 class _Runner:
+    """Keeps the workers busy with a campaign's cases, and hands their results back to it.
+
+    A case is *running* until its last attempt ends. Its result has then *arrived*, and is *delivered* to the campaign
+    as soon as the campaign's order allows.
+    """
+
     def __init__(self, campaign: Campaign, workers: Workers, store: Path) -> None:
         self.result = CampaignResult()
         self._campaign = campaign
@@ -201,7 +219,7 @@ class _Runner:
         self._delivered = 0
         self._prints = 0
         self._capacity = 0
-        self._capacity_at_s = -math.inf
+        self._capacity_checked_s = -math.inf
 
     @contextmanager
     def catch_interrupts(self) -> Iterator[None]:
@@ -251,26 +269,31 @@ class _Runner:
         wait(self._running, LAST_RESULTS_S)
         for future in [future for future in self._running if future.done()]:
             attempt = self._running.pop(future)
-            result = _result_of(future)
+            result = _read_result(future)
             # A run that was cut short proves nothing, unless it had shown a violation by then.
             if result.outcome == "violation" or not (result.is_interrupted or result.is_lost):
                 self._accept(attempt, result)
         self._deliver_arrived(in_order=False)
 
     def _start_cases(self) -> None:
-        now_s = clock.monotonic_ns() / 1e9
-        if now_s - self._capacity_at_s > CAPACITY_EVERY_S:
-            count = self._workers.count()
-            self.result.workers = max(self.result.workers, count)
-            # A cluster that scales itself starts its first worker only when there is a task.
-            self._capacity = max(1, count * self._workers.cases_each)
-            self._capacity_at_s = now_s
+        self._update_capacity()
         while len(self._running) < self._capacity:
             case = self._campaign.next_case()
             if case is None:
                 return
-            self._submit(_RunningCase(case, self._started))
+            self._submit(_RunningCase(case, position=self._started))
             self._started += 1
+
+    def _update_capacity(self) -> None:
+        """Ask now and then how many cases can run at once, since a cluster can grow or shrink."""
+        now_s = clock.monotonic_ns() / 1e9
+        if now_s - self._capacity_checked_s <= CAPACITY_EVERY_S:
+            return
+        worker_count = self._workers.count()
+        self.result.workers = max(self.result.workers, worker_count)
+        # A cluster that scales itself starts its first worker only when there is a task.
+        self._capacity = max(1, worker_count * self._workers.cases_each)
+        self._capacity_checked_s = now_s
 
     def _submit(self, attempt: _RunningCase) -> None:
         try:
@@ -281,7 +304,7 @@ class _Runner:
 
     def _receive(self, future: Future[CaseResult[Any]]) -> None:
         attempt = self._running.pop(future)
-        result = _result_of(future)
+        result = _read_result(future)
         if result.is_interrupted and result.outcome != "violation":  # somebody else sent its worker a signal
             result = replace(result, outcome="harness", reason="Its worker was told to end.", is_lost=True)
         if result.is_lost and attempt.number < ATTEMPTS:
@@ -322,7 +345,8 @@ class _Runner:
         for position in sorted(self._arrived):
             if self._campaign.is_over or (in_order and position != self._delivered):
                 return
-            self._deliver(*self._arrived.pop(position))
+            case, result = self._arrived.pop(position)
+            self._deliver(case, result)
             self._delivered += 1
 
     def _deliver(self, case: Case[Any], result: CaseResult[Any]) -> None:
@@ -333,13 +357,13 @@ class _Runner:
         self._campaign.add(case, replace(result, files={}))
 
 
-def _result_of(future: Future[CaseResult[Any]]) -> CaseResult[Any]:
-    """The result of a finished task. An error is the executor's, such as Dask's when several workers died in a row."""
+def _read_result(future: Future[CaseResult[Any]]) -> CaseResult[Any]:
+    """Return a finished task's result. An executor's error, such as Dask's after workers died, counts as a lost run."""
     try:
         return future.result()
     except MistakeInPlanError:
         raise
     except Exception as error:
-        what = str(error) if isinstance(error, SplitbrainError) else f"{type(error).__name__}: {error}"
-        reason = f"The executor failed: {what}"
+        description = str(error) if isinstance(error, SplitbrainError) else f"{type(error).__name__}: {error}"
+        reason = f"The executor failed: {description}"
         return CaseResult(outcome="infrastructure", reason=reason, is_lost=True, is_worth_keeping=True)

@@ -24,14 +24,20 @@ def upper_bound(failures: int, runs: int) -> float:
     """Return the one-sided 95 % upper bound on the failure rate; 1.0 if there were no runs."""
     if failures >= runs:
         return 1.0
-    return _find_root(lambda p: _binomial_cdf(failures, runs, p) - ALPHA)
+    return _find_root(lambda rate: _binomial_cdf(failures, runs, rate) - ALPHA)
 
 
 def interval(failures: int, runs: int) -> tuple[float, float]:
     """Return the two-sided 95 % interval of the failure rate."""
     tail = ALPHA / 2
-    low = 0.0 if failures == 0 else _find_root(lambda p: tail - (1 - _binomial_cdf(failures - 1, runs, p)))
-    high = 1.0 if failures == runs else _find_root(lambda p: _binomial_cdf(failures, runs, p) - tail)
+    low = 0.0
+    if failures > 0:
+        # The rate at which this many failures or more have the probability `tail`.
+        low = _find_root(lambda rate: tail - (1 - _binomial_cdf(failures - 1, runs, rate)))
+    high = 1.0
+    if failures != runs:
+        # The rate at which this many failures or fewer have that probability.
+        high = _find_root(lambda rate: _binomial_cdf(failures, runs, rate) - tail)
     return low, high
 
 
@@ -45,7 +51,7 @@ def describe_rate(failures: int, decided: int) -> str:
     """
     if not decided:
         return "No run was decided, so nothing is known."
-    runs = f"{decided} decided {'run' if decided == 1 else 'runs'}"
+    runs = "1 decided run" if decided == 1 else f"{decided} decided runs"
     if not failures:
         below = format_upper_bound(upper_bound(0, decided))
         return f"No failure in {runs}: with 95 % confidence fewer than {below} of such runs fail."
@@ -53,28 +59,25 @@ def describe_rate(failures: int, decided: int) -> str:
     return f"{failures} of {runs} failed: with 95 % confidence between {low:.1%} and {high:.1%} of such runs fail."
 
 
-def _binomial_cdf(failures: int, runs: int, p: float) -> float:
-    """Return the probability of at most `failures` failures if each run fails with probability `p`."""
-    if p <= 0.0:
+def _binomial_cdf(failures: int, runs: int, rate: float) -> float:
+    """Return the probability of at most `failures` failures if each run fails with probability `rate`."""
+    if rate <= 0.0:
         return 1.0
-    if p >= 1.0:
+    if rate >= 1.0:
         return 1.0 if failures >= runs else 0.0
-    logs = [
-        math.lgamma(runs + 1)
-        - math.lgamma(k + 1)
-        - math.lgamma(runs - k + 1)
-        + k * math.log(p)
-        + (runs - k) * math.log1p(-p)
-        for k in range(failures + 1)
-    ]
-    return min(1.0, math.fsum(math.exp(log) for log in logs))
+    probabilities = []
+    for count in range(failures + 1):
+        # C(runs, count) · rate^count · (1 - rate)^(runs - count), in logarithms because the factors overflow.
+        log_choices = math.lgamma(runs + 1) - math.lgamma(count + 1) - math.lgamma(runs - count + 1)
+        probabilities.append(math.exp(log_choices + count * math.log(rate) + (runs - count) * math.log1p(-rate)))
+    return min(1.0, math.fsum(probabilities))
 
 
 def _find_root(decreasing: Callable[[float], float]) -> float:
     """Bisect for the zero of a decreasing function in [0, 1]."""
     low = 0.0
     high = 1.0
-    for _ in range(60):
+    for _ in range(60):  # 2^-60 is far finer than any rate that a report shows
         middle = (low + high) / 2
         if decreasing(middle) > 0:
             low = middle

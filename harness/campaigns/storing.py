@@ -29,11 +29,12 @@ from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.stories import story_without_history
 
 RUN_ID: Final = re.compile(r"\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
-NAME: Final = re.compile(r"(?!\.)[^/\\\x00-\x1f]{1,200}")
+PATH_PART: Final = re.compile(r"(?!\.)[^/\\\x00-\x1f]{1,200}")
 """One part of a path. It is not hidden, so it is neither `..` nor one of our temporary files."""
 DEPTH_MAX: Final = 8
-FIRST: Final = ("verdict.json", "log.jsonl", "story.json", "history.jsonl.gz")
-OURS: Final = ("plan.json", "record.jsonl")
+WRITTEN_FIRST: Final = ("verdict.json", "log.jsonl", "story.json", "history.jsonl.gz")
+"""The files that matter most, in case the disk fills up."""
+CLIENT_FILES: Final = ("plan.json", "record.jsonl")
 """Files that only the client writes."""
 
 
@@ -70,25 +71,28 @@ def index_run(run: Run, plan: Plan, night: str) -> bool:
 
 
 def _unpack(store: Path, plan: Plan, result: CaseResult[Any]) -> Run:
+    """Write the files that came with a result into a new run directory."""
     # The reports name the directory as the worker called it, so keep that name if it is one of ours and free.
     try:
         run = create_run(store, plan, result.run_id if RUN_ID.fullmatch(result.run_id) else "")
     except StoreError:
         run = create_run(store, plan)
-    for name, content in sorted(result.files.items(), key=lambda file: _rank(file[0])):
+    for name in sorted(result.files, key=_rank_file):
         parts = name.split("/")
-        if len(parts) > DEPTH_MAX or not all(NAME.fullmatch(part) for part in parts):
+        if len(parts) > DEPTH_MAX or not all(PATH_PART.fullmatch(part) for part in parts):
             sys.stderr.write(f"{run.path}: a file of the worker was left out because of its name: {name[:200]!r}.\n")
-        elif parts[0].lower() not in OURS:
+        elif parts[0].lower() not in CLIENT_FILES:
             try:
-                run.write(name, content)
+                run.write(name, result.files[name])
             except StoreError as error:
+                # A violation is worth keeping even without some of its files.
                 if result.outcome != "violation" or name == "verdict.json":
                     raise
                 sys.stderr.write(f"A part of the run was not stored. {error}\n")
     return run
 
 
-def _rank(name: str) -> int:
-    """Where a file comes in the order of writing, since the disk may fill up."""
-    return FIRST.index(name) if name in FIRST else len(FIRST)
+def _rank_file(name: str) -> int:
+    if name in WRITTEN_FIRST:
+        return WRITTEN_FIRST.index(name)
+    return len(WRITTEN_FIRST)

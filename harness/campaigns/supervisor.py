@@ -33,7 +33,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness import set_order
 from splitbrain.harness.runs.execute import scratch_folder
 
-START: Final = HardLimit("start", 120.0)
+START_LIMIT: Final = HardLimit("start", 120.0)
 """For importing and resolving, until the first phase begins."""
 POLL_S: Final = 0.1
 STOP_S: Final = shutdown.ENDS_S - 2.0
@@ -42,14 +42,13 @@ PRINTED_BYTES: Final = 2000
 STOPPED: Final[CaseResult[Any]] = CaseResult(outcome="untested", is_interrupted=True)
 
 
-def make_case(pool_id: str, shares_store: bool, case: Case[Any], store: Path) -> CaseResult[Any]:
+def make_case(case: Case[Any], store: Path, *, pool_id: str, shares_store: bool) -> CaseResult[Any]:
     """Run one case, and return its result with the files of its run.
 
     Args:
+        store: Where the client keeps runs.
         pool_id: Names the workers of one command, for `dismiss`.
         shares_store: Whether `store` is a folder of this machine.
-        case: What to run.
-        store: Where the client keeps runs.
     """
     with _find_pool(pool_id).working() as pool:
         if pool.is_dismissed:
@@ -59,7 +58,8 @@ def make_case(pool_id: str, shares_store: bool, case: Case[Any], store: Path) ->
             run = create_run(store, case.plan)
             return replace(pool.make(case, run), run=run)
         # Keep only the short runs of searches and tables in memory: a user's plan may record gigabytes.
-        with scratch_folder(in_memory=case.is_simulated and not case.is_always_kept) as scratch:
+        in_memory = case.is_simulated and not case.is_always_kept
+        with scratch_folder(in_memory=in_memory) as scratch:
             path = create_run(scratch, case.plan).path
             run = Run(path, destination=store / path.relative_to(scratch))
             result = pool.make(case, run)
@@ -105,7 +105,7 @@ class _WorkerPool:
                 self._changed.notify_all()
 
     def make(self, case: Case[Any], run: Run) -> CaseResult[Any]:
-        """Run a case in a worker that suits it."""
+        """Run a case in an idle or a new worker. If a real run's worker dies, clean up and judge what it recorded."""
         worker = self._take_worker(case)
         is_reusable = False
         try:
@@ -123,20 +123,21 @@ class _WorkerPool:
                 return self._judge_remains(case, run, result)
         return result
 
-    def _judge_remains(self, case: Case[Any], run: Run, cut_off: CaseResult[Any]) -> CaseResult[Any]:
-        """A real run cannot be repeated, so a violation in what it recorded stands. Otherwise `cut_off` does."""
+    def _judge_remains(self, case: Case[Any], run: Run, cut_off_result: CaseResult[Any]) -> CaseResult[Any]:
+        """Judge the history that a dead worker left. A real run cannot be repeated, so a violation in it counts."""
         worker = _WorkerProcess(case.plan.on)
         try:
-            judged = worker.make(case, run, self, cut_off_by=cut_off.reason)
+            judged = worker.make(case, run, self, cut_off_by=cut_off_result.reason)
         finally:
             worker.kill()
         if judged.outcome == "violation":
             return judged
         if worker.was_cut_off:
-            return replace(cut_off, reason=f"{cut_off.reason} Its history could not be judged either.")
-        return cut_off
+            return replace(cut_off_result, reason=f"{cut_off_result.reason} Its history could not be judged either.")
+        return cut_off_result
 
     def dismiss(self) -> None:
+        """Make the running cases stop, wait for them, and end all workers."""
         with self._changed:
             self.is_dismissed = True
             self._changed.wait_for(lambda: self._busy == 0)
@@ -185,7 +186,9 @@ class _WorkerProcess(ChildProcess):
             self.connection.send((case, run, cut_off_by))
             result = self._wait(case, pool)
         except (EOFError, OSError):
-            return STOPPED if pool.is_dismissed else self._describe_death()
+            if pool.is_dismissed:
+                return STOPPED
+            return self._explain_death()
         return replace(result, printed=self._read_log())
 
     def kill(self) -> None:
@@ -193,7 +196,8 @@ class _WorkerProcess(ChildProcess):
         self._log.close()
 
     def _wait(self, case: Case[Any], pool: _WorkerPool) -> CaseResult[Any]:
-        limit = START
+        """Wait for the result. Each `HardLimit` that the worker sends meanwhile restarts the timeout."""
+        limit = START_LIMIT
         used_s = 0.0
         last_s = self._read_clock_s()
         while not pool.is_dismissed:
@@ -211,8 +215,10 @@ class _WorkerProcess(ChildProcess):
             used_s += min(now_s - last_s, 10 * POLL_S)
             last_s = now_s
             if used_s > limit.seconds:
-                return _describe_hang(limit)
-        return STOPPED if case.is_simulated else self._stop()
+                return _explain_hang(limit)
+        if case.is_simulated:
+            return STOPPED
+        return self._stop()
 
     def _stop(self) -> CaseResult[Any]:
         """Tell a real run to remove its cluster. What it has recorded may still show a violation."""
@@ -226,29 +232,35 @@ class _WorkerProcess(ChildProcess):
         return STOPPED
 
     def _read_clock_s(self) -> float:
-        """Real time without the time that the worker waited for a core: a busy machine is no hang."""
+        """Read a clock that stands still while the worker waits for a core, so that a busy machine is not a hang."""
         waited_ns = 0
         with suppress(OSError, IndexError, ValueError):  # schedstat exists only on Linux
-            waited_ns = int(Path(f"/proc/{self.process.pid}/schedstat").read_bytes().split()[1])
+            # The fields are: time on a core, time waiting for one, number of time slices.
+            fields = Path(f"/proc/{self.process.pid}/schedstat").read_bytes().split()
+            waited_ns = int(fields[1])
         return (clock.monotonic_ns() - waited_ns) / 1e9
 
     def _read_log(self) -> str:
         size = os.fstat(self._log.fileno()).st_size
         return os.pread(self._log.fileno(), PRINTED_BYTES, max(0, size - PRINTED_BYTES)).decode(errors="replace")
 
-    def _describe_death(self) -> CaseResult[Any]:
+    def _explain_death(self) -> CaseResult[Any]:
         # Python closes the connection a moment before it exits. Leave it the time to print why.
         with suppress(subprocess.TimeoutExpired):
             self.process.wait(STOP_S)
         super().kill()  # the log stays open
         status = self.process.returncode
-        how = f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
-        last_line = self._read_log().strip().rpartition("\n")[2]
-        reason = f"Its worker {how}" + (f" after printing {last_line!r}." if last_line else ".")
-        return CaseResult(outcome="harness", reason=reason, is_lost=True, is_worth_keeping=True)
+        if status < 0:
+            reason = f"Its worker was killed by signal {-status}"
+        else:
+            reason = f"Its worker exited with status {status}"
+        _, _, last_line = self._read_log().strip().rpartition("\n")
+        if last_line:
+            reason += f" after printing {last_line!r}"
+        return CaseResult(outcome="harness", reason=f"{reason}.", is_lost=True, is_worth_keeping=True)
 
 
-def _describe_hang(limit: HardLimit) -> CaseResult[Any]:
+def _explain_hang(limit: HardLimit) -> CaseResult[Any]:
     suspect = "A checker may ignore its budget" if limit.phase == "judge" else "A server or client may never await"
     reason = f"The run hung for {limit.seconds:.0f} s in the phase {limit.phase!r}, so its worker was killed."
     return CaseResult(outcome="harness", reason=f"{reason} {suspect}.", is_worth_keeping=True)
@@ -259,15 +271,14 @@ def _remove_leftovers(plan: Plan, run: Run) -> str:
     kind = environment_traits(plan.on)
     if not kind.clean:
         return ""
-    # Other machines are cleaned as a whole. Only one run at a time uses them.
-    request = CleanupRequest(
-        run_id=None if kind.is_remote else run.run_id,
-        everything=False,
-        images=False,
-        options=plan.options if kind.is_remote else {},
-    )
+    if kind.is_remote:
+        # Other machines are cleaned as a whole. Only one run at a time uses them.
+        request = CleanupRequest(run_id=None, everything=False, images=False, options=plan.options)
+    else:
+        request = CleanupRequest(run_id=run.run_id, everything=False, images=False, options={})
     try:
-        list(resolve_name(kind.clean)(request))
+        clean = resolve_name(kind.clean)
+        list(clean(request))  # it works while it is iterated
     except SplitbrainError as error:
         return f" `splitbrain cleanup` removes what it left; that failed just now: {error}"
     return ""

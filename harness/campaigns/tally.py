@@ -12,11 +12,15 @@ from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import SplitbrainError, StoreError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
 from splitbrain.harness.campaigns.statistics import describe_rate
-from splitbrain.harness.history.verdict import FAILED, are_enough_decided
+from splitbrain.harness.history.verdict import FAILED, INTERRUPTED_CODE, are_enough_decided
 from splitbrain.reports.text import format_count
 
-URGENCY: Final = (0, 2, 255, 1)
-"""Exit codes, the most urgent last: one violation is enough, however little else worked."""
+AS_EXPECTED_CODE: Final = 0
+SURPRISE_CODE: Final = 1
+UNDECIDED_CODE: Final = 2
+FAILED_CODE: Final = 255
+URGENCY: Final = (AS_EXPECTED_CODE, UNDECIDED_CODE, FAILED_CODE, SURPRISE_CODE)
+"""The exit codes, the most urgent last: one violation counts, however many other runs failed."""
 
 
 @dataclass
@@ -39,10 +43,12 @@ class RunTally:
 
     def add(self, case: Case[Any], result: CaseResult[Any]) -> None:
         """Count one run."""
-        is_broken = case.expect is Expect.HOLDS and result.outcome == "violation"
         self.outcomes[result.outcome] += 1
-        self.decided += result.is_decided
-        self.surprises += is_broken or result.is_surprising
+        if result.is_decided:
+            self.decided += 1
+        is_unexpected_violation = case.expect is Expect.HOLDS and result.outcome == "violation"
+        if is_unexpected_violation or result.is_surprising:
+            self.surprises += 1
 
     def format_outcomes(self) -> str:
         """Format the counts: "2 untested, 10 valid"."""
@@ -95,15 +101,16 @@ class CampaignResult:
     @property
     def exit_code(self) -> int:
         """1 for a surprise; else 255 if a run failed; else 2 if most runs of a configuration proved nothing; else 0."""
-        return most_urgent(*(_exit_code(expect, tally) for (_, expect), tally in self.configurations.items()))
+        codes = [_find_exit_code(expect, tally) for (_, expect), tally in self.configurations.items()]
+        return most_urgent(*codes)
 
     def final_exit_code(self, exit_code: int | None = None) -> int:
-        """What the process exits with after `finish` with the same argument, also if the campaign ended early."""
+        """Return the code with which the process will exit after `finish(exit_code)`, even if that raises."""
         code = self.exit_code if exit_code is None else exit_code
         if self.is_interrupted:
-            return 1 if code == 1 else 130
+            return SURPRISE_CODE if code == SURPRISE_CODE else INTERRUPTED_CODE
         # Report a violation even if the disk is full.
-        if self.error is None or (code == 1 and isinstance(self.error, StoreError)):
+        if self.error is None or (code == SURPRISE_CODE and isinstance(self.error, StoreError)):
             return code
         return self.error.exit_code
 
@@ -117,8 +124,8 @@ class CampaignResult:
             KeyboardInterrupt, SplitbrainError: The campaign ended early. After Ctrl-C, a violation still gives 1.
         """
         code = self.exit_code if exit_code is None else exit_code
-        if code == 1:
-            shutdown.exit_code = 1  # it stands, whatever fails from here on
+        if code == SURPRISE_CODE:
+            shutdown.exit_code = SURPRISE_CODE  # no later error may hide it
         if self.receipt is not None and self.error is None:
             write_exit_code(self.receipt, code)
         if self.is_interrupted:
@@ -134,16 +141,16 @@ def most_urgent(*exit_codes: int) -> int:
     >>> most_urgent(2, 255), most_urgent(255, 1), most_urgent()
     (255, 1, 0)
     """
-    return max(exit_codes, key=URGENCY.index, default=0)
+    return max(exit_codes, key=URGENCY.index, default=AS_EXPECTED_CODE)
 
 
-def _exit_code(expect: Expect, tally: RunTally) -> int:
+def _find_exit_code(expect: Expect, tally: RunTally) -> int:
     if tally.surprises:
-        return 1
+        return SURPRISE_CODE
     if expect is Expect.SHOWS and tally.outcomes["violation"]:
-        return 0  # a system that is broken on purpose may also hang
+        return AS_EXPECTED_CODE  # even if other runs failed: a system that is broken on purpose may also hang
     if any(tally.outcomes[outcome] for outcome in FAILED):
-        return 255
+        return FAILED_CODE
     if expect is Expect.SHOWS or not are_enough_decided(tally.decided, tally.runs):
-        return 2
-    return 0
+        return UNDECIDED_CODE
+    return AS_EXPECTED_CODE

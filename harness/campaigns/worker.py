@@ -26,6 +26,7 @@ from splitbrain.harness.runs.resolve import enter_namespace
 IDLE_S: Final = 300.0
 """A worker without a case for this long exits. On a Dask cluster, nothing else ends it if the client was killed."""
 RENEW_NS: Final = 1_000_000_000
+"""While a run records events, its worker renews the limit this often."""
 GRACE_S: Final = 10.0
 """How much longer than its own deadline a phase may take before the worker is killed."""
 SLOW_PHASE_S: Final = 300.0
@@ -34,14 +35,14 @@ SLOW_PHASE_S: Final = 300.0
 
 @dataclass(frozen=True)
 class HardLimit:
-    """The run is in this phase. If nothing else arrives within `seconds`, the worker hangs."""
+    """Tells the supervisor the run's phase. If no other message follows within `seconds`, the worker counts as hung."""
 
     phase: str
     seconds: float
 
 
 def hard_limit(case: Case[Any], phase: str) -> HardLimit:
-    """Return a limit well beyond the deadline that the phase keeps by itself, as long as no code hangs."""
+    """Return a limit well beyond the phase's own deadline, so that only code that hangs can exceed it."""
     plan = case.plan
     if phase == "judge":
         seconds = 2 * plan.check_budget_s  # a check ends within twice its budget
@@ -73,7 +74,7 @@ class _Watchdog(Observer):
         self._connection.send(hard_limit(self._case, name))
 
     def on_event(self, _op: Op) -> None:
-        # A slow system on a slow machine does not hang. Events are frequent, so most of them send nothing.
+        # A run that still records events is slow, not hung. Events are frequent, so most of them send nothing.
         if clock.monotonic_ns() - self._sent_ns > RENEW_NS:
             self.on_phase(self._phase)
 
@@ -92,10 +93,12 @@ def serve(connection: Connection, on: str) -> None:
     with connection, suppress(EOFError, KeyboardInterrupt):
         while connection.poll(IDLE_S):
             case, run, cut_off_by = connection.recv()
-            connection.send(_make(case, Workbench(run, _Watchdog(case, connection), cut_off_by)))
+            bench = Workbench(run=run, watchdog=_Watchdog(case, connection), cut_off_by=cut_off_by)
+            connection.send(_make_case(case, bench))
 
 
-def _make(case: Case[Any], bench: Workbench) -> CaseResult[Any] | MistakeInPlanError:
+def _make_case(case: Case[Any], bench: Workbench) -> CaseResult[Any] | MistakeInPlanError:
+    """Make a case. Errors become results, because the campaign's other cases must go on."""
     if system_files.is_file(case.plan.system):  # the user allowed it on the client, which may be another machine
         os.environ[system_files.VARIABLE] = case.plan.system
     try:
@@ -104,7 +107,7 @@ def _make(case: Case[Any], bench: Workbench) -> CaseResult[Any] | MistakeInPlanE
         return mistake
     except SplitbrainError as error:
         return CaseResult(outcome="infrastructure", reason=str(error), is_worth_keeping=True)
-    except (Exception, SystemExit) as error:  # the other cases go on
+    except (Exception, SystemExit) as error:
         if mistake_in_file := system_files.describe_failure(error):
             return CaseResult(outcome="infrastructure", reason=mistake_in_file, is_worth_keeping=True)
         if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):

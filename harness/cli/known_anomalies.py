@@ -19,8 +19,8 @@ from splitbrain.harness.campaigns.known_anomalies.document import render_documen
 from splitbrain.harness.campaigns.known_anomalies.entries import select_entries
 from splitbrain.harness.campaigns.known_anomalies.results import (
     CONTROLS,
-    Results,
-    locked,
+    AnomalyResults,
+    lock_entry,
     read_trials,
     summarize,
     write_trials,
@@ -68,7 +68,7 @@ def main(argv: Sequence[str]) -> int:
     store = args.store or default_store()
     entries = (args.shard or WHOLE).select(select_entries(args.names))
     if args.markdown or args.listed:
-        all_results = [Results(entry, args.controls, read_trials(store, entry)) for entry in entries]
+        all_results = [AnomalyResults(entry, args.controls, read_trials(store, entry)) for entry in entries]
         if args.markdown:
             sys.stdout.write(render_document(all_results))
             return 0
@@ -82,16 +82,16 @@ def main(argv: Sequence[str]) -> int:
         for entry in entries:  # always in the same order, so two commands cannot wait for each other
             if not args.fresh:
                 read_trials(store, entry)  # if the store cannot be read, this gives a clearer error than the lock
-            locks.enter_context(locked(store, entry))
+            locks.enter_context(lock_entry(store, entry))
             if args.fresh:
-                write_trials(store, Results(entry))
-            all_results.append(Results(entry, args.controls, read_trials(store, entry)))
+                write_trials(store, AnomalyResults(entry))
+            all_results.append(AnomalyResults(entry, args.controls, read_trials(store, entry)))
         result = _run_missing(all_results, store, args)
     _print(summarize(all_results))
     return result.finish(_find_exit_code(all_results))
 
 
-def _run_missing(all_results: Sequence[Results], store: Path, args: argparse.Namespace) -> CampaignResult:
+def _run_missing(all_results: Sequence[AnomalyResults], store: Path, args: argparse.Namespace) -> CampaignResult:
     """Make the missing runs, and print each anomaly as soon as its runs are complete."""
     plans: dict[str, Plan] = {}
     unfinished = []
@@ -124,7 +124,7 @@ def plan_command(command: str, *, is_run_here: bool) -> Plan:
     return test.plan
 
 
-def _print_results(results: Results, store: Path, failure: str = "") -> None:
+def _print_results(results: AnomalyResults, store: Path, failure: str = "") -> None:
     """Print what the attempts and the control showed, each with the directory of its last run."""
     entry = results.entry
     _print(f"{entry.name}: {entry.title} ({entry.product} {entry.version})")
@@ -144,7 +144,7 @@ def _print(line: str) -> None:
     sys.stdout.flush()
 
 
-def _find_exit_code(all_results: list[Results]) -> int:
+def _find_exit_code(all_results: list[AnomalyResults]) -> int:
     if any(results.is_control_broken for results in all_results):
         return 1
     if any(results.next_run() for results in all_results):  # only a failure leaves runs undone

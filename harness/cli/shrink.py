@@ -19,7 +19,7 @@ from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.campaigns.reduction import (
     REAL_LIMIT_S,
     SIMULATED_LIMIT_S,
-    Reduced,
+    ReducedFinding,
     reduce_finding,
     shrink_simulated,
 )
@@ -120,7 +120,7 @@ def _open_trusted(folder: Path) -> Run:
     return run
 
 
-def _print_listing(reduced: Reduced, shrunk: ShrinkResult) -> None:
+def _print_listing(reduced: ReducedFinding, shrunk: ShrinkResult) -> None:
     """Print every step of a shrunk simulated run."""
     path = reduced.run.path
     if shrunk.is_minimal:
@@ -155,7 +155,7 @@ def _shrink_bugs(args: argparse.Namespace) -> int:
     rows = []
     table = MarkdownTable(("bug", "anomaly", *sizes, "runs", "seconds", "minimal"), quiet=args.json)
     for name in bugs.choose(args.bugs):
-        _, first = bugs.first_failure(name, 1, SEARCH_LIMIT)
+        _, first = bugs.find_first_failure(name, 1, SEARCH_LIMIT)
         if first is None or first.exact is None:
             rows.append({"bug": name, "found": False})
             table.add(name, f"not found in {SEARCH_LIMIT} runs", *[""] * 7)

@@ -5,7 +5,7 @@ same as killing it just before the second. So it is enough to kill it before eac
 after a message if nothing else follows in the same instant. A link is cut before a message, which is then lost, and
 after it, so that the message arrives and its answer doesn't.
 
-    faults = single_faults(find_boundaries(plan), ("kill", "partition"), duration_s=0.2)
+    faults = list_single_faults(find_boundaries(plan), ("kill", "partition"), duration_s=0.2)
 
 A boundary is identified by counting events in the main phase, such as "the 7th sync of n2". The counted run has a fault
 that never triggers, so a run with a real fault matches it step by step up to the boundary.
@@ -19,8 +19,10 @@ Limits: the first fault changes the run, so the second fault of a pair may trigg
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import math
 import sys
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -39,11 +41,12 @@ from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.edits import unit_s, with_faults
 
-STRIKES: Final = ("kill", "power")
+CRASH_KINDS: Final = ("kill", "power")
 CUT: Final = "partition"
-KINDS: Final = (*STRIKES, CUT)
+KINDS: Final = (*CRASH_KINDS, CUT)
 """The kinds of faults that can be placed at a boundary."""
 NEVER: Final = 1_000_000_000
+"""A count of events that no run reaches."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +69,7 @@ class Boundary:
 
 
 def now_ns() -> int:
-    """Virtual time of the simulation that runs now."""
+    """Return the virtual time of the running simulation."""
     return round(asyncio.get_running_loop().time() * 1e9)
 
 
@@ -75,10 +78,10 @@ class BoundaryCollector(Observer):
 
     def __init__(self, warm_up_s: float = 0.0) -> None:
         self._warm_up_ns = round(warm_up_s * 1e9)
-        self._warm_ns = 0
+        self._warm_up_end_ns = 0
         self._counting = False
-        self._seen: list[tuple[int, str, str, int, tuple[str, str] | None]] = []
-        self._counts: dict[tuple[str, str], int] = {}
+        self._seen: list[tuple[int, Boundary]] = []  # with its virtual time; `is_last` is not known yet
+        self._counts: Counter[tuple[str, str]] = Counter()  # by (event, node)
 
     def on_cluster(self, cluster: Cluster) -> None:
         """Start listening to the nodes. A cluster that cannot be observed has no boundaries."""
@@ -86,12 +89,18 @@ class BoundaryCollector(Observer):
             return
         nodes = cluster.nodes
 
-        def count_event(node: str, event: str, text: str) -> None:
-            if self._counting and (event in DISK_EVENTS or event in (SEND, SENT)):
-                count = self._counts[event, node] = self._counts.get((event, node), 0) + 1
-                link = (node, text) if event not in DISK_EVENTS and text in nodes else None
-                if now_ns() >= self._warm_ns:
-                    self._seen.append((now_ns(), event, node, count, link))
+        def count_event(node: str, event: str, detail: str) -> None:
+            is_message = event in (SEND, SENT)
+            if not self._counting or not (is_message or event in DISK_EVENTS):
+                return
+            # Triggers count from the start of the main phase, so the events of the warm-up count too.
+            self._counts[event, node] += 1
+            if now_ns() < self._warm_up_end_ns:
+                return
+            # The detail of a message is its receiver, which may be a client.
+            link = (node, detail) if is_message and detail in nodes else None
+            boundary = Boundary(event=event, node=node, count=self._counts[event, node], link=link, is_last=False)
+            self._seen.append((now_ns(), boundary))
 
         cluster.listen(count_event)
 
@@ -99,23 +108,24 @@ class BoundaryCollector(Observer):
         """Count only during the main phase, where faults begin."""
         self._counting = name == "main"
         if self._counting:
-            self._warm_ns = now_ns() + self._warm_up_ns
+            self._warm_up_end_ns = now_ns() + self._warm_up_ns
 
-    def found(self) -> list[Boundary]:
+    def list_boundaries(self) -> list[Boundary]:
         """Return the boundaries in order of time."""
-        boundaries: list[Boundary] = []
-        next_ns: dict[str, int] = {}
-        for at_ns, event, node, count, link in reversed(self._seen):
-            boundaries.append(Boundary(event, node, count, link, next_ns.get(node) != at_ns))
-            next_ns[node] = at_ns
-        return boundaries[::-1]
+        boundaries = []
+        next_event_ns: dict[str, int] = {}  # by node
+        for at_ns, boundary in reversed(self._seen):
+            is_last = next_event_ns.get(boundary.node) != at_ns
+            boundaries.append(dataclasses.replace(boundary, is_last=is_last))
+            next_event_ns[boundary.node] = at_ns
+        boundaries.reverse()
+        return boundaries
 
 
 def list_rounds(test: Test, most: int | None) -> list[tuple[PlannedFault, ...]]:
-    """The faults of each round: one at every boundary of a run without faults.
+    """List the faults of each round: one fault at every boundary of a run without faults.
 
     Args:
-        test: Names the kinds of faults.
         most: The number of rounds; None for one at each boundary. With fewer rounds than that, the faults are thinned
             out evenly. With more, random pairs follow.
 
@@ -132,20 +142,22 @@ def list_rounds(test: Test, most: int | None) -> list[tuple[PlannedFault, ...]]:
     if others or not kinds:
         asked = ", ".join(others) or "none"
         raise UsageError(f"--single-faults needs --nemesis with some of {', '.join(KINDS)}, not {asked}.")
-    points = find_boundaries(with_warm_up(plan), _warm_up_s(plan))
-    all_faults = single_faults(points, kinds, 2 * unit_s(plan))
+
+    boundaries = find_boundaries(with_warm_up(plan), _warm_up_s(plan))
+    all_faults = list_single_faults(boundaries, kinds, duration_s=2 * unit_s(plan))
     if not all_faults:
         raise UsageError(f"--single-faults found no place for a fault of the kinds {', '.join(kinds)} in this run.")
     most = most or len(all_faults)
-    singles = [(fault,) for fault in evenly(all_faults, most)]
-    doubles = pairs(all_faults, most - len(singles), Streams(plan.seed).stream("pairs"))
-    disk = sum(boundary.event in DISK_EVENTS for boundary in points)
-    messages = sum(boundary.event == SEND for boundary in points)
+    singles = [(fault,) for fault in pick_evenly(all_faults, most)]
+    pairs = sample_pairs(all_faults, most - len(singles), Streams(plan.seed).stream("pairs"))
+
+    disk_uses = sum(boundary.event in DISK_EVENTS for boundary in boundaries)
+    messages = sum(boundary.event == SEND for boundary in boundaries)
     sys.stderr.write(
-        f"{disk} uses of disks, {messages} messages, {' and '.join(kinds)}: "
-        f"{len(singles)} of {len(all_faults)} single faults, {len(doubles)} pairs\n"
+        f"{disk_uses} uses of disks, {messages} messages, {' and '.join(kinds)}: "
+        f"{len(singles)} of {len(all_faults)} single faults, {len(pairs)} pairs\n"
     )
-    return [*singles, *doubles]
+    return [*singles, *pairs]
 
 
 def with_warm_up(plan: Plan) -> Plan:
@@ -154,63 +166,59 @@ def with_warm_up(plan: Plan) -> Plan:
 
 
 def _warm_up_s(plan: Plan) -> float:
-    return round(2 * SUCCESSES_MIN / plan.rate, 3)  # some operations fail
+    return round(2 * SUCCESSES_MIN / plan.rate, 3)  # twice as long as needed, since some operations fail
 
 
 def find_boundaries(plan: Plan, warm_up_s: float = 0.0) -> list[Boundary]:
-    """Every boundary after the first `warm_up_s` of a run of this plan without faults, in order.
+    """Run the plan without faults, and return its boundaries after the first `warm_up_s`, in order.
 
     Raises:
         InfrastructureError: That run failed.
     """
-    counter = BoundaryCollector(warm_up_s)
-    result = execute_in_scratch(resolve(golden(plan)), [counter]).result
+    collector = BoundaryCollector(warm_up_s)
+    result = execute_in_scratch(resolve(with_reference_fault(plan)), [collector]).result
     if result.outcome in FAILED:
         raise InfrastructureError(f"The run without faults failed: {result.reason}")
-    return counter.found()
+    return collector.list_boundaries()
 
 
-def golden(plan: Plan) -> Plan:
+def with_reference_fault(plan: Plan) -> Plan:
     """Return the plan of the reference run, whose only fault never triggers."""
     never = PlannedFault(kind="kill", after=Trigger(SENT, count=NEVER), target=THERE)
     return with_faults(plan, (never,))
 
 
-def single_faults(boundaries: Sequence[Boundary], kinds: Sequence[str], duration_s: float) -> list[PlannedFault]:
+def list_single_faults(boundaries: Sequence[Boundary], kinds: Sequence[str], duration_s: float) -> list[PlannedFault]:
     """List every possible single fault, in the order in which they would trigger.
 
     Args:
-        boundaries: The boundaries of the reference run.
-        kinds: Fault kinds, from `STRIKES` and `CUT`.
-        duration_s: How long each fault lasts.
+        boundaries: Those of the reference run.
+        kinds: Some of `KINDS`.
     """
     return [fault for boundary in boundaries for fault in _faults_at(boundary, kinds, duration_s)]
 
 
 def _faults_at(boundary: Boundary, kinds: Sequence[str], duration_s: float) -> Iterator[PlannedFault]:
-    after = Trigger(boundary.event, boundary.node, boundary.count)
+    after = Trigger(event=boundary.event, node=boundary.node, count=boundary.count)
+    # A crash just after a message equals a crash just before the node's next event, if there is one in that instant.
+    is_distinct_crash = boundary.event != SENT or boundary.is_last
     for kind in kinds:
-        if kind in STRIKES and (boundary.event != SENT or boundary.is_last):
+        if kind in CRASH_KINDS and is_distinct_crash:
             yield PlannedFault(kind=kind, after=after, duration_s=duration_s, target=THERE)
         elif kind == CUT and boundary.link is not None:
-            cuts = (boundary.link, boundary.link[::-1])
+            sender, receiver = boundary.link
+            cuts = ((sender, receiver), (receiver, sender))
             yield PlannedFault(kind=kind, after=after, duration_s=duration_s, target=THERE, cuts=cuts)
 
 
-def evenly(faults: Sequence[PlannedFault], most: int) -> list[PlannedFault]:
+def pick_evenly(faults: Sequence[PlannedFault], most: int) -> list[PlannedFault]:
     """Pick at most `most` faults, evenly spaced."""
     count = min(most, len(faults))
     return [faults[index * len(faults) // count] for index in range(count)]
 
 
-def pairs(faults: Sequence[PlannedFault], count: int, random: Random) -> list[tuple[PlannedFault, PlannedFault]]:
-    """Sample distinct pairs of faults, with the earlier fault first in each.
-
-    Args:
-        faults: The single faults, in order of time.
-        count: How many pairs to return at most.
-        random: Chooses the pairs.
-    """
+def sample_pairs(faults: Sequence[PlannedFault], count: int, random: Random) -> list[tuple[PlannedFault, PlannedFault]]:
+    """Draw up to `count` distinct pairs of faults. Each pair is in the order of `faults`."""
     total = len(faults) * (len(faults) - 1) // 2
     numbers = sorted(random.sample(range(total), min(count, total)))
     return [(faults[first], faults[second]) for first, second in map(_nth_pair, numbers)]
@@ -223,14 +231,16 @@ def _nth_pair(number: int) -> tuple[int, int]:
     return number - second * (second - 1) // 2, second
 
 
-def of_faults(plan: Plan, *faults: PlannedFault) -> Plan:
+def with_overlapping_faults(plan: Plan, *faults: PlannedFault) -> Plan:
     """Return the plan with these faults, which may overlap."""
     return replace(with_faults(plan, faults), combine=len(faults) > 1)
 
 
-def describe(faults: Sequence[PlannedFault]) -> str:
+def describe_faults(faults: Sequence[PlannedFault]) -> str:
     """Label a run by its faults, such as "kill at the disk", "partition at a message" or "pair"."""
     if len(faults) > 1:
         return "pair"
-    where = "the disk" if faults[0].after is not None and faults[0].after.event in DISK_EVENTS else "a message"
-    return f"{faults[0].kind} at {where}"
+    (fault,) = faults
+    if fault.after is not None and fault.after.event in DISK_EVENTS:
+        return f"{fault.kind} at the disk"
+    return f"{fault.kind} at a message"

@@ -1,7 +1,7 @@
-"""A hunt: rounds until the time is up or something is found, and the sum of what they showed.
+"""A hunt makes rounds until its time is up or it finds something, and then sums up what they showed.
 
-Only the first round with each finding, and with each reason to prove nothing, is kept. Everything else is counted. So
-neither memory nor disk use grows with the rounds that find nothing.
+It keeps only the first round with each finding, and the first with each reason to prove nothing. All others are only
+counted, so neither memory nor disk use grows with the rounds that find nothing.
 
 On a real cluster, each round uses the results of all finished rounds. A simulated round uses only those of the first
 round, and of the rounds that began at least `LAG` rounds before it. So the same seed gives the same rounds, however
@@ -23,7 +23,7 @@ from splitbrain.harness.archive.record import DECIDED, Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.system_files import short_name
-from splitbrain.harness.campaigns.batch_records import hunt_record
+from splitbrain.harness.campaigns.batch_records import make_hunt_record
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.hunt import boundaries
@@ -31,7 +31,7 @@ from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts, is
 from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
-from splitbrain.harness.campaigns.tally import CampaignResult, RunTally
+from splitbrain.harness.campaigns.tally import UNDECIDED_CODE, CampaignResult, RunTally
 from splitbrain.harness.history.verdict import FAILED, are_enough_decided
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
@@ -53,8 +53,9 @@ OVERHEAD_GUESS_S: Final = 6.0
 SHORTEST_SHARE: Final = 0.35
 """The last round may be shortened to this share of the usual length, which leaves time for an episode."""
 FAILURES_AT_FIRST: Final = 3
+"""The hunt gives up if its first rounds all fail: something is wrong with the commands, or with the machine."""
 FAILURES_IN_A_ROW: Final = 20
-"""After so many failed rounds the hunt gives up: something is wrong with the commands, or with the machine."""
+"""Once a round has worked, it gives up only after this many failed rounds in a row."""
 NOT_PROMISED: Final = "not promised"
 PAGE: Final = "hunt.html"
 
@@ -103,7 +104,7 @@ class Hunt(Campaign):
     """
 
     summary_folder = "hunt"
-    provisional_codes: tuple[int, ...] = (2,)
+    provisional_codes: tuple[int, ...] = (UNDECIDED_CODE,)
     report: HuntReport
 
     def __init__(
@@ -130,7 +131,8 @@ class Hunt(Campaign):
         self._options = options
         self._on_round = on_round
         self._is_simulated = self.swarm.test.environment.is_simulated
-        self._limit_s = options.time_limit_s or (math.inf if options.rounds else DEFAULT_LIMIT_S)
+        default_limit_s = math.inf if options.rounds else DEFAULT_LIMIT_S
+        self._limit_s = options.time_limit_s or default_limit_s
         self._last_number = options.rounds or math.inf
         self._single_faults = None
         if options.single_faults:
@@ -145,14 +147,16 @@ class Hunt(Campaign):
         if self._last_number < math.inf:
             self.size = len(shard.select(range(int(self._last_number))))
 
+        # Which rounds have begun, and which of the finished ones the swarm has learned from.
         self._began_ns: int | None = None
-        self._number = 0  # of the last round that was drawn, by this shard or for another
+        self._last_drawn = 0  # of the last round that was drawn, by this shard or for another
         self._begun = 0
         self._began_s: dict[int, float] = {}  # by the number of each round that is under way
         self._overhead_s = OVERHEAD_GUESS_S
         self._unlearned: deque[tuple[Round, CaseResult[RoundFacts]]] = deque()
         self._learned = 0
 
+        # The totals for the report.
         self._outcomes: Counter[str] = Counter()
         self._failures_in_a_row = 0
         self._operations = 0
@@ -160,12 +164,12 @@ class Hunt(Campaign):
         self._repeated = 0
         self._problems: dict[str, HuntProblem] = {}
         self._drawn: Counter[str] = Counter()
-        self._cells: dict[tuple[str, Column | None], HuntCell] = {}
+        self._cells: dict[tuple[str, Column | None], HuntCell] = {}  # by (fault, column); None is the row's total
 
     # ── which rounds ─────────────────────────────────────────────────────────────────────────────────────────────────
 
     def choose_jobs(self, executor: str | None) -> int | None:
-        """How many rounds to run at once if the user does not say; None for the default of every campaign.
+        """Return how many rounds to run at once if the user does not say; None for the default of every campaign.
 
         A real cluster mostly waits. So a second one fits beside it, if each node has a folder of its own.
         """
@@ -180,68 +184,77 @@ class Hunt(Campaign):
         number = self.shard.number + self._begun * self.shard.count
         if number > self._last_number:
             return None
-        if not self._catch_up():
+        if not self._learn_what_is_needed():
             return None
         length_s = self._fit_length_s()
         if length_s is None:
             return None
         plan, draw = self._draw(number, length_s)
-        is_checked = self._is_simulated and self._single_faults is None and self._begun % TWICE_EVERY == 1
+        is_repeated = self._is_simulated and self._single_faults is None and self._begun % TWICE_EVERY == 1
         self._begun += 1
-        self._began_s[number] = self._seconds()
+        self._began_s[number] = self._elapsed_s()
         return Round(
             name="the hunt",
             plan=plan,
             base_image=self.swarm.test.base_image,
             number=number,
             draw=draw,
-            twice=is_checked,
+            twice=is_repeated,
             known=frozenset(self.findings),
             problems=frozenset(self._problems),
             may_be_unsupported=self.swarm.chooses_workload,
         )
 
-    def _catch_up(self) -> bool:
+    def _learn_what_is_needed(self) -> bool:
         """Learn from the rounds that the next one depends on. Returns whether they have all ended."""
-        needed = self._learned + len(self._unlearned)
         if self._is_simulated:
             needed = min(self._begun, max(1, self._begun - LAG))
+        else:
+            needed = self._learned + len(self._unlearned)
         self._learn(needed)
         return self._learned >= needed
 
     def _learn(self, rounds: float) -> None:
+        """Pass finished rounds to the swarm, in order, until it has learned from this many."""
         while self._unlearned and self._learned < rounds:
             case, result = self._unlearned.popleft()
             self.swarm.learn(case.plan, case.draw, result.facts or RoundFacts(), is_decided=result.is_decided)
             self._learned += 1
 
     def _fit_length_s(self) -> float | None:
-        """The main phase of a round that would end in time; None if it is too late for one."""
+        """Return a length of the main phase with which a round ends in time; None if it is too late for one.
+
+        The first round is always made, however short the time limit is.
+        """
         length_s = self.swarm.choose_length_s()
-        left_s = self._limit_s - self._seconds()
-        if self._is_simulated:
-            return length_s if left_s > 0 or not self._begun else None
+        left_s = self._limit_s - self._elapsed_s()
+        is_first = self._begun == 0
+        if self._is_simulated:  # its length is virtual time, which says little about how long it takes
+            return length_s if left_s > 0 or is_first else None
         fitting_s = left_s - self._overhead_s
         if fitting_s >= SHORTEST_SHARE * length_s:
             return round(min(length_s, fitting_s), 3)
-        return None if self._begun else min(length_s, left_s / 2)
+        if is_first:
+            return min(length_s, left_s / 2)
+        return None
 
     def _draw(self, number: int, length_s: float) -> tuple[Plan, Draw]:
         if self._single_faults is not None:
             faults = self._single_faults[number - 1]
-            plan = boundaries.of_faults(boundaries.with_warm_up(self.swarm.plan), *faults)
-            return plan, Draw(faults=(boundaries.describe(faults),))
+            plan = boundaries.with_overlapping_faults(boundaries.with_warm_up(self.swarm.plan), *faults)
+            return plan, Draw(faults=(boundaries.describe_faults(faults),))
         # Each shard also draws the rounds of the others, so that together they try different things.
         while True:
-            self._number += 1
-            drawn = self.swarm.draw(self.swarm.plan.seed + self._number - 1, length_s)
-            if self._number == number:
+            self._last_drawn += 1
+            seed = self.swarm.plan.seed + self._last_drawn - 1
+            drawn = self.swarm.draw(seed, length_s)
+            if self._last_drawn == number:
                 return drawn
 
     def is_late(self) -> bool:
-        return self._seconds() > self._limit_s + GRACE_S
+        return self._elapsed_s() > self._limit_s + GRACE_S
 
-    def _seconds(self) -> float:
+    def _elapsed_s(self) -> float:
         return 0.0 if self._began_ns is None else (clock.monotonic_ns() - self._began_ns) / 1e9
 
     def describe_progress(self, total: RunTally) -> str:
@@ -267,49 +280,70 @@ class Hunt(Campaign):
 
     def add(self, case: Round, result: CaseResult[RoundFacts]) -> None:
         facts = result.facts or RoundFacts()
-        seconds = self._seconds()
-        overhead_s = seconds - self._began_s.pop(case.number) - case.plan.time_limit_s
+        seconds = self._elapsed_s()
+        began_s = self._began_s.pop(case.number)
         if result.outcome == "valid":
-            # A moving average. Each sample is capped, because the first round may have built an image.
-            capped_s = min(overhead_s, 10 * self._overhead_s + 1)
-            self._overhead_s = max(0.0, (self._overhead_s + capped_s) / 2)
-        outcome = NOT_PROMISED if result.outcome == "violation" and not facts.broken else result.outcome
+            self._update_overhead(seconds - began_s - case.plan.time_limit_s)
+
+        outcome: str = result.outcome
+        if outcome == "violation" and not facts.broken:
+            outcome = NOT_PROMISED
         self._outcomes[outcome] += 1
         self._operations += facts.operations
         self._faults += facts.faults
-        self._repeated += case.twice
+        if case.twice:
+            self._repeated += 1
+        if result.outcome in FAILED:
+            self._failures_in_a_row += 1
+        else:
+            self._failures_in_a_row = 0
+
         self._unlearned.append((case, result))
         self._fill_grid(case, result, facts)
         if not result.is_decided:
             self._add_problem(case, result, outcome)
         new_findings = self._add_findings(case, result, facts, seconds)
 
-        self._failures_in_a_row = self._failures_in_a_row + 1 if result.outcome in FAILED else 0
-        has_never_worked = self._failures_in_a_row == self._outcomes.total()
-        gives_up = self._failures_in_a_row >= (FAILURES_AT_FIRST if has_never_worked else FAILURES_IN_A_ROW)
-        self.is_over = gives_up or (bool(self.findings) and not self._options.keep_going)
+        self.is_over = self._has_failed_too_often() or self._ends_at_finding()
         if self._on_round is not None:
             ended = FinishedRound(round=case, result=result, outcome=outcome, seconds=seconds, findings=new_findings)
             self._on_round(ended)
 
+    def _update_overhead(self, overhead_s: float) -> None:
+        """Add a sample to the moving average. It is capped, because the first round may have built an image."""
+        capped_s = min(overhead_s, 10 * self._overhead_s + 1)
+        self._overhead_s = max(0.0, (self._overhead_s + capped_s) / 2)
+
+    def _has_failed_too_often(self) -> bool:
+        has_never_worked = self._failures_in_a_row == self._outcomes.total()
+        limit = FAILURES_AT_FIRST if has_never_worked else FAILURES_IN_A_ROW
+        return self._failures_in_a_row >= limit
+
+    def _ends_at_finding(self) -> bool:
+        return bool(self.findings) and not self._options.keep_going
+
     def _fill_grid(self, case: Round, result: CaseResult[RoundFacts], facts: RoundFacts) -> None:
+        """Count a round in the report's grid: a row for each fault, and a column for each other drawn value."""
         triggers = [fault.after for fault in case.plan.faults or () if fault.after is not None]
         crash_points = {trigger.describe() for trigger in triggers if trigger.file}
         self._drawn.update({*case.draw.faults, *crash_points})
         if not result.is_decided:
             return
         happened = facts.happened
+        # These two kinds of rounds have rows of their own, whose names do not occur in a history.
         if case.draw.faults == (NO_FAULTS,) or (self._single_faults is not None and happened):
             happened = frozenset(case.draw.faults)
         for name in happened:
             for column in (None, *case.draw.columns):
                 cell = self._cells.setdefault((name, column), HuntCell())
                 cell.rounds += 1
-                cell.findings += bool(facts.broken)
+                if facts.broken:
+                    cell.findings += 1
 
     def _add_problem(self, case: Round, result: CaseResult[RoundFacts], outcome: str) -> None:
         name = name_problem(result.outcome, result.reason)
-        if (earlier := self._problems.get(name)) is not None:
+        earlier = self._problems.get(name)
+        if earlier is not None:
             self._problems[name] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
         elif is_new_problem(result.outcome, result.reason, self._problems):
             reason = result.reason
@@ -325,7 +359,8 @@ class Hunt(Campaign):
         new_findings = []
         story = None if result.run is None else read_story(result.run)
         for broken in facts.broken:
-            if (earlier := self.findings.get(broken.anomaly)) is not None:
+            earlier = self.findings.get(broken.anomaly)
+            if earlier is not None:
                 self.findings[broken.anomaly] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
                 continue
             assert result.run is not None, "a round with a new kind of anomaly is kept"
@@ -354,13 +389,13 @@ class Hunt(Campaign):
         columns = () if self._single_faults is not None else tuple(self.swarm.list_columns())
         server = str(plan.masked().options.get("server", ""))
         system = "your server" if server else short_name(plan.system)
-        ended_at_finding = bool(findings) and not self._options.keep_going
+        ended_at_finding = self._ends_at_finding()
         self.report = HuntReport(
             title=f"{system} on {plan.on}",
             server=server,
             outcome=self._judge(result.total),
             seed=plan.seed,
-            seconds=round(self._seconds(), 1),
+            seconds=round(self._elapsed_s(), 1),
             ending=self._explain_ending(result, at_finding=ended_at_finding),
             ended_at_finding=ended_at_finding,
             rounds=result.total.runs,
@@ -380,10 +415,10 @@ class Hunt(Campaign):
             page=str(folder.file(PAGE)),
         )
         write_report(folder, self.report)
-        return [hunt_record(folder, self.describe_plan(), self.report, night=self.night)]
+        return [make_hunt_record(folder, self.describe_plan(), self.report, night=self.night)]
 
     def describe_plan(self) -> Plan:
-        """The plan by which the index knows this shard of the hunt."""
+        """Return the plan that identifies this shard of the hunt in the index."""
         plan = self.swarm.plan
         return msgspec.structs.replace(plan, seed=plan.seed + self.shard.number - 1)
 
@@ -398,7 +433,7 @@ class Hunt(Campaign):
             return f"It gave up after {self._failures_in_a_row} failed rounds in a row."
         if self._began_s:
             return f"The time limit cut off {format_count(len(self._began_s), 'more round')}."
-        left_s = self._limit_s - self._seconds()
+        left_s = self._limit_s - self._elapsed_s()
         if left_s >= 1 and self._begun != self.size:
             return f"It ended {left_s:.0f} s before its time limit, because there was no time for another round."
         return ""
@@ -411,12 +446,16 @@ class Hunt(Campaign):
         return "valid" if are_enough_decided(total.decided, total.runs) else "untested"
 
     def _list_rows(self, columns: Sequence[Column]) -> tuple[HuntRow, ...]:
-        fault_names = list(self._drawn) if self._single_faults is not None else self.swarm.fault_names
+        is_swarm = self._single_faults is None
+        fault_names = self.swarm.fault_names if is_swarm else list(self._drawn)
+        # Crash points that were drawn, but may since have been displaced by rarer ones.
         earlier_points = [name for name in sorted(self._drawn) if name not in fault_names]
         rows = []
         for name in dict.fromkeys([*fault_names, *self.swarm.list_crash_points(), *earlier_points]):
-            is_drawn_by_name = self._single_faults is None and name in fault_names
-            label, summary = self.swarm.explain(name) if is_drawn_by_name else (name, "")
+            label = name
+            summary = ""
+            if is_swarm and name in fault_names:
+                label, summary = self.swarm.explain(name)
             row = HuntRow(
                 group="faults" if name in fault_names else "crash point",
                 name=name,
@@ -441,7 +480,8 @@ def write_report(folder: Run, report: HuntReport) -> None:
     stories = {}
     for finding in report.findings:
         run = finding.reduced or finding.run
-        if (story := read_story(Run(Path(run)))) is not None:
+        story = read_story(Run(Path(run)))
+        if story is not None:
             stories[run] = story
     folder.write("hunt.json", msgspec.json.format(msgspec.json.encode(report), indent=1))
     folder.write(PAGE, render_hunt(report, stories))

@@ -1,6 +1,7 @@
-"""The file operations that rounds have seen, as places to crash at: the rarest first.
+"""Chooses the file calls at which a hunt crashes servers, from those that earlier rounds have seen.
 
-A call that a server makes all the time is soon hit by any kill. One that it makes once for each snapshot is not.
+The rarest calls come first. A call that a server makes all the time is soon hit by an ordinary kill, but one that it
+makes once for each snapshot is not.
 """
 
 from __future__ import annotations
@@ -14,10 +15,11 @@ from splitbrain.harness.plan.script import THERE, FileOperation, PlannedFault, T
 from splitbrain.reports.hunt import Column
 
 KNOWN_MAX: Final = 200
-"""A server may give each file a random name, which no mask can hide."""
+"""The most crash points to remember. A server that gives each file a random name has no end of them."""
 TRIED_MAX: Final = 12
+"""Rounds crash at only this many of the rarest ones."""
 ALL: Final = "all"
-WAYS: Final[dict[tuple[str, str, Literal["before", "after"]], float]] = {
+CRASH_WEIGHTS: Final[dict[tuple[str, str, Literal["before", "after"]], float]] = {
     ("kill", ALL, "after"): 1.0,
     ("kill", ALL, "before"): 0.8,
     ("power", ALL, "after"): 0.7,
@@ -26,9 +28,9 @@ WAYS: Final[dict[tuple[str, str, Literal["before", "after"]], float]] = {
     ("power", ALL, "before"): 0.3,
     ("power", THERE, "after"): 0.2,
 }
-"""The share of each kind, target and moment. If only one node dies, the others usually repair what it lost."""
-EVENTS: Final = {"rename": 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
-"""The share of each call. A sync changes nothing that a restarted server could see, unless the power fails."""
+"""The weight of each kind, target and moment. If only one node dies, the others usually repair what it lost."""
+CALL_WEIGHTS: Final = {"rename": 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
+"""The weight of each call. A sync changes nothing that a restarted server could see, unless the power fails."""
 TEMPORARY: Final = re.compile(r"\b(tmp|temp)\b")
 TEMPORARY_SHARE: Final = 0.3
 """Servers usually ignore temporary files when they start."""
@@ -43,13 +45,13 @@ class Crash:
     trigger: Trigger
 
     def describe(self) -> str:
-        """Such as "kill of all nodes just after `dump` is renamed"."""
+        """Return a phrase such as "kill of all nodes just after `dump` is renamed"."""
         nodes = "all nodes" if self.target == ALL else "one node"
-        what = "power failure" if self.kind == "power" else self.kind
-        return f"{what} of {nodes} {self.trigger.describe()}"
+        fault_name = "power failure" if self.kind == "power" else self.kind
+        return f"{fault_name} of {nodes} {self.trigger.describe()}"
 
     def plan(self, at_s: float, duration_s: float) -> PlannedFault:
-        """The fault that waits for the operation from `at_s` on."""
+        """Plan the fault, which waits for the file call from `at_s` on."""
         return PlannedFault(kind=self.kind, target=self.target, after=self.trigger, at_s=at_s, duration_s=duration_s)
 
 
@@ -62,7 +64,7 @@ class _Sightings:
 
 
 class CrashPointCatalog:
-    """What the rounds so far have shown of the server's files."""
+    """The crash points that rounds have seen so far. A point is (call, file), such as ("rename", "dump")."""
 
     def __init__(self) -> None:
         self._points: dict[tuple[str, str], _Sightings] = {}
@@ -70,7 +72,7 @@ class CrashPointCatalog:
         self._rounds = 0
 
     def learn(self, operations: Sequence[FileOperation], settings: Collection[Column]) -> None:
-        """Take the `operations` of a round that watched the files under these `settings`."""
+        """Add the file calls that a round saw while its server had these settings."""
         self._rounds += 1
         self._watched.update(settings)
         for operation in operations:
@@ -85,33 +87,34 @@ class CrashPointCatalog:
         return not self._points or not self._watched.issuperset(settings)
 
     def weigh(self, kinds: Collection[str]) -> dict[Crash, float]:
-        """The share of each crash with one of these kinds of faults, from the rarest operation to the commonest."""
+        """Return the weight of each crash with one of these kinds of faults, the rarest crash point first."""
         weights = {}
-        for rank, (event, file) in enumerate(self._rank()):
-            for (kind, target, when), share in WAYS.items():
+        for rank, (event, file) in enumerate(self._list_rarest()):
+            for (kind, target, when), share in CRASH_WEIGHTS.items():
                 if kind not in kinds:
                     continue
                 crash = Crash(kind=kind, target=target, trigger=Trigger(event=event, file=file, when=when))
-                weights[crash] = share * EVENTS[event] / (1 + rank / TRIED_MAX)
+                # The weight falls with the rank, to about half for the last point that is tried.
+                weights[crash] = share * CALL_WEIGHTS[event] / (1 + rank / TRIED_MAX)
                 if TEMPORARY.search(file) and event != "rename":
                     weights[crash] *= TEMPORARY_SHARE
         return weights
 
-    def find_barren(self, crashes: Sequence[Crash]) -> set[Column]:
-        """The settings under which the server was watched, and never made the call of one of these crashes."""
-        barren: set[Column] = set()
+    def find_settings_without(self, crashes: Sequence[Crash]) -> set[Column]:
+        """Return the settings under which the server was watched, but never made the call of one of these crashes."""
+        settings: set[Column] = set()
         for crash in crashes:
-            barren |= self._watched - self._points[crash.trigger.event, crash.trigger.file].settings
-        return barren
+            settings |= self._watched - self._points[crash.trigger.event, crash.trigger.file].settings
+        return settings
 
     def describe(self) -> str:
-        """A sentence about the file operations; "" if no round has watched them."""
+        """List the file calls in a sentence; "" if no round has watched them."""
         if not self._rounds:
             return ""
         if not self._points:
             return "No server renamed, synced, truncated or removed a file in its data folder."
-        calls = [f"{event} {file} ({self._points[event, file].count:,})" for event, file in self._rank()]
+        calls = [f"{event} {file} ({self._points[event, file].count:,})" for event, file in self._list_rarest()]
         return f"File operations, with the most calls in one round: {', '.join(calls)}."
 
-    def _rank(self) -> list[tuple[str, str]]:
+    def _list_rarest(self) -> list[tuple[str, str]]:
         return sorted(self._points, key=lambda point: (self._points[point].count, point))[:TRIED_MAX]

@@ -33,14 +33,16 @@ class Dealer:
         """Add the alternative that is furthest behind its share to a hand, and return it.
 
         Args:
-            weights: The weight of each alternative, above zero. Of equals, the first is dealt.
+            weights: The weight of each alternative, above zero. The first one wins a tie.
             hand: What the same round has been dealt so far.
         """
 
         def measure_use(card: Card) -> float:
-            meetings = sum(self._pairs[other, card] for other in hand)
+            # An alternative that has often been dealt together with this hand's cards counts as more used.
+            pairings = sum(self._pairs[other, card] for other in hand)
+            pairings_per_card = pairings / max(1, len(hand))
             # Adding a half is Sainte-Laguë's rule for seats in a parliament, which is fair to small shares.
-            return (self._uses[card] + meetings / max(1, len(hand)) + 0.5) / weights[card]
+            return (self._uses[card] + pairings_per_card + 0.5) / weights[card]
 
         card = min(weights, key=measure_use)
         if len(weights) > 1:  # a forced choice does not count against the weight

@@ -10,12 +10,12 @@ from typing import ClassVar, Final
 from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, MistakeInPlanError, Workbench
 from splitbrain.harness.environments.simulation.compare import compare
-from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.op import INTERRUPTED, Op
 from splitbrain.harness.history.profile import Profile, learn_profile
 from splitbrain.harness.history.verdict import FAILED, Anomaly
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import FileOperation
+from splitbrain.harness.plan.script import FileOperation, PlannedFault
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.promises import classify_anomalies
 from splitbrain.harness.runs.resolve import resolve
@@ -43,14 +43,16 @@ class Draw:
     columns: tuple[Column, ...] = ()
 
     def describe(self, *, briefly: bool = False) -> str:
-        """Such as "cut-leader, kill-all; workload register, snapshot-every 20". `briefly` names no crash point."""
-        crashes = ("crashes at file operations",) if briefly and self.crashes else self.crashes
+        """Return text such as "cut-leader, kill-all; workload register". With `briefly`, it names no crash point."""
+        crashes = self.crashes
+        if briefly and crashes:
+            crashes = ("crashes at file operations",)
         values = [column.describe() for column in self.columns]
         return "; ".join(", ".join(part) for part in (self.faults, crashes, values) if part)
 
 
 @dataclass(frozen=True, kw_only=True)
-class Broken:
+class BrokenPromise:
     """A kind of anomaly in a round, with the sentence of its smallest example."""
 
     anomaly: str
@@ -71,11 +73,11 @@ class RoundFacts:
         operations, faults: How many operations clients sent, and how many faults took effect.
         profile, file_operations: What it measured of the system.
         supported: The `f` values that the clients understand; None if they have not said.
-        was_stopped_in_vain: Whether it ended early at a violation that the checkers did not confirm.
-        differs: How the repetition of a simulated round differed; "" if it didn't, or if there was none.
+        was_false_alarm: Whether it ended early at a violation that the checkers did not confirm.
+        difference: How the repetition of a simulated round differed; "" if it didn't, or if there was none.
     """
 
-    broken: tuple[Broken, ...] = ()
+    broken: tuple[BrokenPromise, ...] = ()
     happened: frozenset[str] = frozenset()
     crashes: tuple[str, ...] = ()
     operations: int = 0
@@ -83,8 +85,8 @@ class RoundFacts:
     profile: Profile = field(default_factory=Profile)
     file_operations: tuple[FileOperation, ...] = ()
     supported: frozenset[str] | None = None
-    was_stopped_in_vain: bool = False
-    differs: str = ""
+    was_false_alarm: bool = False
+    difference: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -122,35 +124,40 @@ class Round(Case[RoundFacts]):
 
         outcome = finished.result.outcome
         events = finished.history.events if finished.history else ()
-        happened = _name_effective_faults(self.plan, events)
+        effective_faults = _name_effective_faults(self.plan, events)
         was_stopped = any(op.f == INTERRUPTED for op in events)
+        difference = ""
+        if self.twice and outcome not in FAILED:
+            difference = _describe_difference(finished, bench)
         facts = RoundFacts(
             broken=_find_broken_promises(finished),
-            happened=frozenset(happened),
+            happened=frozenset(effective_faults),
             crashes=describe_effective_crashes(self.plan, events),
             operations=finished.result.counts.operations,
-            faults=len(happened),
+            faults=len(effective_faults),
             profile=learn_profile(events),
             file_operations=finished.file_operations,
             supported=test.system.find_operations(),
-            was_stopped_in_vain=was_stopped and outcome != "violation",
-            differs=_describe_difference(finished, bench) if self.twice and outcome not in FAILED else "",
+            was_false_alarm=was_stopped and outcome != "violation",
+            difference=difference,
         )
-        is_new = any(broken.anomaly not in self.known for broken in facts.broken)
+
+        has_new_anomaly = any(broken.anomaly not in self.known for broken in facts.broken)
         proves_nothing = outcome not in DECIDED and not finished.result.interrupted
         has_new_problem = proves_nothing and is_new_problem(outcome, finished.result.reason, self.problems)
-        result = bench.conclude(finished, facts, is_worth_keeping=is_new or has_new_problem or outcome in FAILED)
+        is_worth_keeping = has_new_anomaly or has_new_problem or outcome in FAILED
+        result = bench.conclude(finished, facts, is_worth_keeping=is_worth_keeping)
         if facts.broken:
             return replace(result, is_surprising=True)
-        if facts.differs:  # no verdict of such a simulation can be trusted
-            reason = f"Two equal runs differ: {facts.differs}"
+        if facts.difference:  # no verdict of such a simulation can be trusted
+            reason = f"Two equal runs differ: {facts.difference}"
             return replace(result, outcome="harness", reason=reason, is_decided=False)
         # An allowed anomaly may have hidden a real one, so a round with one does not count as decided.
         return replace(result, is_decided=outcome == "valid")
 
 
 def name_problem(outcome: str, reason: str) -> str:
-    """Equal for rounds that prove nothing for the same reason, whatever its numbers."""
+    """Return a key that is equal for rounds that prove nothing for the same reason, even if its numbers differ."""
     return outcome + re.sub(r"[\d,.]+", "", reason)[:60]
 
 
@@ -160,16 +167,16 @@ def is_new_problem(outcome: str, reason: str, known: Collection[str]) -> bool:
 
 
 def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
-    """For each fault that took effect: its episode, else its crash point, else its kind."""
+    """Name each fault that took effect by its episode, or else by its crash point, or else by its kind."""
     names = []
     for window in fault_windows(events):
         if not window.had_effect:
             continue
         name = window.kind
         if plan.faults is not None:
-            fault = plan.faults[events[window.start_index].value["planned"]]
+            fault = _find_planned(plan.faults, window, events)
             if fault.episode:
-                name = fault.episode.partition("#")[0]
+                name, _, _ = fault.episode.partition("#")  # "cut-leader#2" is an instance of "cut-leader"
             elif fault.after is not None and fault.after.file:
                 name = fault.after.describe()
         names.append(name)
@@ -182,13 +189,19 @@ def describe_effective_crashes(plan: Plan, events: Sequence[Op]) -> tuple[str, .
         return ()
     crashes = []
     for window in fault_windows(events):
-        fault = plan.faults[events[window.start_index].value["planned"]]
+        fault = _find_planned(plan.faults, window, events)
         if window.had_effect and fault.after is not None and fault.after.file:
             crashes.append(describe_fault(fault))
     return tuple(dict.fromkeys(crashes))
 
 
-def _find_broken_promises(finished: FinishedRun) -> tuple[Broken, ...]:
+def _find_planned(faults: Sequence[PlannedFault], window: FaultWindow, events: Sequence[Op]) -> PlannedFault:
+    """Return the plan's entry for a fault in the history."""
+    position: int = events[window.start_index].value["planned"]
+    return faults[position]
+
+
+def _find_broken_promises(finished: FinishedRun) -> tuple[BrokenPromise, ...]:
     from splitbrain.reports.story.kinds import find_kind
 
     if finished.result.outcome != "violation":
@@ -196,22 +209,22 @@ def _find_broken_promises(finished: FinishedRun) -> tuple[Broken, ...]:
     promised = classify_anomalies(finished.test, finished.result)
     smallest: dict[str, Anomaly] = {}
     for anomaly in finished.anomalies():
-        if promised.get(anomaly.name) is not False:
+        if promised.get(anomaly.name) is not False:  # None: it is unknown, so the anomaly counts
             smallest.setdefault(anomaly.name, anomaly)
     kinds = {name: find_kind(name, anomaly.guarantee, finished.result.verdicts) for name, anomaly in smallest.items()}
     broken = []
     for name in sorted(smallest, key=lambda name: -kinds[name].severity):
-        each = Broken(
+        promise = BrokenPromise(
             anomaly=name,
             guarantee=smallest[name].guarantee,
             headline=kinds[name].headline,
             sentence=smallest[name].sentence,
             promised=promised.get(name),
         )
-        broken.append(each)
+        broken.append(promise)
     if not finished.anomalies():  # a checker may find a violation without naming an anomaly
         headline = finished.result.headline
-        broken.append(Broken(anomaly="violation", guarantee="", headline=headline, sentence=headline))
+        broken.append(BrokenPromise(anomaly="violation", guarantee="", headline=headline, sentence=headline))
     return tuple(broken)
 
 
@@ -223,12 +236,19 @@ def _describe_difference(first: FinishedRun, bench: Workbench) -> str:
     if first.history is not None and second.history is not None:
         for event, other in zip(first.history.events, second.history.events, strict=False):
             if event != other:
-                events = [f"{op.type} {op.f} at {op.time} ns" for op in (event, other)]
-                return f"event {event.index} is {events[0]} in the first run, {events[1]} in the second"
-    # The histories are equal, but not what happened on the loop: two more runs, recorded this time, show where.
-    again = bench.repeat(first, "everything").recording
-    once_more = bench.repeat(first, "everything").recording
-    difference = compare(again, once_more) if again is not None and once_more is not None else None
-    if difference is not None:
-        return "; ".join(line.strip() for line in str(difference).splitlines()[:3])
+                return (
+                    f"event {event.index} is {_describe_event(event)} in the first run,"
+                    f" {_describe_event(other)} in the second"
+                )
+    # The histories are equal, but not what happened on the loop. Two more runs, recorded this time, show where.
+    third = bench.repeat(first, "everything").recording
+    fourth = bench.repeat(first, "everything").recording
+    if third is not None and fourth is not None:
+        difference = compare(third, fourth)
+        if difference is not None:
+            return "; ".join(line.strip() for line in str(difference).splitlines()[:3])
     return "the histories are equal as far as both go, but what happened on the loop differs"
+
+
+def _describe_event(event: Op) -> str:
+    return f"{event.type} {event.f} at {event.time} ns"

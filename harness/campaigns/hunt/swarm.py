@@ -79,14 +79,35 @@ LONGEST_ROUND_S: Final = 60.0
 UNDECIDED_MAX: Final = 3
 """Drop a workload after this many undecided rounds, if it never had a decided one and another workload did."""
 NO_FAULTS: Final = "no faults"
+FAULT_FIELDS: Final = frozenset({"nemesis", "faults", "episodes"})
+"""The fields of a plan with which a user chooses the faults."""
+FAULT_TUNING_FIELDS: Final = frozenset({"faults", "target", "partition", "interval_s", "duration_s"})
+"""The fields that rule out episodes, which choose their own targets and times."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class _Setting:
-    """A server setting that rounds vary: one of its options, or a choice in a command."""
+class _ServerSetting:
+    """A server setting that rounds vary.
+
+    Attributes:
+        source: The name of one of the system's options, or a `{choose:…}` in one of its commands.
+        values: Each possible value, by the column under which reports show it.
+    """
 
     source: str | ChoicePlaceholder
     values: Mapping[Column, Setting]
+
+
+def _label_values(name: str, values: Sequence[Setting], masked_values: Sequence[Setting]) -> dict[Column, Setting]:
+    """Give each value of a setting a column for reports, which show it with its passwords masked."""
+    columns: dict[Column, Setting] = {}
+    for value, masked_value in zip(values, masked_values, strict=True):
+        label = format_value(masked_value)
+        column = Column(name=name, value=label)
+        if column in columns and columns[column] != value:  # they differ only in a password
+            column = Column(name=name, value=f"{label} #{len(columns) + 1}")
+        columns[column] = value
+    return columns
 
 
 class Swarm:
@@ -106,20 +127,17 @@ class Swarm:
         """Take the fields that the user has set, as `resolve` does, and raise what it raises."""
         self._fields = dict(fields)
         selected = select(fields).plan
-        if selected.nodes == 1 and not {"nemesis", "faults", "episodes"} & set(fields):
+        if selected.nodes == 1 and FAULT_FIELDS.isdisjoint(fields):
             self._fields["nemesis"] = tuple(kind for kind in selected.nemesis if kind != "partition")
+        # Resolve twice: the first test shows which faults are available, and the second one has them.
         described = resolve(self._fields, base_image=base_image)
         self._user_fields = {*fields, *described.system.defaults}
         self._available = available_faults(described.build_environment(), described.plan.options)
         if described.plan.nodes == 1:
             self._available -= {"partition"}
-        # Episodes choose their own targets and times.
-        self._uses_episodes = not self._user_fields & {"faults", "target", "partition", "interval_s", "duration_s"}
-        if not self._user_fields & {"nemesis", "faults", "episodes"}:
-            kinds: tuple[str, ...] = tuple(kind for kind in KINDS if kind in self._available)
-            if described.plan.nodes == 1 or not self._uses_episodes:
-                kinds = drop_unasked_kills(described, kinds, self._user_fields)
-            self._fields["nemesis"] = kinds
+        self._uses_episodes = FAULT_TUNING_FIELDS.isdisjoint(self._user_fields)
+        if FAULT_FIELDS.isdisjoint(self._user_fields):
+            self._fields["nemesis"] = self._choose_fault_kinds(described)
         self._typed_options: Mapping[str, Setting] = fields.get("options", {})
         self._is_length_set = "time_limit_s" in fields
         self._is_rate_set = "rate" in self._user_fields
@@ -130,33 +148,46 @@ class Swarm:
         self.chooses_workload = not {"workload", "operations"} & self._user_fields
         self.fault_names = self._list_fault_names()
 
+        # What rounds can draw.
+        self._workloads = self._resolve_workloads()
+        self._promised: dict[tuple[str, frozenset[str]], bool] = {}  # caches `_is_promised`
+        self._unpromised: list[str] = []
+        self._drop_unpromised()
+        self._settings = self._list_settings()
+        self._crash_kinds = self._list_crash_kinds()
         has_long_rounds = self._uses_episodes and not self.test.environment.is_simulated
         self._more_faults = MORE_ON_REAL_NODES if has_long_rounds else 0
+
+        # What they have drawn.
         self._dealer = Dealer()
         self._rounds = 0
-        self._may_stop_early = True
-        self._workloads = self._resolve_workloads()
-        self._promised: dict[tuple[str, frozenset[str]], bool] = {}
-        self._unpromised: list[str] = []
-        self._keep_promised()
-        self._settings = self._list_settings()
+
+        # What their results have shown.
         self._crash_points = CrashPointCatalog()
-        self._crash_kinds = self._list_crash_kinds()
         self._supported = self.test.system.find_operations()
+        self._may_stop_early = True
         self._has_opened_clients = False
         self._undecided: Counter[str] = Counter()
         self._decided_workloads: set[str] = set()
 
     # ── what can be drawn ────────────────────────────────────────────────────────────────────────────────────────────
 
+    def _choose_fault_kinds(self, described: Test) -> tuple[str, ...]:
+        """Choose the kinds of faults for a user who has named none."""
+        kinds = tuple(kind for kind in KINDS if kind in self._available)
+        if described.plan.nodes == 1 or not self._uses_episodes:
+            return drop_unasked_kills(described, kinds, self._user_fields)
+        return kinds
+
     def _list_fault_names(self) -> list[str]:
-        """The most productive first. If no episode suits the plan, the hunt falls back on kinds of faults."""
+        """List the episodes, the most productive first. If none suits the plan, fall back on kinds of faults."""
         if self.plan.episodes:
             return list(self.plan.episodes)
         if self._uses_episodes:
             names = list_feasible(self.plan.nemesis, nodes=self.plan.nodes, keeps_data=may_kill_all(self.test))
             if names:
-                return [name for name in dict.fromkeys((*FIRST_EPISODES, *names)) if name in names]
+                first = [name for name in FIRST_EPISODES if name in names]
+                return list(dict.fromkeys([*first, *names]))
         self._uses_episodes = False
         return list(self.plan.nemesis) or [NO_FAULTS]
 
@@ -166,10 +197,13 @@ class Swarm:
         return [kind for kind in ("kill", "power") if kind in self.plan.nemesis]
 
     def _resolve_workloads(self) -> dict[str, Test]:
-        """A test for each workload that fits the system and the user's options; the plan's own comes first."""
+        """Resolve a test for each workload that fits the system and the user's options, the plan's own first."""
         tests = {self.plan.workload: self.test}
+        if not self.chooses_workload:
+            return tests
         own_options = {option.name for option in self.test.workload.options}
-        for name in WORKLOADS if self.chooses_workload else ():
+        for name in WORKLOADS:
+            # Leave out the options that only the plan's own workload has.
             foreign = own_options - {option.name for option in registry.load("workloads", name).options}
             options = {key: value for key, value in self._typed_options.items() if key not in foreign}
             try:
@@ -178,7 +212,7 @@ class Swarm:
                 continue
         return tests
 
-    def _keep_promised(self) -> None:
+    def _drop_unpromised(self) -> None:
         """Drop the workloads and the faults that leave nothing promised, and so cannot give a finding."""
         workloads = {}
         useful = set()
@@ -207,34 +241,29 @@ class Swarm:
             self._promised[key] = bool(find_promised(test, kinds))
         return self._promised[key]
 
-    def _list_settings(self) -> list[_Setting]:
-        # Each has a name, a source, the values, and the same values as reports may show them.
-        sources: list[tuple[str, str | ChoicePlaceholder, Sequence[Setting], Sequence[Setting]]] = []
+    def _list_settings(self) -> list[_ServerSetting]:
+        name_uses = Counter(["workload", "rate", "scheduler"])  # the names of a round's other draws
+
+        def make_unique(name: str) -> str:
+            name_uses[name] += 1
+            return name if name_uses[name] == 1 else f"{name} #{name_uses[name]}"
+
+        settings = []
         for option, values in self.test.system.varies.items():
             if option in self.plan.options and option not in self._typed_options:
-                sources.append((option.replace("_", "-"), option, values, values))
+                columns = _label_values(make_unique(option.replace("_", "-")), values, masked_values=values)
+                settings.append(_ServerSetting(source=option, values=columns))
         for choice, masked in zip(find_choices(self.plan), find_choices(self.plan.masked()), strict=True):
             if choice.drawn is None:
-                sources.append((masked.name, choice, choice.values, masked.values))
-        settings = []
-        uses = Counter(["workload", "rate", "scheduler"])
-        for word, source, values, shown in sources:
-            uses[word] += 1
-            name = word if uses[word] == 1 else f"{word} #{uses[word]}"
-            columns: dict[Column, Setting] = {}
-            for value, label in zip(values, map(format_value, shown), strict=True):
-                column = Column(name=name, value=label)
-                if columns.get(column, value) != value:  # they differ only in a password
-                    column = Column(name=name, value=f"{label} #{len(columns) + 1}")
-                columns[column] = value
-            settings.append(_Setting(source=source, values=columns))
+                columns = _label_values(make_unique(masked.name), choice.values, masked.values)
+                settings.append(_ServerSetting(source=choice, values=columns))
         return settings
 
     def _weigh_workloads(self) -> dict[Column, float]:
         weights = {}
         for name, test in self._workloads.items():
             if self._supported is None or not self.chooses_workload:
-                is_supported = name == next(iter(self._workloads))
+                is_supported = name == next(iter(self._workloads))  # only the first one is drawn
             else:
                 is_supported = test.workload.find_needed(test.plan) <= self._supported
             if is_supported:
@@ -248,14 +277,14 @@ class Swarm:
         return {Column(name="rate", value=f"{self.plan.rate * factor:g}"): share for factor, share in loads.items()}
 
     def list_columns(self) -> list[Column]:
-        """Every value that rounds can draw, apart from faults."""
+        """List every value that rounds can draw, apart from faults."""
         columns = list(self._weigh_workloads())
         for setting in self._settings:
             columns += setting.values
         return [*columns, *self._weigh_loads()]
 
     def list_crash_points(self) -> list[str]:
-        """The crash points that rounds draw from now, in words, the rarest first."""
+        """Describe the crash points that rounds draw from now, the rarest first."""
         crashes = self._crash_points.weigh(self._crash_kinds)
         return list(dict.fromkeys(crash.trigger.describe() for crash in crashes))
 
@@ -279,7 +308,7 @@ class Swarm:
     # ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def choose_length_s(self) -> float:
-        """The main phase of the next round: long enough for its episodes, unless the user has set it."""
+        """Return the length of the next round's main phase: enough for its episodes, unless the user has set it."""
         if self._is_length_set:
             return self.plan.time_limit_s
         episodes = max(FAULTS_PER_ROUND) + 2 * self._more_faults
@@ -300,24 +329,23 @@ class Swarm:
         workload = self._deal_workload(hand)
         test = self._workloads[workload.value]
         crashes = self._deal_crashes(test, hand)
-        fitting = math.ceil(length_s / self._estimate_episode_s())
         if crashes:
             # The first episode replaces the leader. What a crash did to a follower often shows only once it leads.
             fault_names = self.fault_names[:1]
         else:
-            count = FAULTS_PER_ROUND[self._rounds % 2] + self._more_faults
-            fault_names = self._deal_faults(test, min(fitting, count), hand)
-        kinds = {crash.kind for crash in crashes}.union(*map(self._find_kinds, fault_names))
+            fault_names = self._deal_faults(test, self._count_faults(length_s), hand)
 
         plan = reopen(test.plan, self._typed_options)
-        barren = self._crash_points.find_barren(crashes)
-        plan, settings = self._deal_settings(plan, barren, hand)
+        avoided = self._crash_points.find_settings_without(crashes)
+        plan, settings = self._deal_settings(plan, avoided, hand)
         columns = [workload, *settings]
 
         changes: dict[str, Any] = {"seed": seed, "time_limit_s": length_s}
-        if loads := self._weigh_loads():
-            columns.append(self._dealer.deal(loads, hand))
-            changes["rate"] = float(columns[-1].value)
+        loads = self._weigh_loads()
+        if loads:
+            load = self._dealer.deal(loads, hand)
+            columns.append(load)
+            changes["rate"] = float(load.value)
         if self._uses_episodes:
             episodes = draw_episodes(fault_names, self.profile, length_s, random)
             changes["faults"] = (*episodes, *self._plan_crashes(crashes, length_s, random))
@@ -327,16 +355,13 @@ class Swarm:
             changes["nemesis"] = tuple(fault_names)
             if "target" not in self._user_fields and not may_kill_all(test):
                 changes["target"] = "one"
-        if "op_timeout_s" not in self._user_fields and not test.environment.is_simulated:
-            outlasting_s = min(LONGEST_TIMEOUT_S, ELECTIONS_PER_TIMEOUT * self.profile.election_s)
-            changes["op_timeout_s"] = max(plan.op_timeout_s, round(outlasting_s, 1))
         if self._crash_kinds:
             changes["watch_files"] = bool(crashes) or self._crash_points.wants_to_watch(settings)
         if test.environment.is_simulated:
             changes["world"] = self._deal_world(plan.world, hand, random)
-        elif self._may_stop_early and isinstance(test.workload, Streamed) and not plan.checkers and not plan.promises:
-            # A round must not end at a violation that is no finding.
-            changes["stop_on_violation"] = plan.stop_on_violation or find_promised(test, kinds) == find_judged(test)
+        else:
+            changes["op_timeout_s"] = self._choose_op_timeout_s(plan)
+            changes["stop_on_violation"] = plan.stop_on_violation or self._may_stop(test, plan, fault_names, crashes)
 
         draw = Draw(
             faults=tuple(fault_names),
@@ -345,6 +370,27 @@ class Swarm:
             columns=tuple(columns),
         )
         return msgspec.structs.replace(plan, **changes), draw
+
+    def _count_faults(self, length_s: float) -> int:
+        """Return how many episodes or kinds of faults this round gets: the usual number, if they fit."""
+        usual = FAULTS_PER_ROUND[self._rounds % len(FAULTS_PER_ROUND)] + self._more_faults
+        fitting = math.ceil(length_s / self._estimate_episode_s())
+        return min(usual, fitting)
+
+    def _choose_op_timeout_s(self, plan: Plan) -> float:
+        if "op_timeout_s" in self._user_fields:
+            return plan.op_timeout_s
+        outlasting_s = min(LONGEST_TIMEOUT_S, ELECTIONS_PER_TIMEOUT * self.profile.election_s)
+        return max(plan.op_timeout_s, round(outlasting_s, 1))
+
+    def _may_stop(self, test: Test, plan: Plan, fault_names: Sequence[str], crashes: Sequence[Crash]) -> bool:
+        """Whether a real round may end at its first violation. That requires every violation to be a finding."""
+        if not self._may_stop_early or not isinstance(test.workload, Streamed) or plan.checkers or plan.promises:
+            return False
+        kinds = {crash.kind for crash in crashes}
+        for name in fault_names:
+            kinds |= self._find_kinds(name)
+        return find_promised(test, kinds) == find_judged(test)
 
     def _deal_faults(self, test: Test, count: int, hand: list[Hashable]) -> list[str]:
         """Deal up to `count` episodes or kinds of faults, under which together something is still promised."""
@@ -359,14 +405,16 @@ class Swarm:
                     weights[name] = find_episode(name).weight if self._uses_episodes else 1.0
             if not weights:
                 break
-            names.append(self._dealer.deal(weights, hand))
-            kinds = kinds | self._find_kinds(names[-1])
+            dealt = self._dealer.deal(weights, hand)
+            names.append(dealt)
+            kinds |= self._find_kinds(dealt)
         return names
 
     def _deal_crashes(self, test: Test, hand: list[Hashable]) -> list[Crash]:
-        if self._rounds % CRASH_EVERY:
+        if self._rounds % CRASH_EVERY != 0:
             return []
-        weights = self._crash_points.weigh([kind for kind in self._crash_kinds if self._is_promised(test, {kind})])
+        kinds = [kind for kind in self._crash_kinds if self._is_promised(test, {kind})]
+        weights = self._crash_points.weigh(kinds)
         if not weights:
             return []
         hand.append(CRASH_POINTS)
@@ -392,13 +440,15 @@ class Swarm:
                 del weights[column]
         return self._dealer.deal(weights, hand)
 
-    def _deal_settings(self, plan: Plan, barren: Collection[Column], hand: list[Hashable]) -> tuple[Plan, list[Column]]:
-        """Give each setting a value; a `barren` one only if there is no other."""
+    def _deal_settings(
+        self, plan: Plan, avoided: Collection[Column], hand: list[Hashable]
+    ) -> tuple[Plan, list[Column]]:
+        """Give each server setting a value. An `avoided` one is dealt only if the setting has no other."""
         options = dict(plan.options)
         chosen: dict[ChoicePlaceholder, str] = {}
         columns = []
         for setting in self._settings:
-            candidates = [column for column in setting.values if column not in barren] or list(setting.values)
+            candidates = [column for column in setting.values if column not in avoided] or list(setting.values)
             column = self._dealer.deal(dict.fromkeys(candidates, 1.0), hand)
             columns.append(column)
             if isinstance(setting.source, ChoicePlaceholder):
@@ -419,7 +469,7 @@ class Swarm:
     # ── learning ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def learn(self, plan: Plan, draw: Draw, facts: RoundFacts, *, is_decided: bool) -> None:
-        """Take the `facts` of a round that had this `plan` and this `draw`."""
+        """Update what is known of the system from the result of a round."""
         self.profile = self.profile.merge(facts.profile)
         if facts.operations:
             self._has_opened_clients = True
@@ -427,7 +477,7 @@ class Swarm:
             self._supported = facts.supported
         if plan.watch_files and facts.operations:
             self._crash_points.learn(facts.file_operations, draw.settings)
-        if facts.was_stopped_in_vain:
+        if facts.was_false_alarm:
             self._may_stop_early = False
         if is_decided:
             self._decided_workloads.add(plan.workload)
@@ -435,7 +485,7 @@ class Swarm:
             self._undecided[plan.workload] += 1
 
     def describe_blind_spots(self) -> list[str]:
-        """The classes of bugs that no round can show, and how to get them, as sentences."""
+        """Say which classes of bugs no round can show, and how to change that."""
         sentences = describe_blind_spots(self.test.build_environment(), self.plan.options)
         if self.plan.nodes == 1:
             sentences = [sentence for sentence in sentences if not sentence.startswith(BUGS["partition"])]
@@ -452,7 +502,7 @@ class Swarm:
         return sentences
 
     def describe_lessons(self) -> list[str]:
-        """What is known of the system, as sentences."""
+        """Say what the rounds have shown about the system."""
         sentences = [self.profile.describe(), self._crash_points.describe()]
         if self.chooses_workload and self.plan.options.get("client"):
             if self._supported is not None:

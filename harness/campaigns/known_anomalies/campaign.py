@@ -1,4 +1,4 @@
-"""Makes the missing runs of known anomalies. Those of one anomaly follow each other; anomalies run at once."""
+"""Makes the runs that known anomalies still lack. Each anomaly has one run at a time, but several run in parallel."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import msgspec
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
-from splitbrain.harness.campaigns.known_anomalies.results import Results, Trial, write_trials
+from splitbrain.harness.campaigns.known_anomalies.results import AnomalyResults, Trial, write_trials
 from splitbrain.harness.campaigns.runner import Campaign
 from splitbrain.harness.history.verdict import FAILED, flat
 from splitbrain.harness.plan import Plan
@@ -38,10 +38,10 @@ class AnomaliesCampaign(Campaign):
 
     def __init__(
         self,
-        unfinished: Sequence[Results],
+        unfinished: Sequence[AnomalyResults],
         plans: Mapping[str, Plan],
         store: Path,
-        on_done: Callable[[Results, str], None],
+        on_done: Callable[[AnomalyResults, str], None],
     ) -> None:
         self._by_name = {results.entry.name: results for results in unfinished}
         self._waiting = deque(unfinished)
@@ -56,10 +56,11 @@ class AnomaliesCampaign(Campaign):
         next_run = results.next_run()
         assert next_run is not None, "only an anomaly that lacks a run waits"
         arguments, seed = next_run
+        is_attempt = arguments == results.entry.run
         return AnomalyCase(
             name=results.entry.name,
             plan=msgspec.structs.replace(self._plans[arguments], seed=seed),
-            expect=Expect.SHOWS if arguments == results.entry.run else Expect.HOLDS,
+            expect=Expect.SHOWS if is_attempt else Expect.HOLDS,
             arguments=arguments,
         )
 

@@ -6,7 +6,7 @@ import textwrap
 from itertools import groupby
 from typing import Final
 
-from splitbrain.harness.campaigns.known_anomalies.results import Results, summarize
+from splitbrain.harness.campaigns.known_anomalies.results import AnomalyResults, summarize
 
 INTRODUCTION: Final = """# Known anomalies
 
@@ -33,15 +33,16 @@ product's file in `system_under_test/anomalies/`.
 """
 
 
-def render_document(all_results: list[Results]) -> str:
+def render_document(all_results: list[AnomalyResults]) -> str:
     """Render the page as Markdown. The results must be sorted by product."""
     sections = [INTRODUCTION, f"**Seen:** {summarize(all_results)}\n"]
-    for product, of_product in groupby(all_results, key=lambda results: results.entry.product):
-        sections += [f"## {product}\n", *map(_render_anomaly, of_product)]
+    for product, product_results in groupby(all_results, key=lambda results: results.entry.product):
+        sections.append(f"## {product}\n")
+        sections += [_render_anomaly(results) for results in product_results]
     return "\n".join(sections)
 
 
-def _render_anomaly(results: Results) -> str:
+def _render_anomaly(results: AnomalyResults) -> str:
     entry = results.entry
     why = textwrap.fill(" ".join(entry.why.split()), 120, break_long_words=False, break_on_hyphens=False)
     kinds = " or ".join(f"`{name}`" for name in entry.finds)

@@ -77,4 +77,6 @@ def select_entries(names: Sequence[str]) -> list[KnownAnomaly]:
     for name in names:
         if name not in known:
             raise UsageError(f"There is no known anomaly or product {name!r}.{nearest(name, known)}")
-    return [entry for entry in entries if not names or entry.name in names or entry.product in names]
+    if not names:
+        return entries
+    return [entry for entry in entries if entry.name in names or entry.product in names]

@@ -19,7 +19,9 @@ from splitbrain.harness.history.verdict import Outcome
 
 FOLDER: Final = "known-anomalies"
 ATTEMPTS: Final = 3
+"""The most runs that try to show an anomaly."""
 CONTROLS: Final = 2
+"""How many runs of its control must be valid."""
 SPARE_CONTROLS: Final = 2
 """How many untested or inconclusive runs of a control are replaced. A violation is never replaced."""
 
@@ -52,7 +54,7 @@ class Trial(msgspec.Struct, frozen=True):
 
 
 @dataclass
-class Results:
+class AnomalyResults:
     """The trials of one entry, oldest first. `controls_wanted` runs of its control must be valid."""
 
     entry: KnownAnomaly
@@ -69,7 +71,7 @@ class Results:
 
     @property
     def is_found(self) -> bool:
-        return any(self._expected_findings(attempt) for attempt in self.attempts)
+        return any(self._list_expected_findings(attempt) for attempt in self.attempts)
 
     @property
     def is_control_broken(self) -> bool:
@@ -92,15 +94,17 @@ class Results:
     def describe_attempts(self) -> str:
         """Say when the anomaly was found, or what the attempts showed instead."""
         for attempt in self.attempts:
-            if findings := self._expected_findings(attempt):
+            if findings := self._list_expected_findings(attempt):
                 return f"found on {attempt.date} in attempt {attempt.seed}: {'; '.join(findings)}"
-        return f"not found: {_describe_trials(self.attempts)}" if self.attempts else "not run yet"
+        if not self.attempts:
+            return "not run yet"
+        return f"not found: {_describe_trials(self.attempts)}"
 
     def describe_controls(self) -> str:
         """Name the outcome of every run of the control."""
         return _describe_trials(self.controls) if self.controls else "not run yet"
 
-    def _expected_findings(self, attempt: Trial) -> list[str]:
+    def _list_expected_findings(self, attempt: Trial) -> list[str]:
         if attempt.outcome != "violation":
             return []
         return [text for name, text in attempt.findings.items() if name in self.entry.finds]
@@ -110,7 +114,7 @@ def _describe_trials(trials: list[Trial]) -> str:
     return ", ".join(f"{trial.describe()} on {trial.date}" for trial in trials)
 
 
-def summarize(all_results: list[Results]) -> str:
+def summarize(all_results: list[AnomalyResults]) -> str:
     """Count the anomalies that were found, and the controls that were run, by their outcome."""
     total = len(all_results)
     found = sum(results.is_found for results in all_results)
@@ -119,7 +123,8 @@ def summarize(all_results: list[Results]) -> str:
     valid = sum(results.is_control_valid for results in all_results)
     text = f"Anomalies found: {found} of {total}."
     text += f" Controls run: {tried} of {total}; {broken or 'none'} showed a violation."
-    if unfinished := tried - broken - valid:
+    unfinished = tried - broken - valid
+    if unfinished:
         return f"{text} Controls valid: {valid}, and {unfinished} with too few valid runs to count yet."
     return f"{text} Controls valid: {valid}."
 
@@ -142,14 +147,14 @@ def read_trials(store: Path, entry: KnownAnomaly) -> list[Trial]:
     return [trial for trial in trials if trial.arguments in (entry.run, entry.control)]
 
 
-def write_trials(store: Path, results: Results) -> None:
+def write_trials(store: Path, results: AnomalyResults) -> None:
     """Replace an entry's file atomically."""
     content = msgspec.json.format(msgspec.json.encode(results.trials), indent=1)
     Run(store / FOLDER).write(f"{results.entry.name}.json", content)
 
 
 @contextmanager
-def locked(store: Path, entry: KnownAnomaly) -> Iterator[None]:
+def lock_entry(store: Path, entry: KnownAnomaly) -> Iterator[None]:
     """Wait until no other process works on the entry. The kernel releases the lock of a process that is killed."""
     path = Run(store / FOLDER).file(f".{entry.name}.lock")
     try:

@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.campaigns.matrix import TableOptions, plan_of
+from splitbrain.harness.campaigns.matrix import TableOptions, build_row_plan
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.interfaces.matrix import Cell
 from splitbrain.harness.runs.resolve import Test, fill_in_options, select
@@ -79,7 +79,7 @@ def test_the_matrix_gives_slow_products_their_own_timing(
     system: str, workload: str, expected: tuple[float, ...]
 ) -> None:
     cell = Cell(workload=workload, configuration={}, faults=("kill",))
-    plan = plan_of(cell, TableOptions(system), "docker", 0)
+    plan = build_row_plan(cell, TableOptions(system), "docker", 0)
     assert (plan.duration_s, plan.time_limit_s, plan.rate) == expected
     assert plan.nemesis == ("kill",)
-    assert plan_of(cell, TableOptions(system, time_limit=9), "docker", 0).time_limit_s == 9
+    assert build_row_plan(cell, TableOptions(system, time_limit=9), "docker", 0).time_limit_s == 9

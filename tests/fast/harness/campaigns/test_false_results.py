@@ -75,7 +75,7 @@ def test_a_table_tests_registers_although_the_system_lacks_compare_and_set(monke
     monkeypatch.setattr(type(system), "operations", system.operations - {"cas"})
     options = matrix.TableOptions("leader-follower", rows="named")
     cell = next(cell for cell in matrix.MatrixCampaign(options, "").cells if cell.workload == "register")
-    assert resolve(matrix.plan_of(cell, options, "sim", 0)).plan.workload == "register"
+    assert resolve(matrix.build_row_plan(cell, options, "sim", 0)).plan.workload == "register"
 
 
 # ── scenarios ────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.campaigns.known_anomalies.document import render_document
 from splitbrain.harness.campaigns.known_anomalies.entries import KnownAnomaly, read_entries
-from splitbrain.harness.campaigns.known_anomalies.results import Results
+from splitbrain.harness.campaigns.known_anomalies.results import AnomalyResults
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.faults.catalogue import validate_names
 from splitbrain.harness.plan import Plan
@@ -50,6 +50,6 @@ def test_every_product_has_one_entry_for_ci() -> None:
 def test_the_document_agrees_with_the_entries() -> None:
     results = re.compile(r"^\*\*Seen:\*\* .*$", re.MULTILINE)
     page = (ROOT / "docs" / "reference" / "known-anomalies.md").read_text(encoding="utf-8")
-    expected = render_document([Results(entry) for entry in ENTRIES])
+    expected = render_document([AnomalyResults(entry) for entry in ENTRIES])
     advice = "run the anomalies, then: splitbrain demo anomalies --markdown > docs/reference/known-anomalies.md"
     assert results.sub("", page) == results.sub("", expected), advice

@@ -66,5 +66,5 @@ def test_a_row_of_the_matrix_prefixes_ambiguous_options(monkeypatch: pytest.Monk
     workload = replace(WORKLOAD, options=(*WORKLOAD.options, Option("read", 0.5, "share of reads")))
     monkeypatch.setattr(matrix, "registry", Parts(Etcd(), workload))
     cell = Cell(workload="register", configuration={"read": "serializable"}, faults=(), promises={})
-    plan = matrix.plan_of(cell, matrix.TableOptions("etcd"), "docker", 0)
+    plan = matrix.build_row_plan(cell, matrix.TableOptions("etcd"), "docker", 0)
     assert (plan.options["read"], plan.options["etcd-read"]) == (0.5, "serializable")

@@ -4,7 +4,13 @@ import msgspec
 import pytest
 
 from splitbrain.harness.campaigns import planted_bugs
-from splitbrain.harness.campaigns.hunt.boundaries import evenly, find_boundaries, golden, of_faults, single_faults
+from splitbrain.harness.campaigns.hunt.boundaries import (
+    find_boundaries,
+    list_single_faults,
+    pick_evenly,
+    with_overlapping_faults,
+    with_reference_fault,
+)
 from splitbrain.harness.history.op import LEADER_SEEN
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, Trigger
@@ -94,10 +100,10 @@ def logs_before(logs, time_s):
 
 def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
-    faults = single_faults(find_boundaries(plan), ("kill", "power", "partition"), 0.2)
-    counted = run_plan(golden(plan)).logs
-    for fault in evenly(faults, 12):
-        judged = run_plan(of_faults(plan, fault))
+    faults = list_single_faults(find_boundaries(plan), ("kill", "power", "partition"), 0.2)
+    counted = run_plan(with_reference_fault(plan)).logs
+    for fault in pick_evenly(faults, 12):
+        judged = run_plan(with_overlapping_faults(plan, fault))
         (proof,) = judged.result.faults
         assert proof.proven and proof.kind == fault.kind, fault
         struck_s = (judged.started_ns + proof.start_ns) / 1e9
@@ -106,8 +112,8 @@ def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
 
 def test_a_fault_at_the_end_of_the_main_phase_is_recorded_and_lifted():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
-    last = single_faults(find_boundaries(plan), ("kill",), 0.2)[-1]
-    judged = run_plan(of_faults(plan, last))
+    last = list_single_faults(find_boundaries(plan), ("kill",), 0.2)[-1]
+    judged = run_plan(with_overlapping_faults(plan, last))
     (proof,) = judged.result.faults
     assert proof.proven and all("now running" in lines[-1] for lines in judged.logs.values())
     again = run_plan(judged.exact)

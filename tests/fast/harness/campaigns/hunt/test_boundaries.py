@@ -6,12 +6,12 @@ import pytest
 
 from splitbrain.harness.campaigns.hunt.boundaries import (
     BoundaryCollector,
-    describe,
-    evenly,
-    golden,
-    of_faults,
-    pairs,
-    single_faults,
+    describe_faults,
+    list_single_faults,
+    pick_evenly,
+    sample_pairs,
+    with_overlapping_faults,
+    with_reference_fault,
 )
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Streams
@@ -58,7 +58,7 @@ def boundaries(monkeypatch):
         cluster.emit(node, event, text)
     counter.on_phase("heal")
     cluster.emit("n2", "append", "wal")
-    return counter.found()
+    return counter.list_boundaries()
 
 
 def test_disk_calls_and_messages_of_the_main_phase_are_boundaries(boundaries):
@@ -77,7 +77,7 @@ def test_disk_calls_and_messages_of_the_main_phase_are_boundaries(boundaries):
 
 
 def test_a_kill_after_a_message_is_skipped_if_the_next_effect_follows_at_once(boundaries):
-    kills = [fault.after for fault in single_faults(boundaries, ("kill",), 0.1)]
+    kills = [fault.after for fault in list_single_faults(boundaries, ("kill",), 0.1)]
     assert [(after.event, after.node, after.count) for after in kills] == [
         ("append", "n1", 1),
         ("sync", "n1", 1),
@@ -90,11 +90,11 @@ def test_a_kill_after_a_message_is_skipped_if_the_next_effect_follows_at_once(bo
 
 
 def test_links_between_nodes_are_cut_both_ways_before_and_after_each_message(boundaries):
-    cuts = [(fault.after.event, fault.cuts) for fault in single_faults(boundaries, ("partition",), 0.1)]
+    cuts = [(fault.after.event, fault.cuts) for fault in list_single_faults(boundaries, ("partition",), 0.1)]
     forward = (("n1", "n2"), ("n2", "n1"))
     backward = (("n2", "n1"), ("n1", "n2"))
     assert cuts == [("send", forward), ("sent", forward), ("send", backward), ("sent", backward)]
-    assert {describe((fault,)) for fault in single_faults(boundaries, KINDS, 0.1)} == {
+    assert {describe_faults((fault,)) for fault in list_single_faults(boundaries, KINDS, 0.1)} == {
         "kill at the disk",
         "kill at a message",
         "partition at a message",
@@ -102,25 +102,29 @@ def test_links_between_nodes_are_cut_both_ways_before_and_after_each_message(bou
 
 
 def test_pairs_are_drawn_each_once_and_in_order(boundaries):
-    faults = single_faults(boundaries, KINDS, 0.1)
+    faults = list_single_faults(boundaries, KINDS, 0.1)
     all_pairs = list(combinations(range(len(faults)), 2))
     everything = [
-        (faults.index(first), faults.index(second)) for first, second in pairs(faults, 1000, Streams(1).stream("p"))
+        (faults.index(first), faults.index(second))
+        for first, second in sample_pairs(faults, 1000, Streams(1).stream("p"))
     ]
     assert sorted(everything) == all_pairs
-    sample = pairs(faults, 7, Streams(1).stream("p"))
-    assert len(set(map(repr, sample))) == 7 and sample == pairs(faults, 7, Streams(1).stream("p"))
-    assert sample != pairs(faults, 7, Streams(2).stream("p")) and describe(sample[0]) == "pair"
-    assert pairs(faults[:1], 5, Streams(1).stream("p")) == pairs(faults, 0, Streams(1).stream("p")) == []
+    sample = sample_pairs(faults, 7, Streams(1).stream("p"))
+    assert len(set(map(repr, sample))) == 7 and sample == sample_pairs(faults, 7, Streams(1).stream("p"))
+    assert sample != sample_pairs(faults, 7, Streams(2).stream("p")) and describe_faults(sample[0]) == "pair"
+    assert sample_pairs(faults[:1], 5, Streams(1).stream("p")) == sample_pairs(faults, 0, Streams(1).stream("p")) == []
 
 
 def test_a_subset_of_the_faults_is_spread_evenly(boundaries):
-    faults = single_faults(boundaries, KINDS, 0.1)
-    assert evenly(faults, 100) == faults and evenly([], 3) == []
-    assert evenly(faults, 2) == [faults[0], faults[len(faults) // 2]]
+    faults = list_single_faults(boundaries, KINDS, 0.1)
+    assert pick_evenly(faults, 100) == faults and pick_evenly([], 3) == []
+    assert pick_evenly(faults, 2) == [faults[0], faults[len(faults) // 2]]
 
 
 def test_the_counting_run_has_a_trigger_that_never_fires():
-    (fault,) = golden(Plan(nemesis=("partition",))).faults
+    (fault,) = with_reference_fault(Plan(nemesis=("partition",))).faults
     assert fault.after.count == 1_000_000_000
-    assert of_faults(Plan(), fault).combine is False and of_faults(Plan(), fault, fault).combine is True
+    assert (
+        with_overlapping_faults(Plan(), fault).combine is False
+        and with_overlapping_faults(Plan(), fault, fault).combine is True
+    )

@@ -15,7 +15,7 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import LAG, Hunt, HuntOptions
-from splitbrain.harness.campaigns.hunt.rounds import Broken, RoundFacts, describe_effective_crashes
+from splitbrain.harness.campaigns.hunt.rounds import BrokenPromise, RoundFacts, describe_effective_crashes
 from splitbrain.harness.campaigns.options import Shard
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
@@ -48,7 +48,9 @@ def valid(case, _store=None, **facts):
 
 
 def violation(anomaly):
-    broken = Broken(anomaly=anomaly, guarantee="durability", headline=f"<b>{anomaly}</b>", sentence="It is gone.")
+    broken = BrokenPromise(
+        anomaly=anomaly, guarantee="durability", headline=f"<b>{anomaly}</b>", sentence="It is gone."
+    )
     facts = RoundFacts(broken=(broken,))
     return CaseResult(outcome="violation", is_decided=True, is_surprising=True, is_worth_keeping=True, facts=facts)
 

@@ -7,7 +7,12 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.archive.store import open_run
-from splitbrain.harness.campaigns.hunt.boundaries import describe, find_boundaries, of_faults, single_faults
+from splitbrain.harness.campaigns.hunt.boundaries import (
+    describe_faults,
+    find_boundaries,
+    list_single_faults,
+    with_overlapping_faults,
+)
 from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.resolve import resolve
@@ -104,11 +109,11 @@ def test_a_bug_that_no_crash_at_a_disk_shows_is_found_by_one_at_a_message():
         }
     ).plan
     kills = {"kill at the disk": [], "kill at a message": []}
-    for fault in single_faults(find_boundaries(plan), ("kill",), 0.2):
-        kills[describe((fault,))].append(fault)
+    for fault in list_single_faults(find_boundaries(plan), ("kill",), 0.2):
+        kills[describe_faults((fault,))].append(fault)
 
     def breaks(fault):
-        return make_here(Round(name="store", plan=of_faults(plan, fault))).outcome == "violation"
+        return make_here(Round(name="store", plan=with_overlapping_faults(plan, fault))).outcome == "violation"
 
     assert len(kills["kill at the disk"]) > 30 and not any(map(breaks, kills["kill at the disk"]))
     assert any(map(breaks, kills["kill at a message"]))
