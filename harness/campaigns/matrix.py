@@ -20,7 +20,7 @@ from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.faults.catalogue import system_faults, usable_faults
 from splitbrain.harness.history.verdict import FAILED, Verdict, answers_by_guarantee, flat
-from splitbrain.harness.interfaces.environment_kind import find_environment
+from splitbrain.harness.interfaces.environment_kind import Environment, find_environment
 from splitbrain.harness.interfaces.matrix import (
     Cell,
     CheckedStatement,
@@ -35,7 +35,7 @@ from splitbrain.harness.interfaces.matrix import (
 )
 from splitbrain.harness.interfaces.matrix.figures import measure
 from splitbrain.harness.interfaces.options import prefix_clashing
-from splitbrain.harness.interfaces.protocols import Environment, Simulated, Tunable
+from splitbrain.harness.interfaces.protocols import Simulated, Tunable
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs.finished import FinishedRun
@@ -171,7 +171,8 @@ class MatrixCampaign(Campaign):
             raise UsageError(f"The system {options.system!r} does not say what it promises.")
         self.options = options
         self.command = command
-        self.on = options.on or (Plan().on if isinstance(system, Simulated) else system.on)
+        default_environment = Plan().on if isinstance(system, Simulated) else system.on
+        self.on = options.on or default_environment
         environment_kind = find_environment(self.on)
         self.is_simulated = environment_kind.is_simulated
         fault_kinds = _find_fault_kinds(system, environment_kind(options.seed, None))
@@ -296,7 +297,10 @@ def _base_settings(system: System) -> dict[str, Any]:
     """Return `BASE` with a product's defaults. One that needs slower faults gets the timing of `splitbrain run`."""
     defaults = system.defaults
     is_slow = any(name in defaults for name in TIMING)
-    base = {name: value for name, value in BASE.items() if not (is_slow and name in TIMING)}
+    base = dict(BASE)
+    if is_slow:
+        for name in TIMING:
+            del base[name]
     return base | {name: value for name, value in defaults.items() if name not in CHOSEN_BY_ROW}
 
 

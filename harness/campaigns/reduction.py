@@ -248,7 +248,7 @@ def _find_witness_s(run: Run, wanted: WantedAnomalies) -> tuple[float, float]:
     story = story_of(run, result)
     if story.operations and wanted == choose_anomalies(result):
         # The story has searched for the shortest example.
-        times_ns = [time_ns for shown in story.operations for time_ns in (shown.start_ns, shown.stop_ns)]
+        times_ns = [op.start_ns for op in story.operations] + [op.stop_ns for op in story.operations]
     else:
         anomalies = [finding.anomaly for finding in list_findings(result)]
         anomaly = next(anomaly for anomaly in anomalies if (anomaly.guarantee, anomaly.name) in wanted)
@@ -345,7 +345,13 @@ def _describe_best(trials: _TrialCampaign, best: Excerpt) -> list[str]:
 def _name_faults(faults: Sequence[Suspect], plan: Plan) -> list[str]:
     """Name each fault by the roles of its targets. Faults that would have the same name are numbered."""
     names = [describe_fault(fault) for fault in aim_by_roles(faults, plan.node_names())]
-    return [f"{name} (fault {number})" if names.count(name) > 1 else name for number, name in enumerate(names, 1)]
+    distinct_names = []
+    for number, name in enumerate(names, 1):
+        if names.count(name) > 1:
+            distinct_names.append(f"{name} (fault {number})")
+        else:
+            distinct_names.append(name)
+    return distinct_names
 
 
 # ── in the simulation ────────────────────────────────────────────────────────────────────────────────────────────────

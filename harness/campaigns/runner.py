@@ -255,7 +255,8 @@ class _Runner:
             self._start_cases()
             if not self._running:
                 return
-            if progress := self._campaign.describe_progress(self.result.total):
+            progress = self._campaign.describe_progress(self.result.total)
+            if progress:
                 self._status.show(progress)
             wait(self._running, POLL_S, FIRST_COMPLETED)
             if self.result.is_interrupted:

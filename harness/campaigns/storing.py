@@ -73,8 +73,9 @@ def index_run(run: Run, plan: Plan, night: str) -> bool:
 def _unpack(store: Path, plan: Plan, result: CaseResult[Any]) -> Run:
     """Write the files that came with a result into a new run directory."""
     # The reports name the directory as the worker called it, so keep that name if it is one of ours and free.
+    run_id = result.run_id if RUN_ID.fullmatch(result.run_id) else ""
     try:
-        run = create_run(store, plan, result.run_id if RUN_ID.fullmatch(result.run_id) else "")
+        run = create_run(store, plan, run_id)
     except StoreError:
         run = create_run(store, plan)
     for name in sorted(result.files, key=_rank_file):

@@ -108,7 +108,8 @@ def _make_case(case: Case[Any], bench: Workbench) -> CaseResult[Any] | MistakeIn
     except SplitbrainError as error:
         return CaseResult(outcome="infrastructure", reason=str(error), is_worth_keeping=True)
     except (Exception, SystemExit) as error:
-        if mistake_in_file := system_files.describe_failure(error):
+        mistake_in_file = system_files.describe_failure(error)
+        if mistake_in_file:
             return CaseResult(outcome="infrastructure", reason=mistake_in_file, is_worth_keeping=True)
         if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
             reason = f"The run cannot be written to {error.filename or bench.run.path}: {error.strerror}."

@@ -258,15 +258,22 @@ class Hunt(Campaign):
         return 0.0 if self._began_ns is None else (clock.monotonic_ns() - self._began_ns) / 1e9
 
     def describe_progress(self, total: RunTally) -> str:
-        limit = f" for {self._limit_s:g} s" if self._limit_s < math.inf else ""
+        hunting = "hunting"
+        if self._limit_s < math.inf:
+            hunting += f" for {self._limit_s:g} s"
         if not total.runs:
-            usual_s = self.swarm.choose_length_s() + OVERHEAD_GUESS_S
-            takes = "" if self._is_simulated else f"; a round takes about {usual_s:.0f} s"
-            return f"hunting{limit}: the first round is running{takes}"
-        done = format_count(total.runs, "round") if self.size is None else f"{total.runs} of {self.size} rounds"
-        found = format_count(len(self.plans), "finding") if self.plans else "nothing found"
+            text = f"{hunting}: the first round is running"
+            if not self._is_simulated:
+                usual_s = self.swarm.choose_length_s() + OVERHEAD_GUESS_S
+                text += f"; a round takes about {usual_s:.0f} s"
+            return text
+
+        done = format_count(total.runs, "round")
+        if self.size is not None:
+            done = f"{total.runs} of {self.size} rounds"
+        findings = format_count(len(self.plans), "finding") if self.plans else "nothing found"
         return (
-            f"hunting{limit}: {done} done, {len(self._began_s)} running; {found};"
+            f"{hunting}: {done} done, {len(self._began_s)} running; {findings};"
             f" {format_count(self._operations, 'operation')}, {format_count(self._faults, 'fault')}"
         )
 
@@ -386,7 +393,12 @@ class Hunt(Campaign):
         self._learn(math.inf)
         plan = self.swarm.plan
         findings = tuple(self.findings.values())
-        columns = () if self._single_faults is not None else tuple(self.swarm.list_columns())
+        lessons = self.swarm.describe_lessons() if result.total.runs else []
+        columns: tuple[Column, ...] = ()
+        faults_noun = ""
+        if self._single_faults is None:
+            columns = tuple(self.swarm.list_columns())
+            faults_noun = self.swarm.faults_noun
         server = str(plan.masked().options.get("server", ""))
         system = "your server" if server else short_name(plan.system)
         ended_at_finding = self._ends_at_finding()
@@ -405,10 +417,10 @@ class Hunt(Campaign):
             faults=self._faults,
             first_finding_s=findings[0].found_s if findings else None,
             findings=findings,
-            learned=tuple(self.swarm.describe_lessons()) if result.total.runs else (),
+            learned=tuple(lessons),
             columns=columns,
             rows=self._list_rows(columns),
-            faults_noun=self.swarm.faults_noun if self._single_faults is None else "",
+            faults_noun=faults_noun,
             blind_spots=tuple(self.swarm.describe_blind_spots()),
             problems=tuple(self._problems.values()),
             repeated=self._repeated,

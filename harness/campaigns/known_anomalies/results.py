@@ -94,7 +94,8 @@ class AnomalyResults:
     def describe_attempts(self) -> str:
         """Say when the anomaly was found, or what the attempts showed instead."""
         for attempt in self.attempts:
-            if findings := self._list_expected_findings(attempt):
+            findings = self._list_expected_findings(attempt)
+            if findings:
                 return f"found on {attempt.date} in attempt {attempt.seed}: {'; '.join(findings)}"
         if not self.attempts:
             return "not run yet"

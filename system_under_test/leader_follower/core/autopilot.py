@@ -31,12 +31,12 @@ def tick(state: State) -> None:
     state.autopilot_due_ns = state.now_ns + period_ns // 2
     # `on_change` refuses a change while another is under way, so normally only the first of these takes effect.
     for name in _find_silent_members(state, period_ns):
-        changes.on_change(state, Request(NO_CLIENT, "remove-node", name))
+        changes.on_change(state, Request(reference=NO_CLIENT, f="remove-node", key=name))
     non_members = [node for node in state.configuration.nodes if node not in state.members]
     if non_members:
         # Choose at random, so that a dead node cannot keep another one out forever.
         invited = non_members[int(state.random.random() * len(non_members))]
-        changes.on_change(state, Request(NO_CLIENT, "add-node", invited))
+        changes.on_change(state, Request(reference=NO_CLIENT, f="add-node", key=invited))
 
 
 def _find_silent_members(state: State, period_ns: int) -> list[str]:

@@ -36,7 +36,8 @@ def forward(state: State, request: Request) -> None:
     number = state.last_forward_number
     deadline_ns = state.now_ns + state.configuration.wait_ns
     state.forwarded[number] = WaitingWrite(deadline_ns, state.generation, request.reference)
-    state.send(state.leader, Forward(state.generation, number, writes.build_request_command(request)))
+    command = writes.build_request_command(request)
+    state.send(state.leader, Forward(generation=state.generation, number=number, command=command))
 
 
 def on_forward(state: State, source: str, message: Forward) -> None:

@@ -59,20 +59,21 @@ class SessionTable:
     def recall(self, session: int, number: int) -> CommandResult | None:
         """Return the result for a duplicate or expired request; None if the request is new and must be applied."""
         if session not in self._last_requests:
-            return CommandResult(EXPIRED, None, NO_VERSION)
+            return CommandResult(error=EXPIRED, value=None, version=NO_VERSION)
         # Pop and reinsert, to mark the session as most recently used.
         last_number, result = self._last_requests.pop(session)
         self._last_requests[session] = (last_number, result)
         if number > last_number:
             return None
         if number < last_number:
-            return CommandResult(TOO_LATE, None, NO_VERSION)
-        return result or CommandResult(FORGOTTEN, None, NO_VERSION)
+            return CommandResult(error=TOO_LATE, value=None, version=NO_VERSION)
+        return result or CommandResult(error=FORGOTTEN, value=None, version=NO_VERSION)
 
     def remember(self, session: int, number: int, result: CommandResult) -> None:
         """Store the `result` of the request with this `session` and `number`."""
         fits = len(json.dumps(result.value)) <= REMEMBERED_BYTES_MAX
-        self._last_requests[session] = (number, result if fits else None)
+        kept_result = result if fits else None
+        self._last_requests[session] = (number, kept_result)
 
     def dump(self) -> list[Any]:
         """Serialize to JSON data, in eviction order."""

@@ -15,7 +15,10 @@ def follower(**options):
     """n1, which follows n2 in generation 4."""
     node = make_node(**{"forward": True} | options)
     node.handle(Started(), 0)
-    node.handle(Received("n2", AppendRequest(4, 0, 0, [], 0, 1)), MS)
+    heartbeat = AppendRequest(
+        generation=4, previous_generation=0, previous_index=0, entries=[], commit_index=0, round=1
+    )
+    node.handle(Received("n2", heartbeat), MS)
     return node
 
 

@@ -15,6 +15,7 @@ from random import Random
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
 from splitbrain.system_under_test.leader_follower.core import lease
 from splitbrain.system_under_test.leader_follower.core.messages import (
+    NO_VERSION,
     Append,
     Entry,
     Flush,
@@ -43,8 +44,9 @@ class Host:
         self.vote = None
         self.entries: list[Entry] = []
         self.pending: list[Entry] = []
-        self.snapshot = self.unsaved = None
-        self.replaced = False
+        self.snapshot = None
+        self.unsaved_snapshot = None
+        self.snapshot_replaces_log = False
         self.node: StoreNode | None = None
         self.incarnation = 0
         self.flush_due = self.sync_due = False
@@ -87,45 +89,61 @@ class Pump:
         self.names = tuple(f"n{i + 1}" for i in range(nodes))
         self.safe = safe
         self.crashes = crashes
-        self.hosts = {
-            name: Host(Configuration(name, self.names, **{"election_timeout_ms": 150, "heartbeat_ms": 20} | options))
-            for name in self.names
-        }
+        options = {"election_timeout_ms": 150, "heartbeat_ms": 20} | options
+        self.hosts = {name: Host(Configuration(name, self.names, **options)) for name in self.names}
+
+        # The event loop. Times are true nanoseconds, and the heap holds (time, sequence, action, arguments).
         self.now = 0
         self.sequence = 0
         self.heap = []
+
+        # Faults. `run` draws the chances.
         self.cuts: set[tuple[str, str]] = set()
         self.faults_enabled = True
-        self.drop = self.double = self.crash = 0.0
+        self.drop_chance = self.duplicate_chance = self.crash_chance = 0.0
         self.sync_ms = 6
-        self.leaders: dict[int, str] = {}
-        self.entries: dict[tuple[int, int], tuple] = {}
-        self.applied: dict[int, tuple[int, int]] = {}
-        self.committed_in: dict[int, int] = {}
+
+        # What the nodes have done, for the invariants.
+        self.leaders: dict[int, str] = {}  # by generation
+        self.entries: dict[tuple[int, int], tuple] = {}  # version -> (command, generation of the previous entry)
+        self.applied: dict[int, tuple[int, int]] = {}  # index -> version
+        self.committed_in: dict[int, int] = {}  # index -> generation in which it was first applied
+
+        # What clients have asked and seen. A key's floor is its newest acknowledged version.
+        self.next_reference = 0
         self.asked: dict[int, dict] = {}
         self.replies: list[dict] = []
-        self.seen_floor: dict[str, tuple[int, int]] = {}
         self.refused_values: set[int] = set()
-        self.next_reference = 0
-        self.floors: list[tuple[int, str, tuple[int, int]]] = []
-        self.held = self.changed = self.snapshots = self.installed = self.fenced = 0
+        self.seen_floor: dict[str, tuple[int, int]] = {}
+        self.floors: list[tuple[int, str, tuple[int, int]]] = []  # (time, key, version)
         self.known_generation = 0
-        for host in self.hosts.values() if drift else ():
-            host.rate = 1 + self.random.choice([-drift, drift])
+
+        # Counts with which tests show that a run did what they are about.
+        self.held = 0  # leases seen
+        self.changed = 0  # membership changes and transfers
+        self.snapshots = 0
+        self.installed = 0  # snapshots that replaced a log
+        self.fenced = 0
+
+        if drift:
+            for host in self.hosts.values():
+                host.rate = 1 + self.random.choice([-drift, drift])
         for name in self.names:
             self.start(name)
 
     # ── running ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def run(self, trouble_ms: int = 2500, calm_ms: int = 2500) -> Pump:
-        self.drop, self.double = self.random.choice([0, 0.02, 0.15]), self.random.choice([0, 0.05])
-        self.crash = self.random.choice([0, 0.001, 0.004]) if self.crashes else 0
+        """Run with faults and clients for `trouble_ms`, then heal everything and run for `calm_ms`."""
+        self.drop_chance = self.random.choice([0, 0.02, 0.15])
+        self.duplicate_chance = self.random.choice([0, 0.05])
+        self.crash_chance = self.random.choice([0, 0.001, 0.004]) if self.crashes else 0
         self.sync_ms = self.random.choice([6, 60])
         self.after(self.random.randrange(300) * MS, self.new_cuts)
         self.after(self.random.randrange(300) * MS, self.new_fault)
         self.after(1, self.client, trouble_ms * MS)
         self.until(trouble_ms * MS)
-        self.drop = self.double = self.crash = 0.0
+        self.drop_chance = self.duplicate_chance = self.crash_chance = 0.0
         self.cuts = set()
         self.faults_enabled = False
         for name in self.names:
@@ -150,7 +168,10 @@ class Pump:
         kind = self.random.choice(["none", "one-way", "isolate", "halves"])
         self.cuts = set()
         sender, receiver = self.random.sample(self.names, 2)
-        side = {sender} if kind == "isolate" else {n for n in self.names if self.random.random() < 0.5}
+        if kind == "isolate":
+            side = {sender}
+        else:
+            side = {name for name in self.names if self.random.random() < 0.5}
         if kind == "one-way":
             self.cuts = {(sender, receiver)}
         elif kind != "none":
@@ -161,13 +182,12 @@ class Pump:
         """Cut the power of all nodes, or pause one, which gets its messages when it resumes."""
         if not self.faults_enabled:
             return
-        if self.crash and self.random.random() < 0.2:
+        if self.crash_chance and self.random.random() < 0.2:
             for name in self.names:
                 if self.hosts[name].node is not None:
                     self.die(name)
         elif self.random.random() < 0.5:
-            leading = [n for n, host in self.hosts.items() if host.node and host.node.state.role == "leader"]
-            name = self.random.choice(leading or self.names)
+            name = self.choose_leader()
             self.hosts[name].paused_until = self.now + self.random.randrange(100, 700) * MS
         if self.jumps_ms:
             host = self.hosts[self.random.choice(self.names)]
@@ -184,6 +204,11 @@ class Pump:
 
     # ── hosts ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
+    def choose_leader(self) -> str:
+        """Choose a node that believes that it leads, or any node if none does."""
+        leaders = [name for name, host in self.hosts.items() if host.node and host.node.state.role == "leader"]
+        return self.random.choice(leaders or self.names)
+
     def start(self, name: str) -> None:
         host = self.hosts[name]
         host.paused_until = 0
@@ -199,8 +224,8 @@ class Pump:
         host = self.hosts[name]
         host.node = None
         host.pending = []
-        host.unsaved = None
-        host.replaced = False
+        host.unsaved_snapshot = None
+        host.snapshot_replaces_log = False
         self.after(self.random.randrange(1, 500) * MS, self.restart, name)
 
     def restart(self, name: str) -> None:
@@ -214,11 +239,11 @@ class Pump:
         if host.paused_until > self.now:
             self.after(host.paused_until - self.now, self.handle_unless_restarted, name, host.incarnation, event)
             return
-        before = host.node.state.applied()[1]
+        before = host.node.state.applied_index
         effects = host.node.handle(event, *host.clocks(self.now))
         self.check_invariants(name, before)
         for effect in effects:
-            if not isinstance(effect, Note) and self.random.random() < self.crash:
+            if not isinstance(effect, Note) and self.random.random() < self.crash_chance:
                 self.die(name)
                 return
             self.carry_out(name, host, effect)
@@ -236,13 +261,14 @@ class Pump:
             case Append(entries):
                 host.pending.extend(entries)
             case SaveSnapshot(snapshot, replaces):
-                host.unsaved = snapshot
+                host.unsaved_snapshot = snapshot
                 if replaces:
                     host.pending = []
-                    host.replaced = True
+                    host.snapshot_replaces_log = True
             case Send(to, message):
-                for _ in range(1 + (self.random.random() < self.double)):
-                    if self.random.random() >= self.drop and (name, to) not in self.cuts:
+                copies = 2 if self.random.random() < self.duplicate_chance else 1
+                for _ in range(copies):
+                    if self.random.random() >= self.drop_chance and (name, to) not in self.cuts:
                         self.after(self.random.randrange(MS // 10, 12 * MS), self.deliver, name, to, message)
             case Reply((_, reference), answer):
                 self.on_reply(reference, answer)
@@ -251,15 +277,16 @@ class Pump:
         if host.node.wants_flush() and not host.flush_due:
             host.flush_due = True
             self.after(self.random.randrange(MS), self.flush, name, host.incarnation)
-        if (host.pending or host.unsaved) and not host.sync_due:
+        if (host.pending or host.unsaved_snapshot) and not host.sync_due:
             host.sync_due = True
             self.after(self.random.randrange(self.sync_ms * MS), self.sync, name, host.incarnation)
         due = host.node.next_deadline_ns()
         if host.tick_due_ns is None or due < host.tick_due_ns:
             host.tick_due_ns = due
-            self.after(
-                max(0, int(due / host.rate) + (host.rate != 1) - self.now), self.tick, name, host.incarnation, due
-            )
+            true_due = int(due / host.rate)
+            if host.rate != 1:
+                true_due += 1  # round up, so that the host's clock has reached the deadline
+            self.after(max(0, true_due - self.now), self.tick, name, host.incarnation, due)
 
     def deliver(self, source: str, to: str, message) -> None:
         if (source, to) not in self.cuts:
@@ -285,13 +312,14 @@ class Pump:
     def persist(self, host: Host) -> list[tuple[int, int]]:
         """Write pending entries and a pending snapshot. Returns the versions that became durable, in order."""
         versions = []
-        if host.replaced:
-            host.entries, host.snapshot = [], host.unsaved
-            host.unsaved = None
-            host.replaced = False
+        if host.snapshot_replaces_log:
+            host.entries = []
+            host.snapshot = host.unsaved_snapshot
+            host.unsaved_snapshot = None
+            host.snapshot_replaces_log = False
             versions.append(host.snapshot.version)
             self.installed += 1
-        base = host.snapshot.version[1] if host.snapshot else 0
+        base = host.snapshot.last_index if host.snapshot else 0
         for entry in host.pending:
             if entry.index > base:
                 del host.entries[entry.index - 1 - base :]
@@ -299,10 +327,10 @@ class Pump:
                 host.entries.append(entry)
             versions.append(entry.version())
         host.pending = []
-        if host.unsaved is not None:
-            host.entries = [entry for entry in host.entries if entry.index > host.unsaved.version[1]]
-            host.snapshot = host.unsaved
-            host.unsaved = None
+        if host.unsaved_snapshot is not None:
+            host.entries = [entry for entry in host.entries if entry.index > host.unsaved_snapshot.last_index]
+            host.snapshot = host.unsaved_snapshot
+            host.unsaved_snapshot = None
             self.snapshots += 1
         return versions
 
@@ -319,34 +347,45 @@ class Pump:
         reference = self.next_reference
         key = key or self.random.choice("ab")
         f = choice if choice in ("write", "cas") else "read"
+        # A request writes its own number, so all values differ. A cas expects a recent one.
         old = self.random.randrange(max(1, reference - 20), reference + 1)
         value = reference if f == "write" else [old, reference]
-        token = max(self.applied.values(), default=(0, 0)) if choice == "session" and self.safe else (0, 0)
-        asked = {"f": f, "key": key, "value": value, "token": token, "floor": self.seen_floor.get(key, (0, 0))}
-        self.asked[reference] = asked | {"mode": choice, "home": name}
+        token = NO_VERSION
+        if choice == "session" and self.safe:
+            token = max(self.applied.values(), default=NO_VERSION)
+        self.asked[reference] = {
+            "f": f,
+            "key": key,
+            "value": value,
+            "token": token,
+            "floor": self.seen_floor.get(key, NO_VERSION),
+            "mode": choice,
+            "home": name,
+        }
         mode = choice if f == "read" else "leader"
-        generation = self.known_generation if f != "read" and reference % 2 else 0
-        self.handle(name, Request((0, reference), f, key, value, mode, token, None, generation))
+        is_fencing = f != "read" and reference % 2 == 1  # every other write carries the newest known generation
+        generation = self.known_generation if is_fencing else 0
+        request = Request((0, reference), f, key=key, value=value, mode=mode, token=token, generation=generation)
+        self.handle(name, request)
         return reference
 
     def ask_change(self) -> None:
         """Ask the leader to add a node, remove one, or transfer leadership."""
-        leading = [n for n, host in self.hosts.items() if host.node and host.node.state.role == "leader"]
         f = self.random.choice(["add-node", "remove-node", "transfer"])
         self.next_reference += 1
-        self.asked[self.next_reference] = {"f": f, "key": "", "mode": f, "floor": (0, 0)}
+        self.asked[self.next_reference] = {"f": f, "key": "", "mode": f, "floor": NO_VERSION}
         request = Request((0, self.next_reference), f, self.random.choice(self.names))
-        self.handle(self.random.choice(leading or self.names), request)
+        self.handle(self.choose_leader(), request)
 
     def on_reply(self, reference: int, answer: dict) -> None:
         asked = self.asked[reference]
         self.replies.append({**asked, **answer, "reference": reference})
         assert "answer" not in asked, f"answered twice: {asked}"
         asked["answer"] = answer
-        self.fenced += answer.get("error") == "older-generation"
-        self.known_generation = max(
-            self.known_generation, answer.get("version", (0, 0))[0], answer.get("generation", 0)
-        )
+        if answer.get("error") == "older-generation":
+            self.fenced += 1
+        version_generation, _ = answer.get("version", NO_VERSION)
+        self.known_generation = max(self.known_generation, version_generation, answer.get("generation", 0))
         if answer["status"] == "refused" and asked["f"] != "read":
             self.refused_values.add(reference)
         if not self.safe or answer["status"] not in ("ok", "mismatch"):
@@ -363,7 +402,7 @@ class Pump:
         if asked["mode"] in ("follower", "leader-local"):
             return
         assert answer["version"] >= asked["floor"], f"stale: {answer} to {asked}"
-        self.seen_floor[asked["key"]] = max(self.seen_floor.get(asked["key"], (0, 0)), answer["version"])
+        self.seen_floor[asked["key"]] = max(self.seen_floor.get(asked["key"], NO_VERSION), answer["version"])
         self.floors.append((self.now, asked["key"], answer["version"]))
 
     def check_bound(self, key: str, answer: dict) -> None:
@@ -371,34 +410,47 @@ class Pump:
         configuration = self.hosts[self.names[0]].configuration
         since = self.now - configuration.max_lag_ms * MS * max(1 / host.rate for host in self.hosts.values())
         required = [version for at, floor_key, version in self.floors if floor_key == key and at < since]
-        assert answer["version"] >= max(required, default=(0, 0)), f"beyond the bound: {answer}"
+        assert answer["version"] >= max(required, default=NO_VERSION), f"beyond the bound: {answer}"
 
     # ── invariants ───────────────────────────────────────────────────────────────────────────────────────────────────
 
     def check_invariants(self, name: str, applied_before: int) -> None:
+        """Check the properties of figure 3 of the Raft paper on the node that has just handled an event."""
         state = self.hosts[name].node.state
-        log = state.log
-        for index in range(max(log.base[1] + 1, log.last_index - 8), log.last_index + 1):
-            entry = log.entry(index)
-            previous = log.generation_at(index - 1)
-            known = self.entries.setdefault(entry.version(), (entry.command, previous))
-            assert known == (entry.command, previous) or not state.configuration.fencing, "log matching"
+        self.check_log_matching(state)
         if state.role == "leader" and self.leaders.get(state.generation) != name:
             assert state.generation not in self.leaders, f"election safety: two leaders in {state.generation}"
             self.leaders[state.generation] = name
-            for index, version in self.applied.items() if self.safe else ():
-                # A candidate whose votes arrive late may come to lead a generation that is over already.
-                covered = index < log.base[1]
-                late = self.committed_in[index] > state.generation
-                assert covered or late or log.generation_at(index) == version[0], (
-                    f"leader completeness: {version} is missing"
-                )
+            if self.safe:
+                self.check_leader_completeness(state)
         self.check_leases()
-        if not self.safe:
-            return
+        if self.safe:
+            self.check_state_machine_safety(state, applied_before)
+
+    def check_log_matching(self, state) -> None:
+        """Entries of one version have the same command and predecessor. Only the log's last few entries are checked."""
+        log = state.log
+        for index in range(max(log.base_index + 1, log.last_index - 8), log.last_index + 1):
+            entry = log.entry(index)
+            content = (entry.command, log.generation_at(index - 1))
+            first_content = self.entries.setdefault(entry.version(), content)
+            assert content == first_content or not state.configuration.fencing, "log matching"
+
+    def check_leader_completeness(self, state) -> None:
+        """A new leader has every entry that was committed before its generation."""
+        for index, version in self.applied.items():
+            generation, _ = version
+            is_in_snapshot = index < state.log.base_index
+            # A candidate whose votes arrive late may come to lead a generation that is over already.
+            is_later = self.committed_in[index] > state.generation
+            if not is_in_snapshot and not is_later:
+                assert state.log.matches(generation, index), f"leader completeness: {version} is missing"
+
+    def check_state_machine_safety(self, state, applied_before: int) -> None:
+        """All nodes apply the same entry at each index."""
         assert state.rolled_back == 0, "state machine safety: something applied was taken back"
-        for index in range(max(applied_before, log.base[1]) + 1, state.applied()[1] + 1):
-            version = log.entry(index).version()
+        for index in range(max(applied_before, state.log.base_index) + 1, state.applied_index + 1):
+            version = state.log.entry(index).version()
             assert self.applied.setdefault(index, version) == version, f"state machine safety at {index}"
             self.committed_in.setdefault(index, state.generation)
 
@@ -420,9 +472,9 @@ class Pump:
         leaders = [state.configuration.name for state in states if state.role == "leader"]
         assert len(leaders) == 1, f"{leaders} lead"
         states = [self.hosts[name].node.state for name in self.hosts[leaders[0]].node.state.members]
-        assert len({(s.log.last_version(), s.applied()) for s in states}) == 1, "logs differ after the calm"
-        assert all(s.store.dump() == states[0].store.dump() for s in states), "states differ after the calm"
-        present = {self.value(entry) for entry in self.entries_of(states[0])}
+        assert len({(state.log.last_version(), state.applied()) for state in states}) == 1, "logs differ after the calm"
+        assert all(state.store.dump() == states[0].store.dump() for state in states), "states differ after the calm"
+        present = {self.value(entry) for entry in self.list_entries(states[0])}
         assert not present & self.refused_values, "a refused write is in the log"
         assert not self.lost(), "an acknowledged write is lost"
         reference = self.ask(leaders[0], "write", "z")
@@ -432,14 +484,20 @@ class Pump:
     def lost(self) -> list[dict]:
         """Acknowledged writes that the first node's log does not have."""
         logs = [host.node.state.log for host in self.hosts.values()]
-        log = logs[0] if not self.changes else max(logs, key=lambda log: log.last_version())
-        written = [reply for reply in self.replies if reply["f"] in ("write", "cas") and reply["status"] == "ok"]
-        behind = log.base[1]
-        return [reply for reply in written if reply["version"][1] >= behind and not log.matches(*reply["version"])]
+        log = logs[0]
+        if self.changes:  # the first node may have been removed, so take the most up-to-date log
+            log = max(logs, key=lambda log: log.last_version())
+        lost = []
+        for reply in self.replies:
+            if reply["f"] in ("write", "cas") and reply["status"] == "ok":
+                generation, index = reply["version"]
+                if index >= log.base_index and not log.matches(generation, index):
+                    lost.append(reply)
+        return lost
 
     @staticmethod
-    def entries_of(state) -> list[Entry]:
-        return [state.log.entry(i) for i in range(state.log.base[1] + 1, state.log.last_index + 1)]
+    def list_entries(state) -> list[Entry]:
+        return [state.log.entry(i) for i in range(state.log.base_index + 1, state.log.last_index + 1)]
 
     @staticmethod
     def value(entry: Entry) -> int | None:
