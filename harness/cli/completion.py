@@ -61,7 +61,7 @@ def _add_commands(parent: argparse.ArgumentParser, summaries: Mapping[str, str],
             parser = module.build_parser()
         for action in parser._actions:
             if action.type is Path:
-                action.complete = shtab.FILE  # type: ignore[union-attr]  # where shtab looks for it
+                action.complete = shtab.FILE  # type: ignore[attr-defined]  # where shtab looks for it
             if action.dest in NAMES and not action.choices:
                 action.choices = registry.names(NAMES[action.dest])
         subparser = commands.add_parser(name, help=summary, parents=[parser], add_help=False)
