@@ -133,7 +133,8 @@ class WatchOps:
             return Op(f="compact", value=self.compactable)
         first, second, third = random.sample(KEYS, 3)
         steps = [["put", first, self.writes], ["delete", second], ["put", third, self.writes]]
-        steps = [step for step in steps if step[0] not in self.left_out]
+        if "delete" in self.left_out:
+            del steps[1]
         put = Op(f="put", key=first, value=self.writes)
         candidates = [put, put, Op(f="delete", key=first), Op(f="txn", value=steps)]
         return random.choice([op for op in candidates if op.f not in self.left_out])

@@ -1,10 +1,10 @@
 """Streaming checkers against the offline checkers and brute force, on small random histories."""
 
-from collections import LinearizableCounter
+from collections import Counter
 
 import msgspec
 
-from splitbrain.checkers.datatypes import LinearizableCounter as OfflineCounter
+from splitbrain.checkers.datatypes import LinearizableCounter
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Sessions
@@ -34,7 +34,7 @@ def agrees_on_prefixes(offline, header, events, at):
 def compare_register_stream(seeds, sweep, monkeypatch):
     monkeypatch.setattr("splitbrain.checkers.linearizability.register_stream.SWEEP_EVERY", sweep)
     header = Header(1, "cas-register", None, "returned")
-    seen = LinearizableCounter()
+    seen = Counter()
     for seed in seeds[sweep % 2 :: 2]:
         events = register_events(seed)
         at, (answer,) = first_violation(StreamingRegister(header), events)
@@ -57,7 +57,7 @@ def as_adds(events):
 
 def compare_counter_stream(seeds, tells):
     header = Header(1, "counter", 0)
-    seen = LinearizableCounter()
+    seen = Counter()
     for seed in seeds[::2]:
         events = counter_events(seed, tells)
         at, (answer,) = first_violation(StreamingCounter(header), events)
@@ -65,7 +65,7 @@ def compare_counter_stream(seeds, tells):
         assert at is None or not countable(events[: at + 1]), seed
         assert answer == ("valid" if at is None else "invalid"), seed
         if tells:
-            assert agrees_on_prefixes(OfflineCounter(), header, events, at), seed
+            assert agrees_on_prefixes(LinearizableCounter(), header, events, at), seed
         else:
             assert first_violation(StreamingCounter(header), as_adds(events)) == (at, [answer]), seed
         seen[answer] += 1
@@ -75,7 +75,7 @@ def compare_counter_stream(seeds, tells):
 
 def compare_session_stream(seeds):
     header = Header(1, "register")
-    seen = LinearizableCounter()
+    seen = Counter()
     for seed in seeds:
         events = Replicas(seed).history(12, 2, ("global", "key")[seed // 2 % 2])
         trace = trace_of(History(header, events))
