@@ -264,7 +264,7 @@ def describe_faults() -> Blocks:
 
 def describe_checkers() -> Blocks:
     """Every checker and model with its cost and source, and the anomalies that they report."""
-    listing = suites.described()
+    listing = suites.describe_all()
     yield "# Checkers"
     yield (
         "Each workload and each model brings its checkers. `--checkers NAMES` chooses others. In the costs, n is the"

@@ -9,16 +9,16 @@ from splitbrain.harness.campaigns.cases import Case, CaseResult, Workbench
 from splitbrain.harness.campaigns.options import Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.runs.scenario.language import Scenario
-from splitbrain.harness.runs.scenario_runs import Played, compare_with_scenario, resolve_scenario, write_played
+from splitbrain.harness.runs.scenario_runs import ScenarioResult, compare_with_scenario, resolve_scenario, write_played
 
 
 @dataclass(frozen=True, kw_only=True)
-class ScenarioCase(Case[Played]):
+class ScenarioCase(Case[ScenarioResult]):
     """A scenario. Its `expect` lines say which violations are no surprise."""
 
     scenario: Scenario
 
-    def make(self, bench: Workbench) -> CaseResult[Played]:
+    def make(self, bench: Workbench) -> CaseResult[ScenarioResult]:
         finished = bench.execute(resolve_scenario(self.scenario, self.plan.system, self.plan.on))
         played = compare_with_scenario(finished)
         write_played(finished.run, played)
@@ -32,7 +32,10 @@ class ScenariosCampaign(Campaign):
     is_in_order = True
 
     def __init__(
-        self, cases: Sequence[ScenarioCase], shard: Shard, on_played: Callable[[ScenarioCase, CaseResult[Played]], None]
+        self,
+        cases: Sequence[ScenarioCase],
+        shard: Shard,
+        on_played: Callable[[ScenarioCase, CaseResult[ScenarioResult]], None],
     ) -> None:
         selected = shard.select(cases)
         self.size = len(selected)
@@ -44,5 +47,5 @@ class ScenariosCampaign(Campaign):
     def next_case(self) -> ScenarioCase | None:
         return next(self._remaining, None)
 
-    def add(self, case: ScenarioCase, result: CaseResult[Played]) -> None:
+    def add(self, case: ScenarioCase, result: CaseResult[ScenarioResult]) -> None:
         self._on_played(case, result)

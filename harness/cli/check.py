@@ -101,7 +101,7 @@ def main(argv: Sequence[str]) -> int:
     except BudgetError as error:
         if not args.json:
             raise
-        checked = checking.undecided(args.path, str(error))
+        checked = checking.make_inconclusive(args.path, str(error))
     system_files.warn_unless_loaded(str(checked.result.plan.get("system", "")))
     print_result(checked.run, checked.result, checked.story, as_json=args.json, details=args.details)
     if args.html is not None and not args.json:
@@ -133,7 +133,7 @@ def _convert(parser: Parser, args: argparse.Namespace) -> int:
 
 
 def _print_list(*, as_json: bool) -> int:
-    rows = suites.described()
+    rows = suites.describe_all()
     if as_json:
         arguments.print_json(rows)
     else:

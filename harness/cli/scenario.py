@@ -21,7 +21,7 @@ from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.resolve import enter_namespace, require_available
 from splitbrain.harness.runs.scenario.language import read_scenario
-from splitbrain.harness.runs.scenario_runs import Played, resolve_scenario
+from splitbrain.harness.runs.scenario_runs import ScenarioResult, resolve_scenario
 
 
 def build_parser() -> Parser:
@@ -61,7 +61,7 @@ def main(argv: Sequence[str]) -> int:
 
     descriptions: list[dict[str, Any]] = []
 
-    def on_played(case: ScenarioCase, result: CaseResult[Played]) -> None:
+    def on_played(case: ScenarioCase, result: CaseResult[ScenarioResult]) -> None:
         assert result.run is not None, "every run is kept"
         played = result.facts or _describe_unplayed(case, result)
         description = {
@@ -87,9 +87,9 @@ def main(argv: Sequence[str]) -> int:
     return result.finish(most_urgent(result.exit_code, failure_code))
 
 
-def _describe_unplayed(case: ScenarioCase, result: CaseResult[Played]) -> Played:
+def _describe_unplayed(case: ScenarioCase, result: CaseResult[ScenarioResult]) -> ScenarioResult:
     """The record of a scenario whose worker hung or died."""
-    return Played(
+    return ScenarioResult(
         title=case.scenario.title,
         exit_code=EXIT_CODES[result.outcome],
         steps=(),
@@ -102,7 +102,7 @@ def _describe_unplayed(case: ScenarioCase, result: CaseResult[Played]) -> Played
     )
 
 
-def _print_played(played: Played, folder: Path) -> None:
+def _print_played(played: ScenarioResult, folder: Path) -> None:
     sign = {0: "✓", 1: "✗"}.get(played.exit_code, "?")
     lines = [f"{sign} {played.title}", *played.steps]
     lines += [f"  So: {sentence}" for sentence in played.sentences]

@@ -64,10 +64,9 @@ class CrashPoints:
     """Fires the triggers that wait for a file call of a real server.
 
     Args:
-        faults: All faults of the run.
         announce: Passes an event to the generator.
-        now_ns: The time since the history began.
-        leader: The last known leader.
+        now_ns: Returns the time since the history began.
+        leader: Returns the last known leader.
     """
 
     def __init__(
@@ -218,5 +217,6 @@ async def counting_file_calls(cluster: Cluster, operations: list[FileOperation])
     if cluster.files is not None:
         for node_operations in await on_each_node(cluster.nodes, cluster.files.count):
             counts.update({(operation.event, operation.file): operation.count for operation in node_operations})
-    for count, (event, file) in sorted((count, call) for call, count in counts.items()):
+    rarest_first = sorted((count, event, file) for (event, file), count in counts.items())
+    for count, event, file in rarest_first:
         operations.append(FileOperation(event=event, file=file, count=count))

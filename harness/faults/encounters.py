@@ -70,15 +70,15 @@ class Encounters:
         self._began_s = asyncio.get_running_loop().time()
         self._injected_s = self._began_s
 
-    async def injected(self, nodes: Sequence[str]) -> None:
-        """Start counting. Call this after the probes that prove the injection, so that they are not counted."""
+    async def start_counting(self, nodes: Sequence[str]) -> None:
+        """Call this after the probes that prove the injection, so that they are not counted."""
         if self._is_disk_fault:
             self._count_at_start = 0  # a disk counts only the servers' calls, so those during the injection count too
         else:
             self._count_at_start = await self._read_count(nodes)
         self._injected_s = asyncio.get_running_loop().time()
 
-    async def until_now(self, nodes: Sequence[str]) -> EncounterResult | None:
+    async def find_result(self, nodes: Sequence[str]) -> EncounterResult | None:
         """Find out whether the fault, which is about to be lifted, reached the servers; None if that is unknown."""
         before = self._count_at_start
         now = await self._read_count(nodes)
@@ -141,7 +141,7 @@ def _find_counting_interface(cluster: Cluster, needs: Set[str]) -> CountsEncount
 
 
 def with_evidence(value: Mapping[str, Any], result: EncounterResult) -> dict[str, Any]:
-    """Add the result of `Encounters.until_now` to the value of the event that lifts a fault."""
+    """Add the result of `Encounters.find_result` to the value of the event that lifts a fault."""
     extended = dict(value)
     if result.reached is None:
         extended["unmet"] = True

@@ -56,6 +56,7 @@ WRITES_MIN: Final = 5
 """How many writes in a row one node must acknowledge to count as the leader."""
 ANSWERS_S: Final = 1.0
 """How long to rely on traffic alone at first. It is better evidence than answers, as a client may ask only one node."""
+SILENCING_STARTS: Final = frozenset(f"start-{kind}" for kind in KILLING | PAUSING)
 NO_TRAFFIC: Final = Traffic(packets=0, bytes=0)
 
 
@@ -129,7 +130,7 @@ class Leaders:
                 with suppress(asyncio.CancelledError):
                     await polling
 
-    def event(self, op: Op) -> None:
+    def on_event(self, op: Op) -> None:
         """Learn from an event of the history which node acknowledges writes, and which ones cannot lead."""
         if op.type != "ok":
             return
@@ -142,7 +143,7 @@ class Leaders:
             # What was measured before this fault began or ended says nothing about the leader after it.
             self._samples.clear()
             self._acknowledgers.clear()
-            if op.f in {f"start-{kind}" for kind in KILLING | PAUSING}:
+            if op.f in SILENCING_STARTS:
                 self._silenced[op.value["fault"]] = set(op.value["nodes"])
             else:
                 self._silenced.pop(op.value.get("fault", ""), None)
@@ -212,7 +213,9 @@ class Leaders:
             self._samples.popleft()
 
         # The kernel of a dead or paused server still answers packets.
-        silenced = {node for nodes in self._silenced.values() for node in nodes}
+        silenced: set[str] = set()
+        for nodes in self._silenced.values():
+            silenced.update(nodes)
         # Go back one sample at a time, until the traffic since then is enough.
         for _, earlier in earlier_samples:
             links = _subtract(totals, earlier, silenced)

@@ -197,9 +197,9 @@ class FaultNemesis:
         self._encounters[runner] = encounters
         if isinstance(runner.fault, Partition) and runner.fault.probing is not None:
             # Our own probes are still running, and must not count as the servers' traffic.
-            runner.fault.after_probes = partial(encounters.injected, runner.active["nodes"])
+            runner.fault.after_probes = partial(encounters.start_counting, runner.active["nodes"])
         else:
-            await encounters.injected(runner.active["nodes"])
+            await encounters.start_counting(runner.active["nodes"])
 
         if not situation.is_known:
             return completion
@@ -212,7 +212,7 @@ class FaultNemesis:
         encounters = self._encounters.get(runner)
         encountered = None
         if encounters is not None and runner.active is not None:
-            encountered = await encounters.until_now(runner.active["nodes"])
+            encountered = await encounters.find_result(runner.active["nodes"])
         completion = await runner.lift(op, _build_scene(self._cluster, others))
         if completion.type != "ok":
             return completion

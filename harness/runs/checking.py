@@ -120,7 +120,7 @@ class CheckOptions:
 
 
 @dataclass(frozen=True)
-class Checked:
+class CheckResult:
     """The result of a check.
 
     Attributes:
@@ -158,7 +158,7 @@ def validate_page(page: Path, history: Path) -> None:
         raise UsageError(f"{page}: the page cannot be written, since there is no folder {page.parent}.")
 
 
-def check(options: CheckOptions, progress: Progress) -> Checked:
+def check(options: CheckOptions, progress: Progress) -> CheckResult:
     """Judge the history file or run directory at `options.path`.
 
     Args:
@@ -179,7 +179,7 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
     try:
         streamed = _check_stream(options, progress)
         if streamed is not None:
-            return Checked(result=streamed, story=stories.story_without_history(streamed))
+            return CheckResult(result=streamed, story=stories.story_without_history(streamed))
         if run is not None and not options.meaning_arguments():
             return _check_run(run, options, progress)
         return _check_whole_history(run, options, progress)
@@ -187,23 +187,23 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
         raise HistoryError(f"{path}: a value in it is nested too deeply; at most 900 levels are allowed.") from error
 
 
-def check_for_page(path: Path, progress: Progress) -> Checked:
+def check_for_page(path: Path, progress: Progress) -> CheckResult:
     """Judge a history file for its page. If no checker applies, the page still gets a timeline."""
     from splitbrain.checkers.judge import judge_history
 
     options = CheckOptions(path)
     budget = options.new_budget(progress)
-    history = load(path, options)
+    history = load_history(path, options)
     try:
         history, result = _judge_with_ties(history, options, budget)
     except (HistoryError, UsageError) as error:
         result = judge_history(history, [], budget, path.name)
         result = msgspec.structs.replace(result, outcome="inconclusive", headline="Not judged.", reason=str(error))
     story = stories.story_within(budget.limit_s(REPORTS_END), result, history)
-    return Checked(result=result, story=story, history=history)
+    return CheckResult(result=result, story=story, history=history)
 
 
-def undecided(path: Path, reason: str) -> Checked:
+def make_inconclusive(path: Path, reason: str) -> CheckResult:
     """Return the inconclusive result for a history that could not be read or streamed."""
     result = Result(
         outcome="inconclusive",
@@ -213,7 +213,7 @@ def undecided(path: Path, reason: str) -> Checked:
         verdicts=(),
         reason=encodable(reason),
     )
-    return Checked(result=result, story=stories.story_without_history(result))
+    return CheckResult(result=result, story=stories.story_without_history(result))
 
 
 def _refuse_conflicting_options(options: CheckOptions) -> None:
@@ -227,7 +227,7 @@ def _refuse_conflicting_options(options: CheckOptions) -> None:
         raise UsageError("--stream does not keep the events that a re-check needs: leave out --verify, or --stream.")
 
 
-def _check_whole_history(run: Run | None, options: CheckOptions, progress: Progress) -> Checked:
+def _check_whole_history(run: Run | None, options: CheckOptions, progress: Progress) -> CheckResult:
     """Read a history into memory and judge it by the options. The files of a stored run stay as they are."""
     from splitbrain.harness.history.reader import find_run_folder
 
@@ -237,17 +237,17 @@ def _check_whole_history(run: Run | None, options: CheckOptions, progress: Progr
         history, result = _check_foreign_folder(foreign_folder, options, budget)
     else:
         file = options.path if run is None else run.history_path
-        history = judge.read_within(budget, file, load, file, options)
+        history = judge.read_within(budget, file, load_history, file, options)
         history, result = _judge_from_any_start(history, options, budget, run)
     if run is not None and result.outcome != "violation" and _read_violation(run) is not None:
         sys.stderr.write("These options differ from the run's, so its stored violation stands.\n")
 
     progress("looking for the simplest example")
     story = stories.story_within(budget.limit_s(REPORTS_END), result, history)
-    return Checked(result=result, story=story, history=history)
+    return CheckResult(result=result, story=story, history=history)
 
 
-def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
+def _check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
     """Judge a stored run exactly as `splitbrain run` did, and rewrite its reports. A stored violation is never lost."""
     from splitbrain.checkers.protocol import Budget
     from splitbrain.harness.runs import records
@@ -270,7 +270,7 @@ def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
     progress("writing the reports")
     result, story = keep.write_result(run, result, budget.limit_s(REPORTS_END))
     records.update_record(run, plan, result, story)
-    return Checked(result=result, story=story, run=run)
+    return CheckResult(result=result, story=story, run=run)
 
 
 def _check_foreign_folder(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
@@ -279,7 +279,7 @@ def _check_foreign_folder(path: Path, options: CheckOptions, budget: Budget) -> 
     from splitbrain.harness.runs import foreign_runs
 
     folder = judge.read_within(budget, path, read_folder, path)
-    history = judge.read_within(budget, options.path, load, options.path, options, folder.models)
+    history = judge.read_within(budget, options.path, load_history, options.path, options, folder.models)
     histories = foreign_runs.apply_folder(history, folder, path)  # one for each isolation level
     judged = [_judge_from_any_start(variant, options, budget) for variant in histories]
     history, result = max(judged, key=_rank_by_severity)
@@ -337,12 +337,12 @@ def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
     return result.outcome == "violation" and broken <= decided and not budget.spent()
 
 
-def _keep_violation(run: Run, stored: Result) -> Checked:
+def _keep_violation(run: Run, stored: Result) -> CheckResult:
     from splitbrain.harness.runs.records import read_story
 
     sys.stderr.write("This check was less conclusive than an earlier one, so the stored violation stands.\n")
     story = read_story(run) or stories.story_without_history(stored)
-    return Checked(result=stored, story=story, run=run)
+    return CheckResult(result=stored, story=story, run=run)
 
 
 # ── streaming ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -363,7 +363,7 @@ def _check_stream(options: CheckOptions, progress: Progress) -> Result | None:
         if not options.stream:
             return None
         reason = f"The history cannot be judged event by event, as {error}. Leave out --stream."
-        return undecided(options.path, reason).result
+        return make_inconclusive(options.path, reason).result
 
 
 def _is_large_session_history(path: Path, model: str | None) -> bool:
@@ -384,7 +384,7 @@ def _is_large_session_history(path: Path, model: str | None) -> bool:
 # ── a whole history ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def load(path: Path, options: CheckOptions, preferred: Sequence[str] = ()) -> History:
+def load_history(path: Path, options: CheckOptions, preferred: Sequence[str] = ()) -> History:
     """Read a history, and apply the options to its header.
 
     Args:
@@ -410,14 +410,15 @@ def _with_usual_level_name(history: History) -> History:
     level = level_of(history.header.level)
     if level is None:
         return history
-    return dataclasses.replace(history, header=msgspec.structs.replace(history.header, level=level.name))
+    header = msgspec.structs.replace(history.header, level=level.name)
+    return dataclasses.replace(history, header=header)
 
 
 def _wants_dequeues(header: Header, options: CheckOptions) -> bool:
     """Whether a checker needs each drain of a queue as a series of dequeues."""
     from splitbrain.checkers.datatypes import TotalQueue
 
-    chosen = suites.named(options.checkers or ())
+    chosen = suites.create_checkers(options.checkers or ())
     return header.model == suites.TOTAL_QUEUE or any(isinstance(checker, TotalQueue) for checker in chosen)
 
 
@@ -430,7 +431,7 @@ def _load_long_transactions(path: Path, options: CheckOptions) -> History | None
     if options.checkers:
         from splitbrain.checkers.transactions import Transactions
 
-        if not all(isinstance(checker, Transactions) for checker in suites.named(options.checkers)):
+        if not all(isinstance(checker, Transactions) for checker in suites.create_checkers(options.checkers)):
             return None
     from splitbrain.checkers.transactions.reading import read_transactions
 
@@ -495,7 +496,7 @@ def _choose_checkers(history: History, options: CheckOptions) -> list[Any]:
     rows = history.operations
     functions = {rows.fs[code] for code in rows.function_codes()}
     if options.checkers:
-        chosen = suites.named(options.checkers)
+        chosen = suites.create_checkers(options.checkers)
         suites.require_fit(chosen, model, functions)
     elif suites.is_model(model):
         _refuse_ignored_options(options, model)
@@ -537,7 +538,8 @@ def _describe_missing_model(history: History, functions: set[str]) -> str:
     all_models = ", ".join(suites.models())
     if history.header.model:
         return f"its header says {history.header.model!r}; give --model, one of {all_models}"
-    left_open = f"its operations ({', '.join(sorted(filter(None, functions)))}) leave it open"
+    named_functions = sorted(function for function in functions if function)
+    left_open = f"its operations ({', '.join(named_functions)}) leave it open"
     guess = guess_model(history.events)
     if guess.doubt:
         return f"{left_open}, since {guess.doubt}; give --model {' or '.join(guess.candidates)}, if that is meant"
@@ -550,11 +552,9 @@ def _describe_missing_model(history: History, functions: set[str]) -> str:
 
 def _configure_checker(checker: Any, options: CheckOptions, header: Header) -> Any:
     """Apply --sessions, --jobs and --memory to a checker."""
-    from splitbrain.checkers.compose import ends_by_itself
-
     if options.sessions and hasattr(checker, "definition"):
         checker = dataclasses.replace(checker, definition=_parse_session_definition(options.sessions))
-    if options.jobs > 1 and ends_by_itself(checker, header) and hasattr(checker, "divides") and checker.divides(header):
+    if options.jobs > 1 and _can_divide_by_key(checker, header):
         from splitbrain.checkers.by_key import Divided
 
         return Divided(checker, options.jobs)
@@ -563,6 +563,13 @@ def _configure_checker(checker: Any, options: CheckOptions, header: Header) -> A
 
         return Isolated(checker)
     return checker
+
+
+def _can_divide_by_key(checker: Any, header: Header) -> bool:
+    """Whether several processes can share the checker's work on a history with this header."""
+    from splitbrain.checkers.compose import ends_by_itself
+
+    return bool(ends_by_itself(checker, header) and hasattr(checker, "divides") and checker.divides(header))
 
 
 def _parse_session_definition(words: Sequence[str]) -> Any:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 
 @contextmanager
-def logged_to(file: Path, show_warning: Callable[[str], None] | None = None) -> Iterator[None]:
+def logging_to(file: Path, show_warning: Callable[[str], None] | None = None) -> Iterator[None]:
     """Write log records, warnings and uncaught exceptions of threads to a file for the duration of the block.
 
     Args:

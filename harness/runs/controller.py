@@ -463,7 +463,7 @@ class Controller:
         def record_leader(event: Op) -> None:
             parts.interpreter.announce(parts.recorder.record(event))
 
-        parts.recorder.listeners.append(parts.leaders.event)
+        parts.recorder.listeners.append(parts.leaders.on_event)
         return parts.leaders.follow(record_leader, is_optional=not has_episodes)
 
     @asynccontextmanager
@@ -476,7 +476,7 @@ class Controller:
         recorder = parts.recorder
         announce = parts.interpreter.announce
         triggers = TriggerWatch(parts.faults, self.system.events, announce, recorder.elapsed_ns, first_leader)
-        recorder.listeners.append(triggers.client_event)
+        recorder.listeners.append(triggers.on_history_event)
         triggers.begin(cluster)
 
         async def poll_leader() -> None:

@@ -32,7 +32,7 @@ from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
-from splitbrain.harness.runs.client_logs import logged_to
+from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.harness.runs.controller import Controller, UnreachableClockError
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.judge import Failure, read_and_judge, result_of_failure
@@ -211,7 +211,7 @@ def _run_controller(controller: Controller, processor_limit_s: float | None) -> 
             observer.on_warning(passwords.hide(text))
 
     error: BaseException | None = None
-    with logged_to(controller.run.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
+    with logging_to(controller.run.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
         try:
             controller.environment.preflight(controller.system)
             controller.execute()

@@ -247,11 +247,13 @@ def find_unchecked(test: Test) -> list[str]:
     """Return the guarantees of the workload that the plan's own list of checkers or promises leaves out."""
     if not test.plan.checkers and not test.plan.promises:
         return []
-    judged = {name for checker in test.checkers for name in checker.info.judged}
+    covered = set(test.plan.promises)
+    for checker in test.checkers:
+        covered.update(checker.info.judged)
     unchecked = []
     for checker in test.workload.checkers(test.plan):
         if checker.info.role == "guarantee":
-            unchecked += [name for name in checker.info.judged if name not in judged and name not in test.plan.promises]
+            unchecked += [name for name in checker.info.judged if name not in covered]
     return unchecked
 
 
@@ -284,7 +286,7 @@ def find_log_checkers(run: Run, plan: Plan, system: System, history: History) ->
 
     pattern = f"{PATTERN}|{system.crash_log}" if system.crash_log else PATTERN
     excused = find_excused_logs(read_servers(run), fault_windows(history.fault_events))
-    # Kept folders hold data, not log lines.
-    excused |= {f"{node}/{kept}" for node in files_by_node for kept in system.kept_folders}
+    for node in files_by_node:
+        excused |= {f"{node}/{kept}" for kept in system.kept_folders}  # these hold data, not log lines
     checker = LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log, excused=excused)
     return [checker], unread

@@ -43,7 +43,7 @@ OF_SESSIONS: Final = (
 """The guarantees that relate the operations of one client to each other."""
 
 
-class Resolved(Protocol):
+class ResolvedTest(Protocol):
     """The parts of a resolved `Test` that decide what it promises."""
 
     @property
@@ -77,7 +77,7 @@ def settings_of(plan: Plan, system: System) -> dict[str, Setting]:
     return defaults | own_options(plan.options, system.name)
 
 
-def find_judged(test: Resolved) -> frozenset[str]:
+def find_judged(test: ResolvedTest) -> frozenset[str]:
     """Return the guarantees whose checkers decide the outcome of a test."""
     judged: set[str] = set()
     for checker in test.checkers:
@@ -86,12 +86,12 @@ def find_judged(test: Resolved) -> frozenset[str]:
     return frozenset(judged)
 
 
-def judges_sessions(test: Resolved) -> bool:
+def judges_sessions(test: ResolvedTest) -> bool:
     """Whether a checker of the test treats each process as one session."""
     return not find_judged(test).isdisjoint(OF_SESSIONS)
 
 
-def find_promised(test: Resolved, faults: Collection[str] | None = None) -> frozenset[str]:
+def find_promised(test: ResolvedTest, faults: Collection[str] | None = None) -> frozenset[str]:
     """Return the guarantees that a test judges, except those that its settings give up under these faults.
 
     A system that declares nothing gives up nothing. If the set is empty, the test can only find a crash or corruption.
@@ -123,7 +123,7 @@ def uses_data_folder(plan: Plan) -> bool:
     return "{data}" in str(plan.options.get("server", ""))
 
 
-def may_kill_all(test: Resolved) -> bool:
+def may_kill_all(test: ResolvedTest) -> bool:
     """Whether all nodes may be killed at once: durability is promised, or the server uses {data}."""
     if uses_data_folder(test.plan):
         return True
@@ -134,7 +134,7 @@ def may_kill_all(test: Resolved) -> bool:
     return promises.promise(settings, frozenset({"kill"}), "durability").holds
 
 
-def classify_anomalies(test: Resolved, result: Result) -> dict[str, bool | None]:
+def classify_anomalies(test: ResolvedTest, result: Result) -> dict[str, bool | None]:
     """Say for each kind of anomaly in a result whether it is a bug (True), allowed (False), or not declared (None)."""
     from splitbrain.reports.story.groups import group_anomalies
 
@@ -242,10 +242,10 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     extra_names = []
     for name in plan.promises:
         if name not in covered and name in registry.names("checkers"):
-            [checker] = suites.named([name])
+            [checker] = suites.create_checkers([name])
             if model in checker.info.models:
                 extra_names.append(name)
-    chosen += suites.named(extra_names)
+    chosen += suites.create_checkers(extra_names)
 
     appends_to_lists = plan.workload == "txn" and not plan.options.get("values") and plan.options.get("writes") != 1
     if "durability" in plan.promises and appends_to_lists:
@@ -259,7 +259,7 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     return chosen
 
 
-def find_untested_promises(test: Resolved) -> dict[str, str]:
+def find_untested_promises(test: ResolvedTest) -> dict[str, str]:
     """Return the promises in `--promises` that no checker of a test judges, each with options that would test it."""
     if not test.plan.promises:
         return {}
@@ -274,7 +274,7 @@ def find_untested_promises(test: Resolved) -> dict[str, str]:
     return untested
 
 
-def _find_tested(test: Resolved) -> tuple[set[str], set[str]]:
+def _find_tested(test: ResolvedTest) -> tuple[set[str], set[str]]:
     """Return the guarantees and the isolation levels that a test judges, with all that these imply."""
     guarantees: set[str] = set()
     levels: set[str] = set()

@@ -27,7 +27,7 @@ from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import forget_values
 from splitbrain.harness.runs.promises import is_promised_by
 from splitbrain.harness.runs.resolve import find_system, select
-from splitbrain.harness.runs.scenario_runs import Played, read_played
+from splitbrain.harness.runs.scenario_runs import ScenarioResult, read_played
 
 if TYPE_CHECKING:
     from splitbrain.reports.story import Story
@@ -130,7 +130,7 @@ def _explain_undecided(result: Result) -> str:
     return ""
 
 
-def _with_scenario_outcome(record: Record, played: Played) -> Record:
+def _with_scenario_outcome(record: Record, played: ScenarioResult) -> Record:
     """Adapt the record of a scenario: its finding is a surprise, and not an anomaly that the scenario expects."""
     settings = {**record.configuration.settings, SCENARIO: played.title}
     configuration = replace(record.configuration, settings=dict(sorted(settings.items())))
@@ -269,7 +269,7 @@ def is_promised(plan: Plan, faults: Collection[str], anomaly: str, broken: Seque
     return is_promised_by(find_system(plan.system), plan, faults, anomaly, broken)
 
 
-def complete(store: Path) -> None:
+def add_missing_records(store: Path) -> None:
     """Give a record to every judged run whose record is damaged or, as in older versions, missing."""
     if not store.is_dir():
         return

@@ -373,7 +373,7 @@ def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
     if not plan.checkers:
         return tuple(workload_checkers.values())
     chosen = []
-    for checker in suites.named(plan.checkers):
+    for checker in suites.create_checkers(plan.checkers):
         if len(checker.info.judged) > 1:
             # A combined checker is already configured with the guarantees that the plan names.
             chosen.append(checker)
@@ -457,7 +457,7 @@ def _check_fit(test: Test) -> None:
     if plan.stop_on_violation and plan.checkers:
         raise PlanError("--stop-on-violation watches the workload's own guarantees: leave out --checkers.")
     if plan.checkers:
-        suites.require_fit(suites.named(plan.checkers), workload.header(plan).model, workload.operations)
+        suites.require_fit(suites.create_checkers(plan.checkers), workload.header(plan).model, workload.operations)
     test.system.check_plan(plan)
     check_programs(plan, test.system)
     validate_names(plan)

@@ -37,7 +37,7 @@ PLAYED: Final = "played.json"
 
 
 @dataclass(frozen=True)
-class Played:
+class ScenarioResult:
     """The run of a scenario, compared with what the scenario says.
 
     Attributes:
@@ -63,15 +63,15 @@ class Played:
     sentences: tuple[str, ...]
 
 
-def write_played(run: Run, played: Played) -> None:
-    """Store the comparison. The run's JUnit file and its record follow it, so call this before `keep`."""
+def write_played(run: Run, played: ScenarioResult) -> None:
+    """Store the comparison. The run's JUnit file and its record are built from it, so call this before `keep`."""
     run.write(PLAYED, msgspec.json.format(msgspec.json.encode(played), indent=1))
 
 
-def read_played(run: Run) -> Played | None:
+def read_played(run: Run) -> ScenarioResult | None:
     """Read the stored comparison; None if the run has none."""
     try:
-        return msgspec.json.decode(run.read_optional(PLAYED), type=Played)
+        return msgspec.json.decode(run.read_optional(PLAYED), type=ScenarioResult)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         return None
 
@@ -145,7 +145,7 @@ def _find_nodes(step: ScenarioStep) -> list[str]:
     return nodes
 
 
-def compare_with_scenario(finished: FinishedRun) -> Played:
+def compare_with_scenario(finished: FinishedRun) -> ScenarioResult:
     """Compare the run of a scenario with the outcomes after its arrows, and with its `expect` lines."""
     scenario = finished.test.scenario
     assert scenario is not None, "the run had no scenario"
@@ -158,7 +158,7 @@ def compare_with_scenario(finished: FinishedRun) -> Played:
     surprises += _find_unexpected(scenario.steps, finished.malfunctions())
 
     steps_by_time = sorted(playback.steps, key=itemgetter(0))
-    return Played(
+    return ScenarioResult(
         title=scenario.title,
         exit_code=_choose_exit_code(result, has_surprises=bool(surprises)),
         steps=tuple(f"{time_ns / 1e9:8.3f} s  {text}" for time_ns, text in steps_by_time),

@@ -50,7 +50,7 @@ _MODEL_SUMMARIES: Final[Mapping[str, str]] = {
 """Summaries of the models that have their own checkers instead of linearizability."""
 
 
-def named(names: Sequence[str]) -> list[Checker]:
+def create_checkers(names: Sequence[str]) -> list[Checker]:
     """Create the checkers that a user named, as in ["durability", "read-your-writes+monotonic-reads"].
 
     Several session guarantees become one checker, so that they share one order of writes.
@@ -103,7 +103,7 @@ def _describe_model(name: str) -> dict[str, str]:
     return {"name": name, "summary": summary, "checkers": checkers, "cost": cost, "source": source}
 
 
-def described() -> dict[str, list[dict[str, str]]]:
+def describe_all() -> dict[str, list[dict[str, str]]]:
     """Return the rows of `check --list`, for every checker and model."""
     declared = registry.names("models")
     others = [name for name in models() if name not in declared]

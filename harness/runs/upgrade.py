@@ -17,13 +17,13 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Final
 
 from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.harness.faults.leaders import FindSituation
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.servers import ServerExit
 from splitbrain.harness.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
@@ -34,7 +34,7 @@ from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.interfaces.upgrades import is_version
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.own_server import CANNOT_RUN, OwnServer
-from splitbrain.harness.runs.promises import Resolved, may_kill_all
+from splitbrain.harness.runs.promises import ResolvedTest, may_kill_all
 
 POLL_S: Final = 0.2
 SETTLE_S: Final = 2.0
@@ -47,7 +47,7 @@ CLOCK_CHECKS: Final = 3
 """How many checks in a row must find that clock faults miss a node. A process that is starting may fail one."""
 
 
-def check_upgrade(test: Resolved) -> None:
+def check_upgrade(test: ResolvedTest) -> None:
     """Refuse an upgrade that cannot be made here, or that the product's makers do not support.
 
     Raises:
@@ -100,7 +100,6 @@ class RollingUpgrade:
 
     Args:
         nemesis: Says which nodes its faults occupy. It is locked while a node is replaced.
-        situation: Asks the cluster who leads.
         record: Writes an event to the history.
         shifts_clocks: Whether the run has clock faults, which must reach the new version too.
     """
@@ -111,7 +110,7 @@ class RollingUpgrade:
         system: System,
         cluster: Cluster,
         nemesis: FaultNemesis,
-        situation: Callable[[], Awaitable[Situation]],
+        situation: FindSituation,
         record: Callable[[Op], object],
         *,
         shifts_clocks: bool = False,
@@ -277,12 +276,11 @@ class RollingUpgrade:
 
     def _list_new_exits(self, node: str) -> list[ServerExit]:
         """Return the exits of the new version of the node that was replaced last."""
-        exits = self._cluster.list_exits() or ()
-        return [
-            server_exit
-            for server_exit in exits
-            if server_exit.node == node and server_exit.started_s >= self._started_s
-        ]
+        new_exits = []
+        for server_exit in self._cluster.list_exits() or ():
+            if server_exit.node == node and server_exit.started_s >= self._started_s:
+                new_exits.append(server_exit)
+        return new_exits
 
     async def _retry_without_preload(self, node: str) -> bool:
         """If a new version has exited with libfaketime loaded, start it without. Returns whether it was started.

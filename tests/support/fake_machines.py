@@ -12,6 +12,8 @@ from splitbrain.harness.faults.fault import cancel_repeating_faults
 from splitbrain.harness.interfaces.protocols import Cluster, LinkShape
 
 NODES = ("n1", "n2", "n3")
+CALM_TRIP_MS = 0.1
+PING_BITS = 84 * 8
 
 
 class FakeMachines(Cluster):
@@ -34,7 +36,8 @@ class FakeMachines(Cluster):
         self.offsets = dict.fromkeys(NODES, 0.0)
         self.rates = dict.fromkeys(NODES, 0)
         self.since = dict.fromkeys(NODES, 0.0)
-        self.kills = self.probed = 0
+        self.kills = 0
+        self.probed = 0
 
     def obeys(self, verb: str) -> bool:
         return verb not in self.ignored
@@ -77,24 +80,34 @@ class FakeMachines(Cluster):
             self.clogged = set(links)
 
     async def round_trip_ms(self, source: str, destination: str, count: int) -> list[float | None]:
-        ways = [self.shaped.get(link, LinkShape()) for link in ((source, destination), (destination, source))]
-        lost = sum(way.loss + way.corrupt for way in ways)
-        slow = sum(way.delay_ms + (84 * 8 / way.rate_kbit if way.rate_kbit else 0) for way in ways)
-        trips: list[float | None] = [0.1 + slow] * count
-        for place in range(count):
+        """Answer without randomness: a loss of 1/n drops every nth probe, and every third may skip the delay."""
+        shapes = self._shapes_both_ways(source, destination)
+        loss = min(1.0, sum(shape.loss + shape.corrupt for shape in shapes))
+        delay_ms = sum(shape.delay_ms for shape in shapes)
+        delay_ms += sum(PING_BITS / shape.rate_kbit for shape in shapes if shape.rate_kbit)
+        reorders = any(shape.reorder for shape in shapes)
+        trips: list[float | None] = []
+        for _ in range(count):
             self.probed += 1
-            if lost and self.probed % int(1 / min(lost, 1.0)) == 0:
-                trips[place] = None
-            elif self.probed % 3 == 0 and any(way.reorder for way in ways):
-                trips[place] = 0.1
+            if loss and self.probed % int(1 / loss) == 0:
+                trips.append(None)
+            elif reorders and self.probed % 3 == 0:
+                trips.append(CALM_TRIP_MS)
+            else:
+                trips.append(CALM_TRIP_MS + delay_ms)
         return trips
 
     async def echoes(self, source: str, destination: str, count: int, over_ms: float = 0.0) -> list[int]:
-        ways = [self.shaped.get(link, LinkShape()) for link in ((source, destination), (destination, source))]
+        shapes = self._shapes_both_ways(source, destination)
         arrived = list(range(1, count + 1))
-        if any(way.reorder for way in ways):
+        if any(shape.reorder for shape in shapes):
             arrived[:2] = [2, 1]
-        return arrived + ([7] if any(way.duplicate for way in ways) else [])
+        if any(shape.duplicate for shape in shapes):
+            arrived.append(7)
+        return arrived
+
+    def _shapes_both_ways(self, source: str, destination: str) -> list[LinkShape]:
+        return [self.shaped.get(link, LinkShape()) for link in ((source, destination), (destination, source))]
 
     # processes
 
@@ -167,19 +180,22 @@ class FakeMachines(Cluster):
 
     # clocks
 
-    def _now(self, node: str) -> float:
-        return self.offsets[node] + (asyncio.get_running_loop().time() - self.since[node]) * self.rates[node] * 1000
+    def _current_offset_ns(self, node: str) -> float:
+        elapsed_s = asyncio.get_running_loop().time() - self.since[node]
+        return self.offsets[node] + elapsed_s * self.rates[node] * 1000  # 1 ppm gains 1,000 ns a second
 
     async def offset_ns(self, node: str) -> int:
-        return int(self._now(node))
+        return int(self._current_offset_ns(node))
 
     async def set_offset_ns(self, node: str, offset_ns: int) -> None:
         if self.obeys("set_offset_ns"):
-            self.since[node], self.offsets[node] = asyncio.get_running_loop().time(), offset_ns
+            self.offsets[node] = offset_ns
+            self.since[node] = asyncio.get_running_loop().time()
 
     async def set_rate_ppm(self, node: str, ppm: int) -> None:
         if self.obeys("set_rate_ppm"):
-            self.offsets[node], self.since[node] = self._now(node), asyncio.get_running_loop().time()
+            self.offsets[node] = self._current_offset_ns(node)
+            self.since[node] = asyncio.get_running_loop().time()
             self.rates[node] = ppm
 
     async def freeze_clock(self, node: str, on: bool) -> None:

@@ -35,7 +35,7 @@ def main(argv: Sequence[str]) -> int:
 def write_index(store: Path, known: Path | None, *, again: bool = False) -> Path:
     """Write the page about all runs, and return its path. With `again`, first read all run directories."""
     if again or not (store / index.INDEX).exists():
-        records.complete(store)
+        records.add_missing_records(store)
         index.rebuild(store)
     overview.write_overview(store, known)
     return store / overview.PAGE

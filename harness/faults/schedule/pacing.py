@@ -203,7 +203,7 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
         return self._find_start_ns(position)
 
     def _find_episode_start_ns(self) -> int:
-        """The first fault comes a pause after the system serves again, or after the wait for that has timed out."""
+        """Return when the first fault starts: a pause after the system serves again, or after that wait times out."""
         ready_ns = self.recovered_ns
         if ready_ns is None:
             ready_ns = self.healed_ns + self.pace.recover_ns
@@ -211,7 +211,7 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
         return ready_ns + min(pause_ns, self.pace.wait_max_ns)
 
     def _find_start_ns(self, position: int) -> int | None:
-        """A later fault comes `at_s` after its cue, which is something that happens to the fault before it."""
+        """Return when a later fault starts: `at_s` after its cue, which is an event of the fault before it."""
         if self._waits_for_its_kind(position):
             return None
         fault = self._fault_at(position)
@@ -237,7 +237,7 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
         return any(self.faults[step.index].kind == kind and step.ended_ns is None for step in self.steps[:position])
 
     def _find_stop_ns(self, position: int) -> int | None:
-        """An active fault is lifted `duration_s` after its `until` event."""
+        """Return when an active fault is lifted: `duration_s` after its `until` event."""
         until_ns = self._find_until_ns(position)
         if until_ns is None:
             return None

@@ -82,7 +82,7 @@ class TriggerWatch:
         if self._triggers and isinstance(cluster, ObservesNodes):
             self._observed = cluster
             self._nodes = frozenset(cluster.nodes)
-            cluster.listen(self.node_event)
+            cluster.listen(self.on_node_event)
 
     def end(self) -> None:
         """Stop firing triggers, because the main phase is over."""
@@ -95,7 +95,7 @@ class TriggerWatch:
         triggers = [waiting.trigger for waiting in self._triggers]
         return any(trigger.event == ELECTED or trigger.node == "leader" for trigger in triggers)
 
-    def client_event(self, op: Op) -> None:
+    def on_history_event(self, op: Op) -> None:
         """Count a history event if it is a successful client operation, or names a leader that no log announces."""
         if op.process == NEMESIS and op.f == LEADER_SEEN and op.value["known_by"] != "log":
             if self.leader is None:
@@ -104,7 +104,7 @@ class TriggerWatch:
         if self._triggers and op.type == "ok" and op.process != NEMESIS:
             self._count_event(ACKNOWLEDGED, op.node or "")
 
-    def node_event(self, node: str, event: str, text: str) -> None:
+    def on_node_event(self, node: str, event: str, text: str) -> None:
         """Count an event of a node.
 
         Args:

@@ -85,9 +85,7 @@ class Interpreter:
 
         # The current call of `run`.
         self._generator: Generator = None
-        self._upcoming: tuple[Op, Generator] | None = (
-            None  # an operation that isn't due yet, and the generator after it
-        )
+        self._upcoming: tuple[Op, Generator] | None = None  # an operation that is not due yet, and what follows it
         self._stop: asyncio.Event | None = None
         self._disk_failed = False
 
@@ -248,7 +246,7 @@ class Interpreter:
             timeout_ns = round(self.timeouts.seconds(thread, op.process) * 1e9)
             heapq.heappush(self._deadlines, (now_ns + timeout_ns, recorded.index, recorded))
         else:
-            self._nemesis_deadline = now_ns + self._nemesis_timeout_ns, recorded
+            self._nemesis_deadline = (now_ns + self._nemesis_timeout_ns, recorded)
         worker = self._workers.get(thread) or self._start_worker(thread)
         self._invocations[thread] = recorded
         worker.begin(recorded)

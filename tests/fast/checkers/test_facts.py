@@ -202,7 +202,7 @@ def structure_of(history, checkers):
 @pytest.mark.parametrize("case", CASES)
 def test_other_sentences_and_names_change_no_outcome_and_no_structure(case):
     history, names = CASES[case]
-    checkers = suites.named(names)
+    checkers = suites.create_checkers(names)
     misleading = ("coverage", "transactions")
     disguised = [Disguised(checker, name) for checker, name in zip(checkers, misleading, strict=False)]
     assert structure_of(history, disguised) == structure_of(history, checkers)

@@ -35,7 +35,7 @@ def read(path: Path, text: str, options: Any) -> History | Outcome:
     """The history that `splitbrain check` reads from a text, or the sentence that refuses it."""
     path.write_text(text, encoding="utf-8")
     try:
-        return checking.load(path, options)
+        return checking.load_history(path, options)
     except SplitbrainError as error:
         return "refused", str(error).removeprefix(str(path))
 

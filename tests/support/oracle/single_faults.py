@@ -25,18 +25,22 @@ class SingleFaults(FaultNemesis):
         super().__init__(plan, self.planned, cluster, situation)
 
     async def do(self, f: str) -> Op:
-        """The completion of "start-kill" or "stop-kill"."""
+        """Run an operation such as "start-kill" or "stop-kill", and return its completion."""
         verb, kind = f.split("-", 1)
-        places = [place for place, runner in self._runners.items() if runner.active and runner.context.kind == kind]
         if verb == "start":
-            places.append(len(self.planned))
-            fault = PlannedFault(
-                kind=kind, target=self._plan.target, partition=self._plan.partition, draw=len(self.planned) + 1
-            )
+            index = len(self.planned)
+            fault = PlannedFault(kind=kind, target=self._plan.target, partition=self._plan.partition, draw=index + 1)
             self.planned.append(fault)
-        completion = await self.invoke(Op(process=NEMESIS, f=f, value={"planned": places[-1] if places else -1}))
+        else:
+            index = self._find_latest_active(kind)
+        completion = await self.invoke(Op(process=NEMESIS, f=f, value={"planned": index}))
         # A test may not run the loop between two calls, so probes in the background must end now.
         for runner in self._runners.values():
             if isinstance(runner.fault, Partition) and runner.fault.probing is not None:
                 await asyncio.wait([runner.fault.probing])
         return completion
+
+    def _find_latest_active(self, kind: str) -> int:
+        """Return the index of the latest active fault of this kind; -1, which the nemesis refuses, if there is none."""
+        active = [index for index, runner in self._runners.items() if runner.active and runner.context.kind == kind]
+        return max(active, default=-1)

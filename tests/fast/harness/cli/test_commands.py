@@ -178,14 +178,14 @@ def test_a_long_history_of_transactions_is_judged_like_a_short_one(read_value, t
 
 
 def test_every_checker_and_model_has_a_bound_and_a_source():
-    rows = suites.described()
+    rows = suites.describe_all()
     assert {row["name"] for row in rows["models"]} >= {*registry.names("models")}
     for row in [*rows["checkers"], *rows["models"]]:
         assert row["cost"] and row["source"], row["name"]
 
 
 def test_every_checker_and_model_is_described_in_words_of_its_own():
-    rows = suites.described()
+    rows = suites.describe_all()
     for row in [*rows["checkers"], *rows["models"]]:
         summary = row["summary"]
         assert len(summary.split()) > 2 and summary.removesuffix(".") != row["name"], row["name"]

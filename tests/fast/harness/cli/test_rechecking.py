@@ -66,7 +66,7 @@ def test_a_history_is_not_streamed_if_all_of_it_is_to_be_rechecked(tmp_path, mon
 def test_a_file_that_takes_too_long_to_read_is_inconclusive(tmp_path, monkeypatch, capsys):
     path = tmp_path / "history.jsonl"
     path.write_text("")
-    monkeypatch.setattr("splitbrain.harness.runs.checking.load", lambda path, given: endless(path))
+    monkeypatch.setattr("splitbrain.harness.runs.checking.load_history", lambda path, given: endless(path))
     assert main(["check", str(path), "--model", "register", "--budget", "0.1"]) == 2
     assert "takes longer than the budget of 0.1 s" in capsys.readouterr().err
 

@@ -44,7 +44,7 @@ def follow(*phases, writer=None):
                     for one, other in pairs:
                         nodes.passed[nodes.addresses[one], other] += 10
                         nodes.passed[nodes.addresses[other], one] += 10
-                    leaders.event(Op(process=0, f="write", node=writer).ok())
+                    leaders.on_event(Op(process=0, f="write", node=writer).ok())
                     await asyncio.sleep(0.1)
 
     idle_time.run(talk())

@@ -174,7 +174,7 @@ def roll(cluster, *, system=None, plan=PLAN, occupied=(), main_s=60.0):
         return Situation("n1")
 
     async def run():
-        nemesis = SimpleNamespace(turn=asyncio.Lock(), find_occupied=lambda: occupied)
+        nemesis = SimpleNamespace(lock=asyncio.Lock(), find_occupied=lambda: occupied)
         upgrade = RollingUpgrade(plan, system or Store(), cluster, nemesis, situation, record, shifts_clocks=True)
         await upgrade.begin()
         async with upgrade.rolling(announced.append, asyncio.Event()):

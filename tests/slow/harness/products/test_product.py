@@ -18,7 +18,7 @@ from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.interfaces.product_protocol import Address, Image, Members
 from splitbrain.harness.products import Status, System, apt, go_module
-from splitbrain.harness.runs.client_logs import logged_to
+from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.kafka import Kafka
 from splitbrain.system_under_test.leader_follower.system import SYSTEM as STORE
@@ -186,7 +186,7 @@ def test_etcd_listens_where_its_ports_say() -> None:
 def test_the_first_warning_of_each_kind_is_shown_and_the_others_are_counted(tmp_path: Path) -> None:
     gc.collect()  # a task that an earlier test abandoned logs an error when it is collected
     messages: list[str] = []
-    with logged_to(tmp_path / "clients.log", messages.append):
+    with logging_to(tmp_path / "clients.log", messages.append):
         for attempt in range(1200):
             logging.getLogger("some.driver").warning("attempt %d failed\nbecause", attempt)
         logging.getLogger("some.driver").error("gave up")
@@ -204,7 +204,7 @@ def test_library_logs_go_only_to_the_file(tmp_path: Path, capfd: pytest.CaptureF
     def die() -> None:
         raise ZeroDivisionError
 
-    with warnings.catch_warnings(), logged_to(tmp_path / "clients.log"):
+    with warnings.catch_warnings(), logging_to(tmp_path / "clients.log"):
         warnings.simplefilter("always")
         assert not (tmp_path / "clients.log").exists()
         logging.getLogger("some.driver").warning("reconnecting")

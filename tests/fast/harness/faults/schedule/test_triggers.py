@@ -42,10 +42,10 @@ def test_a_trigger_fires_on_the_nth_acknowledgement_of_the_leader():
     fault = PlannedFault(kind="kill", after=Trigger("acknowledged", "leader", count=2))
     watch, _, announced = start_watch(fault, leader="n1")
     for node in ("n1", "n2", "n2"):
-        watch.client_event(Op(process=0, type="ok", f="write", node=node))
-    watch.client_event(Op(process=0, type="info", f="write", node="n1"))
+        watch.on_history_event(Op(process=0, type="ok", f="write", node=node))
+    watch.on_history_event(Op(process=0, type="info", f="write", node="n1"))
     assert announced == []
-    watch.client_event(Op(process=0, type="ok", f="write", node="n1"))
+    watch.on_history_event(Op(process=0, type="ok", f="write", node="n1"))
     assert [(op.time, op.value) for op in announced] == [(5, {"planned": 0, "node": "n1"})]
 
 
