@@ -62,7 +62,8 @@ def read_side(path: Path, folder: Path) -> Side:
     run = open_run(path)
     result = run.result()
     stored = stories.load_stored(run, result)
-    if stored.history_error and result.outcome == "violation":  # findings that come from the history would seem resolved
+    if stored.history_error and result.outcome == "violation":
+        # Findings that come from the history would seem resolved.
         raise UsageError(f"{path} cannot be compared without its history. {stored.history_error}")
     versions = records.versions_of(run.first_log_entry(), run.product())
     page = os.path.relpath(run.report_path, folder) if run.report_path.is_file() else ""
