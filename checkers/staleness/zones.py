@@ -65,14 +65,14 @@ class KeyZones:
 
         # Shape (values,). In the example of `KeyOperations`, value 1 has first_end 3, last_begin 5 and write_begin 0.
         value_count = 1 + int(operations.value.max(initial=0))
-        self._first_end = np.full(value_count, FOREVER)
-        np.minimum.at(self._first_end, operations.value, operations.end)
-        self._first_end[0] = -FOREVER
-        self._last_begin = np.full(value_count, -FOREVER)
-        np.maximum.at(self._last_begin, operations.value, operations.begin)
+        self.first_end = np.full(value_count, FOREVER)
+        np.minimum.at(self.first_end, operations.value, operations.end)
+        self.first_end[0] = -FOREVER
+        self.last_begin = np.full(value_count, -FOREVER)
+        np.maximum.at(self.last_begin, operations.value, operations.begin)
         self._write_begin = np.full(value_count, -FOREVER)
         self._write_begin[operations.value[~is_read]] = operations.begin[~is_read]
-        self._has_conflict = _has_conflict(self._first_end, self._last_begin)
+        self._has_conflict = _has_conflict(self.first_end, self.last_begin)
 
     def find_earliness(self) -> int:
         """Return the longest time by which a read ended before the write of its value began, or 0."""
@@ -91,7 +91,7 @@ class KeyZones:
         return self._measure_conflicts(self._read_begin, self._read_value)
 
     def _measure_value_conflicts(self) -> Column:
-        return self._measure_conflicts(self._last_begin, np.arange(len(self._last_begin)))
+        return self._measure_conflicts(self.last_begin, np.arange(len(self.last_begin)))
 
     def _measure_conflicts(self, begin: Column, value: Column) -> Column:
         """For operations that began at `begin` on `value`, return the size of their largest conflict, or 0.
@@ -100,9 +100,9 @@ class KeyZones:
         values in order of first_end, and replace last_begin(u) by the latest so far, which keeps the maximum. Then the
         first term falls and the second grows, so the greatest minimum is where they cross.
         """
-        by_first_end = np.argsort(self._first_end, kind="stable")
-        first_end = self._first_end[by_first_end]
-        last_begin = self._last_begin[by_first_end]
+        by_first_end = np.argsort(self.first_end, kind="stable")
+        first_end = self.first_end[by_first_end]
+        last_begin = self.last_begin[by_first_end]
         # For each prefix: the latest last_begin, the value that has it, and the second latest. The second takes the
         # place of the first for operations on that very value.
         latest = np.maximum.accumulate(last_begin)
@@ -114,7 +114,7 @@ class KeyZones:
 
         def compute_terms(index: Column) -> tuple[Column, Column]:
             latest_of_others = np.where(latest_value[index] == value, second_latest[index], latest[index])
-            return begin - first_end[index], latest_of_others - self._first_end[value]
+            return begin - first_end[index], latest_of_others - self.first_end[value]
 
         # Bisect for all operations at once. Invariant: the terms have not crossed before `low`, and have from `high`.
         low = np.zeros(len(begin), np.int64)
@@ -139,7 +139,7 @@ class KeyZones:
         # Shifting reads creates no new conflict, so only the values that have one now are kept, and renumbered.
         is_conflicting = self._measure_value_conflicts() > 0
         renumbered = np.cumsum(is_conflicting) - 1
-        first_end = self._first_end[is_conflicting]
+        first_end = self.first_end[is_conflicting]
         is_kept_read = is_conflicting[self._read_value]
         read_begin = self._read_begin[is_kept_read]
         read_value = renumbered[self._read_value[is_kept_read]]

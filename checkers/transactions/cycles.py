@@ -12,7 +12,7 @@ search tries the kinds in order: first without such edges, then with sessions, t
 whether a kind exists, and breadth-first searches from a sample of starts then find a short cycle.
 
 Cost: each search takes O(edges). Deciding G-single takes one union of bit sets per edge, and nodes² bits of memory. So
-in a component of more than EXACT_MAX nodes, G-single and G-nonadjacent are not searched for by themselves.
+in a component of more than EXACT_MAX nodes, the weakest kind may be missed.
 Source: Adya, Liskov and O'Neil, "Generalized Isolation Level Definitions", ICDE 2000; "Elle", VLDB 2020.
 """
 
@@ -43,6 +43,7 @@ from splitbrain.harness.history.levels import (
 )
 
 EXACT_MAX: Final = 12_000
+"""In a component with more nodes, G-single and G-nonadjacent are not searched for."""
 STARTS_MAX: Final = 64
 """From how many nodes or edges a cycle is searched for. More could only shorten the explanation."""
 HUB_EDGES_MAX: Final = 100_000
@@ -208,7 +209,7 @@ class _ComponentGraph:
         return [edge for edges in self.edges_from for edge in edges if edge.kind in kinds]
 
     def find_cycle(self, strength: int) -> Cycle | None:
-        """Find a short cycle that this strength forbids. Weaker ones allow it, if they have no cycle of their own."""
+        """Find a short cycle of the kind that this strength is the first to forbid. Call it for weaker ones first."""
         if strength == UNCOMMITTED:
             return self._find_cycle_of(_G0_KINDS)
         if strength == COMMITTED:

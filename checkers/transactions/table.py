@@ -40,6 +40,7 @@ UNUSED: Final = NULL + 1
 """The code of a value that is in no step."""
 NO_LIST: Final = -1
 """The length of a value that is neither a list nor null."""
+# What a step's value is.
 _NOTHING = 0
 _NUMBER = 1
 _LIST = 2

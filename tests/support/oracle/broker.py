@@ -11,30 +11,46 @@ Limits: a message whose offset no answer tells takes up no offset.
 from functools import cache
 from itertools import combinations
 from math import inf
+from typing import NamedTuple
 
-from tests.support.oracle.calls import calls
+from tests.support.oracle.calls import Call, calls
 
 
-def steps_of(call, *words):
-    """The answered steps of these kinds."""
-    steps = call.answer if call.f in ("send", "poll", "txn") else []
+def steps_of(call, *kinds):
+    """Return the answered steps of these kinds."""
     if call.f == "drain":
         steps = [["poll", call.answer]]
-    return [step for step in steps if step[0] in words and len(step) > 1]
+    elif call.f in ("send", "poll", "txn"):
+        steps = call.answer
+    else:
+        return []
+    return [step for step in steps if step[0] in kinds and len(step) > 1]
 
 
 def records_of(call):
-    """(key, offset, value) of all that a call read."""
-    return [(key, *record) for _, batch in steps_of(call, "poll") for key in batch for record in batch[key]]
+    """Return all that a call read, as (key, offset, value)."""
+    records = []
+    for _, batch in steps_of(call, "poll"):
+        for key in batch:
+            records += [(key, offset, value) for offset, value in batch[key]]
+    return records
 
 
 def messages_of(call):
-    return [(step[1], step[2]) for step in call.asked if step[0] == "send"] if call.f in ("send", "txn") else []
+    """Return all that a call sends, as (key, value)."""
+    if call.f not in ("send", "txn"):
+        return []
+    return [(step[1], step[2]) for step in call.asked if step[0] == "send"]
 
 
-def promises_of(call):
-    answers = [(key, *answer) for _, key, answer in steps_of(call, "send") if isinstance(answer, list)]
-    return {(key, value): offset for key, offset, value in answers if offset is not None}
+def list_possible_offsets(message, sender, all_records):
+    """Return the offset in the answer to a message's send, else those at which it was read, else [None]."""
+    for _, key, answer in steps_of(sender, "send"):
+        if isinstance(answer, list):
+            offset, value = answer
+            if (key, value) == message and offset is not None:
+                return [offset]
+    return list({offset for key, offset, value in all_records if (key, value) == message}) or [None]
 
 
 def has_execution(events, level=""):
@@ -43,12 +59,14 @@ def has_execution(events, level=""):
     records = {call: records_of(call) for call in operations}
     sent = {call: messages_of(call) for call in operations}
     senders = [call for call in operations if sent[call] and not (is_isolated and call.outcome == "fail")]
-    choices = {}
+    all_records = [record for call in operations for record in records[call]]
+    possible_offsets = {}
     for call in senders:
         for message in sent[call]:
-            read_at = {offset for some in records.values() for key, offset, value in some if (key, value) == message}
-            promised = promises_of(call).get(message)
-            choices[message] = [promised] if promised is not None else [*read_at] or [None]
+            possible_offsets[message] = list_possible_offsets(message, call, all_records)
+
+    # The events at which the broker must be in a certain state. A state is two sets of records: those that are
+    # appended, and those of them that are visible.
     moments = [(call.end, call) for call in operations if records[call] or (sent[call] and call.outcome == "ok")]
     moments += [(call.begin, call) for call in operations if (call.f, call.outcome) == ("drain", "ok")]
     moments.sort(key=lambda moment: moment[0])
@@ -60,17 +78,18 @@ def has_execution(events, level=""):
         return visible.issuperset(records[call]) and (call.outcome != "ok" or shown.issuperset(sent[call]))
 
     def list_steps(call, appended, visible):
-        """The states that one step of a sender can lead to."""
+        """Yield the states that one step of a sender can lead to: it appends a message, or commits."""
         places = {(key, value): offset for key, offset, value in appended}
         is_atomic = is_isolated and call.f == "txn"
         for index, (key, value) in enumerate(sent[call]):
             if any(later in places for later in sent[call][index:] if later[0] == key):
-                continue
+                continue  # it is appended already, or a later message to the same log is
             end = max((offset for name, offset, _ in appended if name == key and offset is not None), default=-1)
-            for offset in choices[key, value]:
+            for offset in possible_offsets[key, value]:
                 if offset is None or offset > end:
                     record = {(key, offset, value)}
-                    yield appended | record, visible if is_atomic else visible | record
+                    next_visible = visible if is_atomic else visible | record
+                    yield appended | record, next_visible
         if is_atomic and all(message in places for message in sent[call]) and visible.issuperset(records[call]):
             own = {(key, places[key, value], value) for key, value in sent[call]}
             if visible.isdisjoint(own):
@@ -80,7 +99,9 @@ def has_execution(events, level=""):
     def can_consume(visible):
         logs = {}
         for key, offset, _ in visible:
-            logs.setdefault(key, []).extend([] if offset is None else [offset])
+            offsets = logs.setdefault(key, [])
+            if offset is not None:
+                offsets.append(offset)
         shown = {(key, value) for key, _, value in visible}
         committed = {call for call in operations if call.outcome == "ok" or (is_isolated and shown & {*sent[call]})}
         return readers_walk(operations, logs) and all(
@@ -90,6 +111,7 @@ def has_execution(events, level=""):
 
     @cache
     def search(passed, appended, visible):
+        """Either pass the next moment, or let a sender take a step first."""
         if passed == len(moments):
             return can_consume(visible)
         index, call = moments[passed]
@@ -106,9 +128,10 @@ def has_execution(events, level=""):
 
 def readers_walk(operations, logs):
     """Whether each reader gets the next message. A reader without a position may begin anywhere."""
-    positions = {}
+    positions = {}  # by process and key, the lowest offset that it has not read
     members = set()
     for call in operations:
+        # `kept` is where the reader stays if the call does not move it, and `moved` is where the call takes it.
         kept = {} if call.process in members else positions.get(call.process, {})
         if call.f == "subscribe" and call.outcome == "ok":
             members.add(call.process)
@@ -116,22 +139,35 @@ def readers_walk(operations, logs):
             members.discard(call.process)
             kept = {key: kept.get(key) if start is None else start for key, start in call.asked.items()}
         moved = dict.fromkeys(call.asked, 0) if call.f == "drain" else dict(kept)
-        for word, batch in steps_of(call, "poll", "rebalance"):
-            if word == "rebalance":
+        for kind, batch in steps_of(call, "poll", "rebalance"):
+            if kind == "rebalance":
                 kept = kept | dict.fromkeys(batch)
                 moved |= dict.fromkeys(batch)
                 continue
-            for key, offset in [(log, record[0]) for log in batch for record in batch[log]]:
-                wanted = moved.get(key)
-                if wanted is not None and offset != min((at for at in logs[key] if at >= wanted), default=None):
-                    return False
-                moved[key] = offset + 1
-        positions[call.process] = kept if call.f == "drain" or call.outcome == "fail" else moved
+            for key, records in batch.items():
+                for offset, _ in records:
+                    if moved.get(key) is not None and offset != find_next_offset(logs[key], moved[key]):
+                        return False
+                    moved[key] = offset + 1
+        stays = call.f == "drain" or call.outcome == "fail"
+        positions[call.process] = kept if stays else moved
     return True
 
 
+def find_next_offset(log, position):
+    return min((offset for offset in log if offset >= position), default=None)
+
+
+class Request(NamedTuple):
+    """What a call needs of its group: a "read" of an offset, the "first" read of a call, or a "move" to an offset."""
+
+    call: Call
+    kind: str
+    offset: float
+
+
 class Group:
-    """One group in one log. A request is (call, kind, offset): a "read", the "first" read of a call, or a "move"."""
+    """One group in one log."""
 
     def __init__(self, key):
         self.key = key
@@ -141,17 +177,20 @@ class Group:
         self.claims = []  # (transaction, the offsets that it would commit)
 
     def can_hand_out(self, log):
+        """Whether some order of the requests lets no read pass a message at or above the frontier."""
+
         @cache
         def search(frontier, left):
-            owed = [call.end for call, kind, _ in left if kind != "move" or call.outcome == "ok"]
-            if not owed:
+            # An indeterminate move need not happen.
+            owed_ends = [call.end for call, kind, _ in left if kind != "move" or call.outcome == "ok"]
+            if not owed_ends:
                 return True
             for request in left:
                 call, kind, offset = request
-                if call.begin > min(owed):
+                if call.begin > min(owed_ends):
                     continue
-                is_free = kind == "move" or (kind == "first" and frontier is None)
-                if not is_free and any((frontier or 0) <= at < offset for at in log):
+                may_jump = kind == "move" or (kind == "first" and frontier is None)
+                if not may_jump and any((frontier or 0) <= skipped < offset for skipped in log):
                     continue
                 reached = offset if kind == "move" else offset + 1
                 if search(max(frontier or 0, reached), left - {request}):
@@ -162,54 +201,66 @@ class Group:
 
     def can_commit(self, committed):
         """A group refuses a transaction that overlaps another, unless it was rewound meanwhile."""
-        claims = [claim for claim in self.claims if claim[0] in committed]
-        for (first, one), (second, other) in combinations(claims, 2):
+        claims = [(call, offsets) for call, offsets in self.claims if call in committed]
+        for (first, first_offsets), (second, second_offsets) in combinations(claims, 2):
             end = max(first.end, second.end)
-            rewound = [offset for since, until, offset in self.rewinds if since < end and first.begin < until]
-            if any(offset < min(rewound, default=inf) for offset in one & other):
+            rewound_to = [offset for since, until, offset in self.rewinds if since < end and first.begin < until]
+            if any(offset < min(rewound_to, default=inf) for offset in first_offsets & second_offsets):
                 return False
         return True
 
 
 def list_groups(operations):
     groups = {}
-    joined = {}
+    subscriptions = {}  # by process
 
-    def find(name, key):
+    def get_group(name, key):
         return groups.setdefault((name, key), Group(key))
 
     for call in operations:
         if call.outcome == "fail" or call.f == "drain":
             continue
-        if call.f in ("subscribe", "assign"):
-            joined[call.process] = call if call.f == "subscribe" else None
+        if call.f == "assign":
+            subscriptions.pop(call.process, None)
+        elif call.f == "subscribe":
+            subscriptions[call.process] = call
         if call.f == "subscribe" and isinstance(call.asked, dict):
             for key, start in call.asked.items():
+                group = get_group(call.key, key)
                 if start == 0:
-                    find(call.key, key).start = 0
-                else:
-                    find(call.key, key).requests.append((call, "move", inf))
-                    find(call.key, key).rewinds.append((call.begin, inf, 0))
-        member = joined.get(call.process)
-        read = {}
+                    group.start = 0
+                else:  # this member may move the group anywhere
+                    group.requests.append(Request(call, "move", inf))
+                    group.rewinds.append((call.begin, inf, 0))
+
+        subscription = subscriptions.get(call.process)
+        name = subscription.key if subscription and call.key is None else call.key
+        offsets_read = {}
         for key, offset, _ in records_of(call):
-            read.setdefault(key, []).append(offset)
-        commits = call.asked if call.f == "commit" else dict(*(step[1] for step in steps_of(call, "commit")))
-        name = member.key if member and call.key is None else call.key
-        for key, offsets in read.items() if call.f == "txn" and (member or commits) else ():
-            find(name, key).claims.append((call, {at for at in offsets if not commits or at < commits.get(key, 0)}))
+            offsets_read.setdefault(key, []).append(offset)
+        commits = dict(call.asked) if call.f == "commit" else {}
+        for _, offsets in steps_of(call, "commit"):
+            commits |= offsets
+
+        if call.f == "txn" and (subscription or commits):
+            for key, offsets in offsets_read.items():
+                limit = commits.get(key, 0) if commits else inf
+                get_group(name, key).claims.append((call, {offset for offset in offsets if offset < limit}))
         for key, offset in commits.items():
-            group = find(name, key)
-            if key not in read:
-                group.rewinds.append((call.begin, call.end if call.outcome == "ok" else inf, offset))
-            if not member or key not in read or offset > max(read[key]) + 1:
-                group.requests.append((call, "move", offset))
-        if not member:
+            group = get_group(name, key)
+            if key not in offsets_read:
+                until = call.end if call.outcome == "ok" else inf
+                group.rewinds.append((call.begin, until, offset))
+            if not subscription or key not in offsets_read or offset > max(offsets_read[key]) + 1:
+                group.requests.append(Request(call, "move", offset))
+
+        if not subscription:
             continue
         if call.outcome == "info" and call.f in ("poll", "txn") and ["poll"] in call.answer:
-            for key in member.asked:  # it may have read anything
-                find(member.key, key).requests.append((call, "move", inf))
-        for key, offsets in read.items():
-            group = find(member.key, key)
-            group.requests += [(call, "first", offsets[0]), *((call, "read", offset) for offset in offsets[1:])]
+            for key in subscription.asked:  # it may have read anything
+                get_group(subscription.key, key).requests.append(Request(call, "move", inf))
+        for key, (first, *others) in offsets_read.items():
+            group = get_group(subscription.key, key)
+            group.requests.append(Request(call, "first", first))
+            group.requests += [Request(call, "read", offset) for offset in others]
     return groups.values()

@@ -13,7 +13,9 @@ class System:
     """Three clients take turns. `session` yields their events, and None where another client may come between."""
 
     def __init__(self, seed, flaws):
-        self.random, self.flaws, self.values = Random(seed), flaws, count(1)
+        self.random = Random(seed)
+        self.flaws = flaws
+        self.values = count(1)
         self.outcomes = ["ok"] * 6 + ["fail", "info"]
         self.opening = []  # operations that come first, each of a process of its own
         self.logs = {"a": [], "b": []}
@@ -25,15 +27,20 @@ class System:
         return self.random.random() < self.flaws
 
     def outcome(self):
-        """How an operation ends, and whether it takes effect."""
+        """Draw how an operation ends, and whether it takes effect."""
         outcome = self.random.choice(self.outcomes)
-        return outcome, (outcome == "ok" or (outcome == "info" and self.random.random() < 0.6)) != self.misbehaves()
+        happens = outcome == "ok" or (outcome == "info" and self.random.random() < 0.6)
+        if self.misbehaves():
+            happens = not happens
+        return outcome, happens
 
-    def spoiled(self, items):
-        if items and self.misbehaves():
-            place = self.random.randrange(len(items))
-            return self.random.choice([items[:place] + items[place + 1 :], items[::-1], [*items, items[place]]])
-        return items
+    def spoil(self, items):
+        """If the system misbehaves, drop an item, reverse them, or repeat one."""
+        if not items or not self.misbehaves():
+            return items
+        place = self.random.randrange(len(items))
+        without_one = items[:place] + items[place + 1 :]
+        return self.random.choice([without_one, items[::-1], [*items, items[place]]])
 
     def events(self):
         sessions = {client: self.session(client) for client in range(3)}
@@ -106,7 +113,8 @@ class Log(System):
         else:
             value = random.choice([[*keys]] * 5 + [dict.fromkeys(keys, 0)] * 5 + [dict.fromkeys(keys)])
             group = random.choice([None] * 5 + ["g"])
-        yield (op := Op(f=f, key=group, value=value))
+        op = Op(f=f, key=group, value=value)
+        yield op
         if random.random() < 0.1:
             yield op.fail("refused")
             return
@@ -121,7 +129,8 @@ class Log(System):
 
     def commit(self, reader):
         offset = self.random.choice([reader.positions.get("a", 0), self.random.randrange(4)])
-        yield (op := Op(f="commit", value={"a": offset}))
+        op = Op(f="commit", value={"a": offset})
+        yield op
         outcome, happens = self.outcome()
         if happens:
             self.offsets[reader.group, "a"] = offset
@@ -130,52 +139,67 @@ class Log(System):
         return outcome
 
     def transact(self, f, reader):
+        """Make a send, a poll, or a transaction of two such steps."""
         random = self.random
-        words = random.choices(["send", "poll"], k=2) if f == "txn" else [f]
-        asked = [["send", random.choice("aaab"), next(self.values)] if word == "send" else ["poll"] for word in words]
-        commits = f == "txn" and random.random() < (0.5 if reader.is_member else 0.2)
-        yield (op := Op(f=f, value=asked + [["commit"]] * commits))
+        kinds = random.choices(["send", "poll"], k=2) if f == "txn" else [f]
+        steps = []
+        for kind in kinds:
+            steps.append(["send", random.choice("aaab"), next(self.values)] if kind == "send" else ["poll"])
+        commit_share = 0.5 if reader.is_member else 0.2
+        commits = f == "txn" and random.random() < commit_share
+        op = Op(f=f, value=[*steps, ["commit"]] if commits else [*steps])
+        yield op
+
         outcome, happens = self.outcome()
         positions = dict(reader.positions)
         answers = {}
-        read = set()
-        for word in ("send", "wait", "poll") if self.misbehaves() else ("poll", "wait", "send"):
-            if word == "wait":
+        read = set()  # (group, key, offset)
+        # A correct broker serves the polls first, so that a transaction never reads its own messages.
+        phases = ("send", "wait", "poll") if self.misbehaves() else ("poll", "wait", "send")
+        for phase in phases:
+            if phase == "wait":
                 yield from [None] * random.randrange(4)
                 if f == "txn" and (reader.is_member or commits):
                     if read & self.processed and not self.misbehaves() and not self.misbehaves():
                         outcome = "fail"
                         happens = False
-                    self.processed |= read if happens else set()
-            for place, step in enumerate(asked):
-                if step[0] == word == "send":
-                    answers[place] = self.send(*step[1:], happens)
-                elif step[0] == word:
+                    if happens:
+                        self.processed |= read
+            for place, (kind, *arguments) in enumerate(steps):
+                if kind == phase == "send":
+                    answers[place] = self.send(*arguments, happens)
+                elif kind == phase == "poll":
                     answers[place] = self.poll(reader, positions)
-                    batch = answers[place][-1][1]
+                    _, batch = answers[place][-1]
                     read |= {(reader.group, key, offset) for key in batch for offset, _ in batch[key]}
+
         if outcome != "fail" or self.misbehaves():
             reader.positions = positions
-            if reader.is_member and "poll" in words and random.random() < 0.7:
+            if reader.is_member and "poll" in kinds and random.random() < 0.7:  # a commit that is not recorded
                 self.offsets |= {(reader.group, key): position for key, position in positions.items()}
         yield None
         answered = [step for place in sorted(answers) for step in answers[place]]
         if commits:
             answered.append(["commit", {key: offset + 1 for _, key, offset in sorted(read)}])
-        yield replace(op, type=outcome, value=answered if outcome == "ok" or random.random() < 0.5 else op.value)
+        has_answer = outcome == "ok" or random.random() < 0.5
+        yield replace(op, type=outcome, value=answered if has_answer else op.value)
         return outcome
 
     def send(self, key, value, happens):
+        """Append a value, and return the answered steps. None in a log is an offset without a message."""
         log = self.logs[key]
         log += [None] * self.random.choice([0, 0, 1, 2])
         offset = self.random.randint(0, len(log)) if self.misbehaves() else len(log)
-        log[offset : offset + 1] = [value if happens and not self.misbehaves() else None]
+        is_stored = happens and not self.misbehaves()
+        log[offset : offset + 1] = [value if is_stored else None]
         if self.misbehaves():
             log.append(value + self.random.randrange(2))
-        return [["send", key, [offset if self.random.random() < 0.9 else None, value]]]
+        told_offset = offset if self.random.random() < 0.9 else None
+        return [["send", key, [told_offset, value]]]
 
-    def read(self, key, first, last):
-        return self.spoiled([[at, value] for at, value in enumerate(self.logs[key]) if value and first <= at < last])
+    def read(self, key, first, stop):
+        records = [[offset, value] for offset, value in enumerate(self.logs[key]) if value and first <= offset < stop]
+        return self.spoil(records)
 
     def poll(self, reader, positions):
         moved = [key for key in positions if self.random.random() < 0.05]
@@ -188,10 +212,13 @@ class Log(System):
                 first = self.random.randrange(4)
             positions[key] = max(first, min(first + self.random.randint(1, 3), len(self.logs[key])))
             batch[key] = self.read(key, first, positions[key])
-        return [["rebalance", moved]] * bool(moved) + [["poll", batch]]
+        if moved:
+            return [["rebalance", moved], ["poll", batch]]
+        return [["poll", batch]]
 
     def drain(self, keys):
-        yield (op := Op(f="drain", value=keys))
+        op = Op(f="drain", value=keys)
+        yield op
         yield op.ok({key: self.read(key, 0, 1000) for key in keys})
 
     def ending(self):
@@ -216,59 +243,97 @@ class Store(System):
                 yield from self.write()
 
     def write(self):
+        """Make a put, a delete, or a transaction on two keys."""
         random = self.random
-        keys = random.sample(["a", "ab", "b"], 2) if random.random() < 0.3 else [random.choice(["a", "a", "b"])]
+        is_txn = random.random() < 0.3
+        keys = random.sample(["a", "ab", "b"], 2) if is_txn else [random.choice(["a", "a", "b"])]
         steps = [["put", key, random.randint(1, 4)] if random.random() < 0.55 else ["delete", key] for key in keys]
-        op = Op(f="txn", value=steps) if keys[1:] else Op(f=steps[0][0], key=keys[0], value=[*steps[0], None][2])
+        if is_txn:
+            op = Op(f="txn", value=steps)
+        else:
+            f, key, *value = steps[0]
+            op = Op(f=f, key=key, value=value[0] if value else None)
         yield op
+
         outcome, happens = self.outcome()
-        is_late = outcome == "info" and random.random() < 0.5
-        if is_late:
+        happens_after_timeout = outcome == "info" and random.random() < 0.5
+        if happens_after_timeout:
             yield replace(op, type=outcome)
             yield from [None] * random.randrange(6)
+        answers = self.apply(steps, happens)
+        version = (0, self.revision) if random.random() < self.version_share else None
+        result = random.choice([answers, steps]) if is_txn else answers[0][2]
+        yield None
+        if outcome == "ok":
+            yield op.ok(result, version)
+        elif not happens_after_timeout:
+            yield replace(op, type=outcome)
+
+    def apply(self, steps, happens):
+        """Apply a write. Return its steps, with whether the key existed added to each delete."""
+        random = self.random
         if self.misbehaves():
-            self.state[keys[0]] = random.choice([None, 1])
-        answers = [step if step[2:] else [*step, self.state.get(step[1]) is not None] for step in steps]
-        changes = [(kind, key, value if kind == "put" else None) for kind, key, value in answers if value]
+            first_key = steps[0][1]
+            self.state[first_key] = random.choice([None, 1])
+        answers = []
+        changes = []
+        for step in steps:
+            kind, key, *value = step
+            exists = self.state.get(key) is not None
+            if kind == "put":
+                answers.append(step)
+                changes.append((kind, key, value[0]))
+            else:
+                answers.append([kind, key, exists])
+                if exists:
+                    changes.append((kind, key, None))
         if self.misbehaves():
             self.revision = max(1, self.revision - random.randrange(2))
         elif changes:
             self.revision += random.choice([1, 1, 1, 2])
-        for kind, key, value in changes if happens else ():
-            if not self.misbehaves():
-                self.changes.append([kind, key, value, self.revision, self.state.get(key)])
-            self.state[key] = value
-        version = (0, self.revision) if random.random() < self.version_share else None
-        done = op.ok(random.choice([answers, steps]) if keys[1:] else answers[0][2], version)
-        yield None
-        if not is_late:
-            yield done if outcome == "ok" else replace(op, type=outcome)
+        if happens:
+            for kind, key, value in changes:
+                if not self.misbehaves():
+                    self.changes.append([kind, key, value, self.revision, self.state.get(key)])
+                self.state[key] = value
+        return answers
 
     def ending(self):
         return self.watch() if self.random.random() < 0.7 else ()
 
     def watch(self):
+        """Open a stream, and fetch its events a few times."""
         random = self.random
-        asked = random.choice([{"prefix": ""}, {"prefix": ""}, {"prefix": "a"}, {"key": "a"}])
-        keys = ["a"] if "key" in asked else ["a", "ab"] if asked["prefix"] else ["a", "ab", "b"]
+        everything = ({"prefix": ""}, ["a", "ab", "b"])
+        request, keys = random.choice([everything, everything, ({"prefix": "a"}, ["a", "ab"]), ({"key": "a"}, ["a"])])
         if random.random() < 0.7:
-            asked["from"] = random.choice([1, 2, random.randint(1, self.revision + 2)])
-        yield (op := Op(f="watch", value=asked))
-        position = asked.get("from", self.revision + 1)
+            request["from"] = random.choice([1, 2, random.randint(1, self.revision + 2)])
+        op = Op(f="watch", value=request)
+        yield op
+        position = request.get("from", self.revision + 1)
         yield op.ok(version=(0, self.revision))
+
         for _ in range(random.randint(1, 3)):
-            yield (op := Op(f="events"))
+            op = Op(f="events")
+            yield op
             last = min(self.revision, position + random.randrange(4))
-            due = [one for one in self.changes if position <= one[3] <= last and (one[1] in keys or self.misbehaves())]
-            events = self.spoiled([*map(self.event, due)])
+            due = []
+            for change in self.changes:
+                _, key, _, revision, _ = change
+                if position <= revision <= last and (key in keys or self.misbehaves()):
+                    due.append(change)
+            events = self.spoil([self.event(change) for change in due])
             responses = [[event] for event in events] if self.misbehaves() else [events]
             if random.random() < 0.3 and (last >= position - 1 or self.misbehaves()):
-                responses.append(last + self.misbehaves())
+                bookmark = last + 1 if self.misbehaves() else last
+                responses.append(bookmark)
             position = max(position, last + 1)
-            yield op.ok(self.spoiled(responses))
+            yield op.ok(self.spoil(responses))
 
     def event(self, change):
+        """Return the event of a change. It may lack the previous value, and one of its numbers may be wrong."""
         event = [*change]
         if self.misbehaves():
-            event[self.random.randint(2 if event[0] == "put" else 3, 4)] = self.random.randint(1, 6)
+            first_number = 2 if event[0] == "put" else 3  # a deletion has no value
+            event[self.random.randint(first_number, 4)] = self.random.randint(1, 6)
         return event[: self.random.choice([4, 5, 5])]

@@ -1,6 +1,7 @@
 """Small random histories of transactions on registers, with a few repeated values that include null."""
 
 import operator
+from itertools import count
 from random import Random
 
 from splitbrain.harness.history.op import Op
@@ -10,65 +11,77 @@ PREDICATES = {">": operator.gt, "<": operator.lt, "=": operator.eq, ">=": operat
 
 
 def initial_for(seed):
-    """An initial state: mostly null, else 2 for all keys, or a value for each of some keys."""
-    if seed % 5 == 1:
-        return {key: value for place, key in enumerate(KEYS) if (value := seed // 5 // 4**place % 4)}
-    return 2 if seed % 5 == 0 else None
+    """Return an initial state: mostly null, else 2 for all keys, or a value for each of some keys."""
+    digits, variant = divmod(seed, 5)
+    if variant == 0:
+        return 2
+    if variant > 1:
+        return None
+    initial = {}
+    for key in KEYS:
+        digits, value = divmod(digits, 4)
+        if value:
+            initial[key] = value
+    return initial
 
 
 def made(seed, most=5, ranges=False, initial=None):
     """Generate up to `most` transactions on a store that sometimes returns stale or wrong values.
 
     Args:
-        ranges: whether some reads are of a range, or by a predicate.
-        initial: what every key holds at first, or a dict of what each one holds.
+        ranges: Whether some reads are of a range, or by a predicate.
+        initial: What every key holds at first, or a dict of what each one holds.
     """
     random = Random(seed)
     error_rate = random.choice((0, 0.05, 0.15, 0.4))
     keys = KEYS[: random.randint(1, 3)]
     values = [None, 1, 2, 3][: random.randint(2, 4)]
+    left = random.randint(2, most)
+    processes = list(range(random.randint(1, 3)))
+    new_processes = count(10)
     states = [initial if isinstance(initial, dict) else dict.fromkeys(keys, initial)]
     running = {}
     events = []
-    left = random.randint(2, most)
-    names = list(range(random.randint(1, 3)))
-    fresh = 10
+
+    def record(process, event_type, steps):
+        events.append(Op(index=len(events), process=process, type=event_type, f="txn", value=steps))
+
     while left or running:
-        place = random.randrange(len(names))
-        process = names[place]
-        if process not in running:
-            if not left:
-                names = [name for name in names if name in running]
-                continue
-            left -= 1
-            steps = [_step(random, keys, values, ranges) for _ in range(random.randint(1, 3))]
-            view = random.choice(states[-3:]) if random.random() < 0.5 else states[-1]
-            running[process] = steps, view
-            events.append(Op(index=len(events), process=process, type="invoke", f="txn", value=steps))
+        client = random.randrange(len(processes))
+        process = processes[client]
+        if process not in running and not left:
+            processes = [other for other in processes if other in running]
             continue
-        steps, view = running.pop(process)
-        view = states[-1] if random.random() < 0.5 else view
+        if process not in running:
+            left -= 1
+            steps = [_make_step(random, keys, values, ranges) for _ in range(random.randint(1, 3))]
+            snapshot = random.choice(states[-3:]) if random.random() < 0.5 else states[-1]
+            running[process] = (steps, snapshot)
+            record(process, "invoke", steps)
+            continue
+
+        steps, snapshot = running.pop(process)
+        if random.random() < 0.5:
+            snapshot = states[-1]
         results = []
-        own = {}
-        for f, key, value in steps:
-            held = view | own
+        own_writes = {}
+        for f, target, value in steps:
             if f == "w":
-                own[key] = value
-            results.append(
-                [f, key, value if f == "w" else _read_result(random, (f, key), held, error_rate, (keys, values))]
-            )
-        kind = random.choices(("ok", "info", "fail"), (85, 10, 5))[0]
-        if kind == "ok" or (kind == "info" and random.random() < 0.6):
-            states.append(states[-1] | own)
-        events.append(
-            Op(index=len(events), process=process, type=kind, f="txn", value=results if kind == "ok" else steps)
-        )
-        if kind == "info":
-            names[place], fresh = fresh, fresh + 1
+                own_writes[target] = value
+                results.append([f, target, value])
+            else:
+                result = _read(random, f, target, snapshot | own_writes, error_rate, keys, values)
+                results.append([f, target, result])
+        outcome = random.choices(("ok", "info", "fail"), (85, 10, 5))[0]
+        if outcome == "ok" or (outcome == "info" and random.random() < 0.6):
+            states.append(states[-1] | own_writes)
+        record(process, outcome, results if outcome == "ok" else steps)
+        if outcome == "info":
+            processes[client] = next(new_processes)
     return events
 
 
-def _step(random, keys, values, ranges):
+def _make_step(random, keys, values, ranges):
     if random.random() < 0.45:
         return ["w", random.choice(keys), random.choice(values)]
     if ranges and random.random() < 0.4:
@@ -78,16 +91,18 @@ def _step(random, keys, values, ranges):
     return ["r", random.choice(keys), None]
 
 
-def _read_result(random, read, held, error_rate, domain):
-    """What a read returns."""
-    f, key = read
-    keys, values = domain
+def _read(random, f, target, state, error_rate, keys, values):
+    """Return the result of a read of a key, of a range or by a predicate. It may have random values."""
     if f == "r":
-        return random.choice(values) if random.random() < error_rate else held.get(key)
-    held = held | {name: random.choice(values) if random.random() < error_rate / 2 else held.get(name) for name in keys}
-    held = {name: value for name, value in held.items() if value is not None}
+        return random.choice(values) if random.random() < error_rate else state.get(target)
+    state = dict(state)
+    for key in keys:
+        state[key] = random.choice(values) if random.random() < error_rate / 2 else state.get(key)
+    rows = {key: value for key, value in state.items() if value is not None}
     if random.random() < error_rate / 10:
-        return held  # whether they were asked for or not
+        return rows  # whether they were asked for or not
     if f == "rr":
-        return {name: value for name, value in held.items() if key[0] <= name <= key[1]}
-    return {name: value for name, value in held.items() if PREDICATES[key[0]](value, key[1])}
+        first, last = target
+        return {key: value for key, value in rows.items() if first <= key <= last}
+    comparison, number = target
+    return {key: value for key, value in rows.items() if PREDICATES[comparison](value, number)}

@@ -13,238 +13,287 @@ of every read. Works on the events, and shares no code with the checkers.
                          whoever reads what one transaction alone wrote, and then writes that key, commits after it
 """
 
+import operator
+from collections.abc import Callable
+from functools import cache
 from itertools import combinations, permutations, product
+from math import inf
+from typing import Any, NamedTuple
 
-ENDLESS = 1 << 40
-ORDERS = {"": 0, "strong-session-": 1, "strong-": 2}
+from tests.support.oracle.transactions import (
+    NO_ORDER,
+    ORDERS,
+    REAL_TIME,
+    SESSION,
+    close_transitively,
+    list_predecessors,
+    list_required_pairs,
+)
+
+COMPARISONS = {"<": operator.lt, ">": operator.gt, "=": operator.eq, ">=": operator.ge}
 UNCOMMITTED = {f"{prefix}read-uncommitted": order for prefix, order in ORDERS.items()}
 WEAK = {
-    **{f"{prefix}read-committed": (0, order) for prefix, order in ORDERS.items()},
-    "monotonic-atomic-view": (1, 0),
-    "monotonic-read-committed": (1, 1),
-    "read-atomic": (2, 0),
-    "strong-session-read-atomic": (2, 1),
-    "causal-cerone": (3, 0),
-    "causal": (3, 1),
-    "parallel-snapshot-isolation": (4, 0),
-    "strong-session-parallel-snapshot-isolation": (4, 1),
+    **{f"{prefix}read-committed": ("committed", order) for prefix, order in ORDERS.items()},
+    "monotonic-atomic-view": ("monotonic", NO_ORDER),
+    "monotonic-read-committed": ("monotonic", SESSION),
+    "read-atomic": ("atomic", NO_ORDER),
+    "strong-session-read-atomic": ("atomic", SESSION),
+    "causal-cerone": ("causal", NO_ORDER),
+    "causal": ("causal", SESSION),
+    "parallel-snapshot-isolation": ("parallel", NO_ORDER),
+    "strong-session-parallel-snapshot-isolation": ("parallel", SESSION),
 }
 STRONG = {
-    **{f"{prefix}snapshot-isolation": (5, order) for prefix, order in ORDERS.items()},
-    "serializable": (6, 0),
-    "strong-session-serializable": (6, 1),
-    "strict-serializable": (6, 2),
-    **{f"{prefix}repeatable-read": (6, order) for prefix, order in ORDERS.items()},
+    **{f"{prefix}snapshot-isolation": ("snapshot", order) for prefix, order in ORDERS.items()},
+    "serializable": ("serial", NO_ORDER),
+    "strong-session-serializable": ("serial", SESSION),
+    "strict-serializable": ("serial", REAL_TIME),
+    **{f"{prefix}repeatable-read": ("serial", order) for prefix, order in ORDERS.items()},
 }
 LEVELS = (*UNCOMMITTED, *WEAK, *STRONG)
 
 
-class Txn:
-    """`finds` are its reads as (step, key, predicate), `left` its last writes; `broken` if it misses its own.
+class Read(NamedTuple):
+    """What one step says of one key. `is_absence` if a scan did not return the key."""
 
-    `absences` are the (step, key) that a scan did not return; `stray` says that one returned what it did not ask for.
+    step: int
+    key: Any
+    allows: Callable[[Any], bool]
+    is_absence: bool
+
+
+class Txn:
+    """A transaction that did not fail. Only an acknowledged one has an end, and reads.
+
+    Attributes:
+        reads: Those of keys that it had not written before.
+        writes: The last value that it wrote to each key.
+        misses_own: Whether a read contradicts its own earlier write.
+        has_stray_row: Whether a scan returned a row that it did not ask for.
     """
 
-    def __init__(self, start, end, kind, process, steps, keys):
+    def __init__(self, start, end, outcome, process, steps, all_keys):
         self.start = start
         self.end = end
-        self.kind = kind
+        self.outcome = outcome
         self.process = process
-        self.finds = []
-        self.left = {}
-        self.broken = False
         self.steps = steps
-        self.absences = set()
-        self.stray = False
-        for step, (f, key, value) in enumerate(steps):
+        self.reads = []
+        self.writes = {}
+        self.misses_own = False
+        self.has_stray_row = False
+        for step, (f, target, value) in enumerate(steps):
             if f == "w":
-                self.left[key] = value
+                self.writes[target] = value
+            elif outcome != "ok":
                 continue
-            if f != "r" and kind == "ok":
-                self.absences |= {(step, name) for name in keys - value.keys()}
-                self.stray |= not all(query_of(f, key)(*row) for row in value.items())
-            for name, test in tests_of(f, key, value, keys) if kind == "ok" else ():
-                if name in self.left:
-                    self.broken |= not test(self.left[name])
-                else:
-                    self.finds.append((step, name, test))
+            elif f == "r":
+                self._add_read(Read(step, target, allow_only(value), is_absence=False))
+            else:
+                self._add_scan(step, f, target, value, all_keys)
 
+    def _add_scan(self, step, f, query, rows, all_keys):
+        self.has_stray_row |= not all(matches(f, query, key, value) for key, value in rows.items())
+        for key in sorted(all_keys):
+            if key in rows:
+                self._add_read(Read(step, key, allow_only(rows[key]), is_absence=False))
+            else:
+                self._add_read(Read(step, key, allow_mismatches(f, query, key), is_absence=True))
 
-def tests_of(f, key, value, keys):
-    """Return (key, predicate on its value) for each key that a read constrains."""
-    if f == "r":
-        return [(key, lambda held: held == value)]
-    passes = query_of(f, key)
-
-    def test_of(name):
-        if name in value:
-            return lambda held: held == value[name]
-        return lambda held: not passes(name, held)
-
-    return [(name, test_of(name)) for name in sorted({*keys, *value})]
-
-
-def query_of(f, condition):
-    """The test of a row by a range, [first, last], or by a predicate, [comparison, number]."""
-    if f == "rr":
-        return lambda name, held: held is not None and condition[0] <= name <= condition[1]
-    compare = {"<": lambda a, b: a < b, ">": lambda a, b: a > b, "=": lambda a, b: a == b, ">=": lambda a, b: a >= b}
-    return lambda name, held: held is not None and compare[condition[0]](held, condition[1])
-
-
-def transactions(events, initial):
-    """Return the transactions that did not fail, in order of invocation."""
-    rows = []
-    running = {}
-    for place, op in enumerate(events):
-        if op.type == "invoke":
-            running[op.process] = place, op.value
+    def _add_read(self, read):
+        if read.key in self.writes:
+            self.misses_own |= not read.allows(self.writes[read.key])
         else:
-            start, asked = running.pop(op.process)
-            end = place if op.type == "ok" else ENDLESS
-            rows.append((start, end, op.type, op.process, op.value if op.type == "ok" else asked))
-    rows += [(start, ENDLESS, "info", process, asked) for process, (start, asked) in running.items()]
-    keys = {key for *_, steps in rows for f, key, _ in steps if f in "rw"}
-    keys |= {key for *_, steps in rows for f, _, shown in steps if f in ("rr", "rp") for key in shown or ()}
-    keys.update(initial if isinstance(initial, dict) else ())
-    return [Txn(*row, keys) for row in sorted(rows, key=lambda row: row[0]) if row[2] != "fail"]
+            self.reads.append(read)
+
+
+def allow_only(result):
+    return lambda value: value == result
+
+
+def allow_mismatches(f, query, key):
+    return lambda value: not matches(f, query, key, value)
+
+
+def matches(f, query, key, value):
+    """Whether a row belongs in the result of a range, [first, last], or of a predicate, [comparison, number]."""
+    if value is None:
+        return False
+    if f == "rr":
+        first, last = query
+        return first <= key <= last
+    comparison, number = query
+    return COMPARISONS[comparison](value, number)
+
+
+def list_keys(events, initial):
+    keys = set(initial) if isinstance(initial, dict) else set()
+    for op in events:
+        for f, target, value in op.value:
+            if f in ("r", "w"):
+                keys.add(target)
+            else:
+                keys.update(value or ())
+    return keys
+
+
+def list_transactions(events, keys):
+    """Return the transactions that did not fail, in order of invocation."""
+    txns = []
+    running = {}
+    for index, op in enumerate(events):
+        if op.type == "invoke":
+            running[op.process] = (index, op.value)
+            continue
+        start, invoked_steps = running.pop(op.process)
+        if op.type == "ok":
+            txns.append(Txn(start, index, "ok", op.process, op.value, keys))
+        elif op.type == "info":
+            txns.append(Txn(start, inf, "info", op.process, invoked_steps, keys))
+    for process, (start, invoked_steps) in running.items():
+        txns.append(Txn(start, inf, "info", process, invoked_steps, keys))
+    return sorted(txns, key=lambda txn: txn.start)
 
 
 def holds(events, level, initial=None):
-    """Whether a history keeps a level."""
-    txns = transactions(events, initial)
-    if any(txn.stray for txn in txns):
+    """Whether a history keeps a level. `initial` is the first value of all keys, or a dict with that of each."""
+    keys = list_keys(events, initial)
+    txns = list_transactions(events, keys)
+    if any(txn.has_stray_row for txn in txns):
         return False
     if not isinstance(initial, dict):
-        initial = {key: initial for txn in txns for _, key, _ in txn.finds}
+        initial = dict.fromkeys(keys, initial)
     if level.endswith("repeatable-read"):
         if not holds(events, level.replace("repeatable-read", "read-committed"), initial):
             return False
         allow_phantoms(txns, initial)
     if level in UNCOMMITTED:
         return keeps_uncommitted(events, txns, initial, UNCOMMITTED[level])
-    if any(txn.broken for txn in txns):
+    if any(txn.misses_own for txn in txns):
         return False
-    indeterminate = [txn for txn in txns if txn.kind == "info"]
-    judge = weak(*WEAK[level]) if level in WEAK else strong(*STRONG[level])
-    return any(
-        judge([txn for txn in txns if txn.kind == "ok" or txn in chosen], initial)
-        for count in range(len(indeterminate) + 1)
-        for chosen in combinations(indeterminate, count)
-    )
+
+    indeterminate = [txn for txn in txns if txn.outcome == "info"]
+    for count in range(len(indeterminate) + 1):
+        for chosen in combinations(indeterminate, count):
+            happened = [txn for txn in txns if txn.outcome == "ok" or txn in chosen]
+            if level in WEAK and keeps_weak(*WEAK[level], happened, initial):
+                return True
+            if level in STRONG and keeps_strong(*STRONG[level], happened, initial):
+                return True
+    return False
+
+
+def walk_orders(txns, required):
+    """Yield the place of each transaction, for every order that has the required pairs."""
+    for commits in permutations(txns):
+        place = {txn: index for index, txn in enumerate(commits)}
+        if all(place[first] < place[second] for first, second in required):
+            yield place
 
 
 def keeps_uncommitted(events, txns, initial, order):
     """Whether every read was written, and the acknowledged transactions have an order that their overwrites follow."""
     attempts = [op.value for op in events if op.type == "invoke"]
-    txns = [txn for txn in txns if txn.kind == "ok"]
+    txns = [txn for txn in txns if txn.outcome == "ok"]
 
-    def wrote(steps, key, test):
-        return any(test(value) for f, name, value in steps if (f, name) == ("w", key))
+    def explains(steps, read):
+        return any(read.allows(value) for f, key, value in steps if (f, key) == ("w", read.key))
 
-    pairs = pairs_of(txns, order)
-    for number, txn in enumerate(txns):
-        for _, key, test in txn.finds:
-            if test(initial.get(key)):
+    required = list_required_pairs(txns, order)
+    for reader in txns:
+        for read in reader.reads:
+            if read.allows(initial.get(read.key)):
                 continue
-            writers = sum(wrote(steps, key, test) for steps in attempts)
-            if writers == 0:
+            writer_count = sum(explains(steps, read) for steps in attempts)
+            if writer_count == 0:
                 return False
-            if writers == 1 and key in txn.left:
-                pairs |= {(w, number) for w, other in enumerate(txns) if w != number and wrote(other.steps, key, test)}
-    return any(all(place[a] < place[b] for a, b in pairs) for place in permutations(range(len(txns))))
+            if writer_count == 1 and read.key in reader.writes:
+                required |= {(txn, reader) for txn in txns if txn is not reader and explains(txn.steps, read)}
+    return any(True for _ in walk_orders(txns, required))
+
+
+def list_writers(read, reader, txns, initial):
+    """Return the other transactions that left a value which the read allows. None stands for the initial state."""
+    others = [txn for txn in txns if txn is not reader and read.key in txn.writes]
+    writers = [txn for txn in others if read.allows(txn.writes[read.key])]
+    if read.allows(initial.get(read.key)):
+        writers.append(None)
+    return writers
 
 
 def allow_phantoms(txns, initial):
     """Forget that a scan did not return a key, if that fits its initial value or what another transaction left."""
     for txn in txns:
-        for step, key, test in list(txn.finds):
-            left = [other.left[key] for other in txns if other is not txn and key in other.left]
-            if (step, key) in txn.absences and any(map(test, [initial.get(key), *left])):
-                txn.finds.remove((step, key, test))
+        txn.reads = [read for read in txn.reads if not (read.is_absence and list_writers(read, txn, txns, initial))]
 
 
-def pairs_of(txns, order):
-    """(a, b) where a must come before b."""
-    return {
-        (a, b)
-        for a, one in enumerate(txns)
-        for b, other in enumerate(txns)
-        if (order == 2 and one.end < other.start)
-        or (order == 1 and one.kind == "ok" and one.process == other.process and one.start < other.start)
-    }
+def keeps_strong(level, order, txns, initial):
+    """`level` is "snapshot", or "serial", where a transaction commits before the next one starts."""
+    predecessors = list_predecessors(txns, order)
 
-
-def strong(strength, order):
-    def judge(txns, initial):
-        pairs = pairs_of(txns, order)
-        seen = set()
-        earlier = [{a for a, b in pairs if b == number} for number in range(len(txns))]
-
-        def possible(started, done, held):
-            if len(done) == len(txns):
-                return True
-            situation = started, done, tuple(sorted(held.items(), key=repr))
-            if situation in seen:
-                return False
-            seen.add(situation)
-            for number, txn in enumerate(txns):
-                if number in started - done:
-                    if possible(started, done | {number}, held | txn.left):
-                        return True
-                elif number not in started and earlier[number] <= done:
-                    overlaps = any(txns[other].left.keys() & txn.left.keys() for other in started - done)
-                    if overlaps or not all(test(held.get(key, initial.get(key))) for _, key, test in txn.finds):
-                        continue
-                    if strength == 6:
-                        if possible(started | {number}, done | {number}, held | txn.left):
-                            return True
-                    elif possible(started | {number}, done, held):
-                        return True
+    def may_start(txn, running, committed, values):
+        if txn in running or txn in committed or not predecessors[txn] <= committed:
             return False
+        if level == "serial" and running:
+            return False
+        if any(other.writes.keys() & txn.writes.keys() for other in running):
+            return False
+        return all(read.allows(values.get(read.key)) for read in txn.reads)
 
-        return possible(frozenset(), frozenset(), {})
-
-    return judge
-
-
-def weak(strength, kept_order):
-    def judge(txns, initial):
-        sessions = pairs_of(txns, kept_order)
-        reads = [(txn, step, key, test) for txn, each in enumerate(txns) for step, key, test in each.finds]
-        writers = [
-            [w for w, other in enumerate(txns) if w != txn and key in other.left and test(other.left[key])]
-            + ([-1] if test(initial.get(key)) else [])
-            for txn, _, key, test in reads
-        ]
-        orders = [{txn: at for at, txn in enumerate(order)} for order in permutations(range(len(txns)))]
-        orders = [place | {-1: -1} for place in orders if all(place[a] < place[b] for a, b in sessions)]
-        return any(
-            fits(txns, strength, place, list(zip(reads, chosen, strict=True)), sessions)
-            for chosen in product(*writers)
-            for place in orders
-        )
-
-    return judge
-
-
-def fits(txns, strength, place, reads, sessions):
-    """Whether no transaction reads a version older than one that is visible to it."""
-    sources = {(writer, read[0]) for read, writer in reads if writer >= 0}
-    if any(place[a] >= place[b] for a, b in sources):
+    @cache
+    def can_finish(running, committed, state):
+        if len(committed) == len(txns):
+            return True
+        values = dict(state)
+        for txn in running:
+            if can_finish(running - {txn}, committed | {txn}, frozenset((values | txn.writes).items())):
+                return True
+        for txn in txns:
+            if may_start(txn, running, committed, values) and can_finish(running | {txn}, committed, state):
+                return True
         return False
-    if strength == 0:
+
+    return can_finish(frozenset(), frozenset(), frozenset(initial.items()))
+
+
+def keeps_weak(level, order, txns, initial):
+    """`level` is "committed", "monotonic" (atomic view), "atomic", "causal" or "parallel" (snapshot isolation)."""
+    required = list_required_pairs(txns, order)
+    options_by_read = []
+    for reader in txns:
+        for read in reader.reads:
+            options_by_read.append([(reader, read, writer) for writer in list_writers(read, reader, txns, initial)])
+    orders = list(walk_orders(txns, required))
+    for sources in product(*options_by_read):
+        if any(fits_weak(level, txns, place, sources, required) for place in orders):
+            return True
+    return False
+
+
+def fits_weak(level, txns, place, sources, required):
+    """Whether no transaction reads a version older than one that is visible to it.
+
+    Args:
+        sources: For each read, (its transaction, the read, its writer).
+    """
+    read_pairs = {(writer, reader) for reader, _, writer in sources if writer is not None}
+    if any(place[writer] > place[reader] for writer, reader in read_pairs):
+        return False
+    if level == "committed":
         return True
-    sees = sources | sessions
-    if strength == 4:
-        both = combinations(sorted(range(len(txns)), key=place.__getitem__), 2)
-        sees |= {(a, b) for a, b in both if txns[a].left.keys() & txns[b].left.keys()}
-    while strength > 2 and (more := {(a, d) for a, b in sees for c, d in sees if b == c} - sees):
-        sees |= more
-    for (txn, step, key, _), writer in reads:
-        seen = {a for a, b in sees if b == txn}
-        if strength == 1:
-            seen = {w for (other, at, _, _), w in reads if other == txn and at < step and w >= 0}
-        if any(key in txns[other].left and place[other] > place[writer] for other in seen - {writer}):
+    visible_pairs = read_pairs | required
+    if level == "parallel":
+        for earlier, later in combinations(sorted(txns, key=place.get), 2):
+            if earlier.writes.keys() & later.writes.keys():
+                visible_pairs.add((earlier, later))
+    if level in ("causal", "parallel"):
+        visible_pairs = close_transitively(visible_pairs, txns)
+    for reader, read, writer in sources:
+        if level == "monotonic":
+            visible = {txn for other, earlier, txn in sources if other is reader and earlier.step < read.step} - {None}
+        else:
+            visible = {txn for txn, observer in visible_pairs if observer is reader}
+        writer_place = -1 if writer is None else place[writer]
+        if any(read.key in txn.writes and place[txn] > writer_place for txn in visible):
             return False
     return True

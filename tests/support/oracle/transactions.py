@@ -16,300 +16,334 @@ from __future__ import annotations
 
 from functools import cache, partial
 from itertools import combinations, permutations, product
+from math import inf
+from typing import Any, NamedTuple
 
-ENDLESS = 1 << 40
-ORDERS = {"": 0, "strong-session-": 1, "strong-": 2}
+NO_ORDER = 0
+SESSION = 1
+REAL_TIME = 2
+ORDERS = {"": NO_ORDER, "strong-session-": SESSION, "strong-": REAL_TIME}
+"""The order that a level keeps, by the prefix of its name."""
 
 
 class Txn:
-    """`finds` are its reads as (position of the step, key, value), `wrote` its writes by key.
+    """A transaction that did not fail. Only an acknowledged one has an end, and reads.
 
-    `broken` if it misses its own work, `doubled` if a list shows an element twice.
+    Attributes:
+        reads: What it found of other transactions, as (position of the step, key, value). A list is a tuple.
+        writes: The values that it wrote or appended, by key.
+        misses_own: Whether a read contradicts its own earlier writes.
+        shows_duplicate: Whether a list that it read has an element twice.
     """
 
-    def __init__(self, number, start, end, kind, process, steps, lists):
-        self.number = number
+    def __init__(self, start, end, outcome, process, steps, lists):
         self.start = start
         self.end = end
-        self.kind = kind
+        self.outcome = outcome
         self.process = process
-        self.finds = []
-        self.wrote = {}
-        self.broken = False
-        self.doubled = False
-        for place, (f, key, value) in enumerate(steps):
-            own = self.wrote.get(key, ())
+        self.reads = []
+        self.writes = {}
+        self.misses_own = False
+        self.shows_duplicate = False
+        for step, (f, key, value) in enumerate(steps):
+            own = self.writes.get(key, ())
             if f != "r":
-                self.wrote[key] = (*own, value)
-            elif kind != "ok":
+                self.writes[key] = (*own, value)
+            elif outcome != "ok":
                 continue
             elif key in lists:
-                shown = tuple(value or ())
-                self.doubled |= len(set(shown)) < len(shown)
-                if shown[len(shown) - len(own) :] != own or len(shown) < len(own):
-                    self.broken = True
-                else:
-                    self.finds.append((place, key, shown[: len(shown) - len(own)]))
+                self._read_list(step, key, tuple(value or ()), own)
             elif own:
-                self.broken |= own[-1] != value
+                self.misses_own |= own[-1] != value
             else:
-                self.finds.append((place, key, value))
+                self.reads.append((step, key, value))
 
-    def after(self, key, held):
-        return (*held, *self.wrote[key]) if isinstance(held, tuple) else self.wrote[key][-1]
-
-
-def transactions(events, lists):
-    rows = []
-    running = {}
-    for place, op in enumerate(events):
-        if op.type == "invoke":
-            running[op.process] = (place, op)
+    def _read_list(self, step, key, elements, own):
+        self.shows_duplicate |= len(set(elements)) < len(elements)
+        foreign_count = len(elements) - len(own)
+        if foreign_count < 0 or elements[foreign_count:] != own:
+            self.misses_own = True
         else:
-            start, asked = running.pop(op.process)
-            steps = op.value if op.type == "ok" else asked.value
-            rows.append((start, place if op.type == "ok" else ENDLESS, op.type, op.process, steps))
-    rows += [(start, ENDLESS, "info", op.process, op.value) for start, op in running.values()]
-    return [Txn(i, *row, lists) for i, row in enumerate(sorted(rows, key=lambda row: row[0])) if row[2] != "fail"]
+            self.reads.append((step, key, elements[:foreign_count]))
+
+    def update(self, key, value):
+        """Return what a key holds after this transaction, if it held `value` before."""
+        if isinstance(value, tuple):
+            return (*value, *self.writes[key])
+        return self.writes[key][-1]
 
 
-def before(one, other, order):
-    """Whether an order demands that one comes first."""
-    if order == 2:
-        return one.end < other.start
-    return order == 1 and one.kind == "ok" and one.process == other.process and one.start < other.start
-
-
-def holds(events, level, lists=frozenset()):
-    """Whether a history keeps a level; keys in `lists` hold lists, all others registers that start as None."""
-    if level.endswith("read-uncommitted"):
-        return keeps_uncommitted(events, lists, ORDERS[level.removesuffix("read-uncommitted")])
-    everything = transactions(events, lists)
-    committed = [txn for txn in everything if txn.kind == "ok"]
-    indeterminate = [txn for txn in everything if txn.kind == "info"]
-    if any(txn.broken for txn in committed):
-        return False
-    judge = JUDGES[level]
-    return any(
-        judge(sorted([*committed, *chosen], key=lambda txn: txn.start), lists)
-        for count in range(len(indeterminate) + 1)
-        for chosen in combinations(indeterminate, count)
-    )
-
-
-def initial_value(key, lists):
-    return () if key in lists else None
-
-
-def serial(order):
-    def judge(txns, lists):
-        everyone = (1 << len(txns)) - 1
-        earlier = [
-            sum(1 << i for i, one in enumerate(txns) if one is not other and before(one, other, order))
-            for other in txns
-        ]
-
-        @cache
-        def possible(done, state):
-            if done == everyone:
-                return True
-            for i, txn in enumerate(txns):
-                if done >> i & 1 or earlier[i] & ~done:
-                    continue
-                held = dict(state)
-                if all(held.get(key, initial_value(key, lists)) == value for _, key, value in txn.finds):
-                    for key in txn.wrote:
-                        held[key] = txn.after(key, held.get(key, initial_value(key, lists)))
-                    if possible(done | 1 << i, tuple(sorted(held.items()))):
-                        return True
-            return False
-
-        return possible(0, ())
-
-    return judge
-
-
-def snapshot(order):
-    def judge(txns, lists):
-        """State: who started, who committed, what is committed, and by key which started ones it has changed under."""
-        everyone = (1 << len(txns)) - 1
-        earlier = [
-            sum(1 << i for i, one in enumerate(txns) if one is not other and before(one, other, order))
-            for other in txns
-        ]
-
-        @cache
-        def possible(started, done, state, doomed):
-            if done == everyone:
-                return True
-            held = dict(state)
-            for i, txn in enumerate(txns):
-                if not started >> i & 1 and not earlier[i] & ~done:
-                    reads = all(held.get(key, initial_value(key, lists)) == value for _, key, value in txn.finds)
-                    if reads and possible(started | 1 << i, done, state, doomed):
-                        return True
-                elif started >> i & 1 and not done >> i & 1 and not doomed >> i & 1:
-                    after = dict(held)
-                    for key in txn.wrote:
-                        after[key] = txn.after(key, held.get(key, initial_value(key, lists)))
-                    conflicting = sum(
-                        1 << j
-                        for j, other in enumerate(txns)
-                        if j != i and started >> j & 1 and not done >> j & 1 and set(other.wrote) & set(txn.wrote)
-                    )
-                    if not conflicting and possible(
-                        started, done | 1 << i, tuple(sorted(after.items())), doomed | conflicting
-                    ):
-                        return True
-            return False
-
-        return possible(0, 0, (), 0)
-
-    return judge
-
-
-def read_sources(txns, lists, orders):
-    """Yield each way to map the transactions to (step, key, writer or None, version number) of their reads."""
-    states = {}
-    for key, order in orders.items():
-        held, states[key] = initial_value(key, lists), [initial_value(key, lists)]
-        for txn in order:
-            held = txn.after(key, held)
-            states[key].append(held)
-    choices = []
-    for txn in txns:
-        for place, key, value in txn.finds:
-            versions = zip([None, *orders.get(key, ())], states.get(key, [initial_value(key, lists)]), strict=True)
-            choices.append(
-                [
-                    (txn.number, (place, key, source, depth))
-                    for depth, (source, held) in enumerate(versions)
-                    if held == value and source is not txn
-                ]
-            )
-    for chosen in product(*choices):
-        yield {txn.number: [row for number, row in chosen if number == txn.number] for txn in txns}
-
-
-def closure(pairs, txns):
-    reachable = {txn.number: {b for a, b in pairs if a == txn.number} for txn in txns}
-    for _ in txns:
-        for number in reachable:
-            reachable[number] = reachable[number].union(*(reachable[other] for other in reachable[number]))
-    return reachable
-
-
-def parallel(kept_order, txns, lists):
-    keys = sorted({key for txn in txns for key in txn.wrote})
-    session = {(a.number, b.number) for a in txns for b in txns if before(a, b, kept_order)}
-    writers = product(*(permutations([txn for txn in txns if key in txn.wrote]) for key in keys))
-    every_order = (dict(zip(keys, chosen, strict=True)) for chosen in writers)
-    for orders, sources in ((each, sources) for each in every_order for sources in read_sources(txns, lists, each)):
-        if any(len({d for _, k, _, d in rows if k == key}) > 1 for rows in sources.values() for key in keys):
+def list_transactions(events, lists):
+    """Return the transactions that did not fail, in order of invocation."""
+    txns = []
+    running = {}
+    for index, op in enumerate(events):
+        if op.type == "invoke":
+            running[op.process] = (index, op.value)
             continue
-        sees = set(session)
-        misses = set()
-        for order in orders.values():
-            sees |= {(a.number, b.number) for a, b in combinations(order, 2)}
-        for number, rows in sources.items():
-            sees |= {(source.number, number) for _, _, source, _ in rows if source is not None}
-            misses |= {
-                (number, w.number) for _, key, _, d in rows for w in orders.get(key, ())[d:] if w.number != number
-            }
-        reachable = closure(sees, txns)
-        if all(n not in reachable[n] for n in reachable) and not any(
-            reader in reachable[writer] for reader, writer in misses
-        ):
-            return True
+        start, invoked_steps = running.pop(op.process)
+        if op.type == "ok":
+            txns.append(Txn(start, index, "ok", op.process, op.value, lists))
+        elif op.type == "info":
+            txns.append(Txn(start, inf, "info", op.process, invoked_steps, lists))
+    for process, (start, invoked_steps) in running.items():
+        txns.append(Txn(start, inf, "info", process, invoked_steps, lists))
+    return sorted(txns, key=lambda txn: txn.start)
+
+
+def must_precede(first, second, order):
+    if order == REAL_TIME:
+        return first.end < second.start
+    if order == SESSION:
+        return first.outcome == "ok" and first.process == second.process and first.start < second.start
     return False
 
 
-def weak(strength, kept_order):
-    """Strength 0 is read committed, 1 monotonic atomic view, 2 read atomic, 3 causal."""
+def list_required_pairs(txns, order):
+    return {(first, second) for first, second in product(txns, txns) if must_precede(first, second, order)}
 
-    def judge(txns, lists):
-        session = {(a.number, b.number) for a in txns for b in txns if before(a, b, kept_order)}
-        by_number = {txn.number: txn for txn in txns}
-        for order in permutations(txns):
-            place = {txn.number: i for i, txn in enumerate(order)}
-            if any(place[a] > place[b] for a, b in session):
-                continue
-            # Lists show the order of commits; a register shows only who made its value.
-            orders = {key: [t for t in order if key in t.wrote] for key in {k for t in txns for k in t.wrote}}
-            for sources in read_sources(txns, lists, orders):
-                if commits(txns, by_number, place, sources, session, strength):
+
+def holds(events, level, lists=frozenset()):
+    """Whether a history keeps a level. Keys in `lists` hold lists; all others are registers that start as None."""
+    if level.endswith("read-uncommitted"):
+        return keeps_uncommitted(events, lists, ORDERS[level.removesuffix("read-uncommitted")])
+    txns = list_transactions(events, lists)
+    if any(txn.misses_own for txn in txns):
+        return False
+    indeterminate = [txn for txn in txns if txn.outcome == "info"]
+    for count in range(len(indeterminate) + 1):
+        for chosen in combinations(indeterminate, count):
+            happened = [txn for txn in txns if txn.outcome == "ok" or txn in chosen]
+            if JUDGES[level](happened, lists):
+                return True
+    return False
+
+
+def get_initial(key, lists):
+    return () if key in lists else None
+
+
+# ── serializability and snapshot isolation ───────────────────────────────────────────────────────────────────────────
+# A state of the store is a frozenset of (key, value), so that searches can be cached.
+
+
+def explains_reads(state, txn, lists):
+    values = dict(state)
+    return all(values.get(key, get_initial(key, lists)) == value for _, key, value in txn.reads)
+
+
+def commit(state, txn, lists):
+    values = dict(state)
+    for key in txn.writes:
+        values[key] = txn.update(key, values.get(key, get_initial(key, lists)))
+    return frozenset(values.items())
+
+
+def list_predecessors(txns, order):
+    return {txn: {other for other in txns if must_precede(other, txn, order)} for txn in txns}
+
+
+def is_serializable(order, txns, lists):
+    predecessors = list_predecessors(txns, order)
+
+    @cache
+    def can_finish(committed, state):
+        if len(committed) == len(txns):
+            return True
+        for txn in txns:
+            may_run = txn not in committed and predecessors[txn] <= committed and explains_reads(state, txn, lists)
+            if may_run and can_finish(committed | {txn}, commit(state, txn, lists)):
+                return True
+        return False
+
+    return can_finish(frozenset(), frozenset())
+
+
+def keeps_snapshot(order, txns, lists):
+    predecessors = list_predecessors(txns, order)
+
+    @cache
+    def can_finish(running, committed, state):
+        if len(committed) == len(txns):
+            return True
+        for txn in txns:
+            if txn in running:
+                # All must commit in the end, so no other writer of its keys may be running.
+                others = running - {txn}
+                has_conflict = any(other.writes.keys() & txn.writes.keys() for other in others)
+                if not has_conflict and can_finish(others, committed | {txn}, commit(state, txn, lists)):
+                    return True
+            elif txn not in committed:
+                may_start = predecessors[txn] <= committed and explains_reads(state, txn, lists)
+                if may_start and can_finish(running | {txn}, committed, state):
                     return True
         return False
 
-    return judge
+    return can_finish(frozenset(), frozenset(), frozenset())
 
 
-def commits(txns, by_number, place, sources, session, strength):
-    read = {(m.number, n) for n, rows in sources.items() for _, _, m, _ in rows if m is not None}
-    if any(place[a] > place[b] for a, b in read):
+# ── the levels that give each read a writer ──────────────────────────────────────────────────────────────────────────
+
+
+class Source(NamedTuple):
+    """A read, with the transaction that it read from (None for the initial state) and that version's number."""
+
+    reader: Txn
+    step: int
+    key: Any
+    writer: Txn | None
+    version: int
+
+
+def choose_sources(txns, lists, writers_by_key):
+    """Yield each way to give every read a source, if the writers of each key commit in the given order."""
+    options_by_read = []
+    for reader in txns:
+        for step, key, result in reader.reads:
+            options = []
+            value = get_initial(key, lists)
+            for version, writer in enumerate([None, *writers_by_key.get(key, ())]):
+                if writer is not None:
+                    value = writer.update(key, value)
+                if value == result and writer is not reader:
+                    options.append(Source(reader, step, key, writer, version))
+            options_by_read.append(options)
+    return product(*options_by_read)
+
+
+def list_read_pairs(sources):
+    return {(source.writer, source.reader) for source in sources if source.writer is not None}
+
+
+def close_transitively(pairs, txns):
+    """Return all pairs that a path connects, by Warshall's algorithm."""
+    pairs = set(pairs)
+    for middle in txns:
+        earlier = [txn for txn in txns if (txn, middle) in pairs]
+        later = [txn for txn in txns if (middle, txn) in pairs]
+        pairs.update(product(earlier, later))
+    return pairs
+
+
+def keeps_parallel_snapshot(order, txns, lists):
+    keys = sorted({key for txn in txns for key in txn.writes})
+    required = list_required_pairs(txns, order)
+    orders_by_key = [permutations([txn for txn in txns if key in txn.writes]) for key in keys]
+    for chosen in product(*orders_by_key):
+        writers_by_key = dict(zip(keys, chosen, strict=True))
+        for sources in choose_sources(txns, lists, writers_by_key):
+            if fits_parallel_snapshot(txns, writers_by_key, sources, required):
+                return True
+    return False
+
+
+def fits_parallel_snapshot(txns, writers_by_key, sources, required):
+    """Whether reads repeat, and no cycle has fewer than two rw edges."""
+    versions_read = {}
+    for source in sources:
+        if versions_read.setdefault((source.reader, source.key), source.version) != source.version:
+            return False
+    visible = required | list_read_pairs(sources)
+    for writers in writers_by_key.values():
+        visible.update(combinations(writers, 2))
+    visible = close_transitively(visible, txns)
+    if any((txn, txn) in visible for txn in txns):
         return False
-    if strength == 0:
+    for source in sources:
+        missed = writers_by_key.get(source.key, ())[source.version :]
+        if any((writer, source.reader) in visible for writer in missed):
+            return False
+    return True
+
+
+def keeps_weak(level, order, txns, lists):
+    """`level` is "committed", "monotonic" (atomic view), "atomic" or "causal"."""
+    required = list_required_pairs(txns, order)
+    keys = {key for txn in txns for key in txn.writes}
+    for commits in permutations(txns):
+        place = {txn: index for index, txn in enumerate(commits)}
+        if any(place[first] > place[second] for first, second in required):
+            continue
+        writers_by_key = {key: [txn for txn in commits if key in txn.writes] for key in keys}
+        for sources in choose_sources(txns, lists, writers_by_key):
+            if fits_weak(level, txns, place, sources, required):
+                return True
+    return False
+
+
+def fits_weak(level, txns, place, sources, required):
+    """Whether each read follows its writer, and no other visible writer of its key commits after that one."""
+    read_pairs = list_read_pairs(sources)
+    if any(place[writer] > place[reader] for writer, reader in read_pairs):
+        return False
+    if level == "committed":
         return True
-    reachable = closure(read | session, txns)
-    for number, rows in sources.items():
-        for at, key, source, _ in rows:
-            if strength == 1:
-                seen = {m.number for p, _, m, _ in rows if m is not None and p < at}
-            elif strength == 2:
-                seen = {a for a, b in read | session if b == number}
-            else:
-                seen = {a for a in reachable if number in reachable[a]}
-            for other in seen - {number}:
-                changed = key in by_number[other].wrote and (source is None or other != source.number)
-                if changed and (source is None or place[other] > place[source.number]):
-                    return False
+    visible_pairs = read_pairs | required
+    if level == "causal":
+        visible_pairs = close_transitively(visible_pairs, txns)
+    for source in sources:
+        if level == "monotonic":
+            earlier_reads = [other for other in sources if other.reader is source.reader and other.step < source.step]
+            visible = {writer for writer, _ in list_read_pairs(earlier_reads)}
+        else:
+            visible = {txn for txn, observer in visible_pairs if observer is source.reader}
+        writer_place = -1 if source.writer is None else place[source.writer]
+        if any(source.key in txn.writes and place[txn] > writer_place for txn in visible - {source.reader}):
+            return False
     return True
 
 
 JUDGES = {
-    **{f"{prefix}read-committed": weak(0, order) for prefix, order in ORDERS.items()},
-    "monotonic-atomic-view": weak(1, 0),
-    "monotonic-read-committed": weak(1, 1),
-    "read-atomic": weak(2, 0),
-    "strong-session-read-atomic": weak(2, 1),
-    "causal-cerone": weak(3, 0),
-    "causal": weak(3, 1),
-    "parallel-snapshot-isolation": partial(parallel, 0),
-    "strong-session-parallel-snapshot-isolation": partial(parallel, 1),
-    **{f"{prefix}snapshot-isolation": snapshot(order) for prefix, order in ORDERS.items()},
-    "serializable": serial(0),
-    "strong-session-serializable": serial(1),
-    "strict-serializable": serial(2),
+    **{f"{prefix}read-committed": partial(keeps_weak, "committed", order) for prefix, order in ORDERS.items()},
+    "monotonic-atomic-view": partial(keeps_weak, "monotonic", NO_ORDER),
+    "monotonic-read-committed": partial(keeps_weak, "monotonic", SESSION),
+    "read-atomic": partial(keeps_weak, "atomic", NO_ORDER),
+    "strong-session-read-atomic": partial(keeps_weak, "atomic", SESSION),
+    "causal-cerone": partial(keeps_weak, "causal", NO_ORDER),
+    "causal": partial(keeps_weak, "causal", SESSION),
+    "parallel-snapshot-isolation": partial(keeps_parallel_snapshot, NO_ORDER),
+    "strong-session-parallel-snapshot-isolation": partial(keeps_parallel_snapshot, SESSION),
+    **{f"{prefix}snapshot-isolation": partial(keeps_snapshot, order) for prefix, order in ORDERS.items()},
+    "serializable": partial(is_serializable, NO_ORDER),
+    "strong-session-serializable": partial(is_serializable, SESSION),
+    "strict-serializable": partial(is_serializable, REAL_TIME),
 }
+"""For each level, whether the transactions that happened keep it."""
 
 
-def keeps_uncommitted(events, lists, kept_order):
+def keeps_uncommitted(events, lists, order):
     """Whether a history keeps read uncommitted: what is read was written once, and an order of commits fits the rest.
 
     All but the acknowledged transactions are undone in the end. Without their elements, each list that was read is
     the beginning of the final one. Whoever reads a register and then writes it follows the writer of what it read.
     """
-    txns = [txn for txn in transactions(events, lists) if txn.kind == "ok"]
-    asked = [op.value for op in events if op.type == "invoke"]
-    written = [change for steps in asked for change in {(key, value) for f, key, value in steps if f != "r"}]
-    reads = [(txn, key, value) for txn in txns for _, key, value in txn.finds]
-    shown = {(key, element) for _, key, held in reads for element in (held if key in lists else (held,))}
-    if any(change not in written and (change[0] in lists or change[1] is not None) for change in shown):
+    txns = [txn for txn in list_transactions(events, lists) if txn.outcome == "ok"]
+    if any(txn.shows_duplicate for txn in txns):
         return False
-    if any(txn.doubled for txn in txns):
-        return False
-
-    def fits(order, reader, key, held):
+    attempted = []  # (key, value), once for each transaction that tried to write it
+    for op in events:
+        if op.type == "invoke":
+            attempted += {(key, value) for f, key, value in op.value if f != "r"}
+    reads = [(txn, key, result) for txn in txns for _, key, result in txn.reads]
+    for _, key, result in reads:
         if key in lists:
-            final = [value for txn in order for value in txn.wrote.get(key, ())]
-            lasting = [value for value in held if value in final]
-            return lasting == final[: len(lasting)]
-        if key not in reader.wrote or held is None or written.count((key, held)) > 1:
-            return True
-        return not any(held in txn.wrote.get(key, ()) for txn in order[order.index(reader) + 1 :])
+            if any((key, element) not in attempted for element in result):
+                return False
+        elif result is not None and (key, result) not in attempted:
+            return False
 
-    return any(
-        not any(before(later, earlier, kept_order) for earlier, later in combinations(order, 2))
-        and all(fits(order, *read) for read in reads)
-        for order in permutations(txns)
-    )
+    def fits(commits, reader, key, result):
+        if key in lists:
+            final = [element for txn in commits for element in txn.writes.get(key, ())]
+            lasting = [element for element in result if element in final]
+            return lasting == final[: len(lasting)]
+        if key not in reader.writes or result is None or attempted.count((key, result)) > 1:
+            return True
+        after_reader = commits[commits.index(reader) + 1 :]
+        return not any(result in txn.writes.get(key, ()) for txn in after_reader)
+
+    for commits in permutations(txns):
+        keeps_order = not any(must_precede(later, earlier, order) for earlier, later in combinations(commits, 2))
+        if keeps_order and all(fits(commits, *read) for read in reads):
+            return True
+    return False

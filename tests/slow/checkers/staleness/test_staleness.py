@@ -94,7 +94,7 @@ def test_figures_are_verified_where_some_versions_are_wrong_or_missing(seeds):
         verdict = Staleness(k_max=random.choice((1, 2, 9))).check(history, Budget(60))
         assert verify(history, verdict) == [], seed
         samples = collect_samples(history)
-        counts["some" if 0 < samples.keys_by_versions < samples.keys else "all or none"] += 1
+        counts["some" if 0 < samples.versioned_key_count < samples.key_count else "all or none"] += 1
         counts["stale"] += verdict.answer == "invalid"
     seeds.note(counts["stale"], len(seeds))
     assert min(counts["some"], counts["all or none"], counts["stale"]) > len(seeds) / 20, counts
@@ -104,24 +104,18 @@ def test_conflicts_of_many_values_are_those_of_all_pairs():
     for seed in range(200):
         generator = np.random.default_rng(seed)
         count = generator.integers(1, 60)
-        values = generator.integers(1, 12)
-        reads = generator.random(count) < 0.6
+        value_count = generator.integers(1, 12)
+        is_read = generator.random(count) < 0.6
         begin = generator.integers(0, 50, count)
-        done = KeyOperations(
-            reads, generator.integers(0, values, count), begin, begin + generator.integers(1, 30, count)
-        )
-        zones = KeyZones(done)
-        expected = [
-            max(
-                [
-                    0,
-                    *(
-                        min(b - f, s - zones.f[v])
-                        for u, (f, s) in enumerate(zip(zones.f, zones.s, strict=True))
-                        if u != v
-                    ),
-                ]
-            )
-            for b, v in zip(zones.begin, zones.value, strict=True)
-        ]
+        value = generator.integers(0, value_count, count)
+        end = begin + generator.integers(1, 30, count)
+        zones = KeyZones(KeyOperations(is_read=is_read, value=value, begin=begin, end=end))
+        expected = []
+        for read_begin, read_value in zip(begin[is_read], value[is_read], strict=True):
+            sizes = [
+                min(read_begin - zones.first_end[other], zones.last_begin[other] - zones.first_end[read_value])
+                for other in range(len(zones.first_end))
+                if other != read_value
+            ]
+            expected.append(max([0, *sizes]))
         assert zones.find_read_gammas().tolist() == expected, seed
