@@ -54,7 +54,7 @@ def render_junit(result: Result, story: Story | None = None, scenario: ScenarioO
     suite = ElementTree.Element("testsuite", name=sanitize(result.title, 200))
     exit_code = result.exit_code if scenario is None else scenario.exit_code
     _add_properties(suite, result, exit_code)
-    verdicts = _flatten(result.verdicts)
+    verdicts = _flatten_verdicts(result.verdicts)
     _add_run_case(suite, result, verdicts)
     for verdict in verdicts:
         _add_checker_case(suite, result, verdict, story)
@@ -68,11 +68,11 @@ def render_junit(result: Result, story: Story | None = None, scenario: ScenarioO
     return f"<?xml version='1.0' encoding='utf-8'?>\n{text}\n".encode()
 
 
-def _flatten(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
+def _flatten_verdicts(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
     """Replace a composed verdict with its parts. Keep it too if no part has the same answer."""
     flattened = []
     for verdict in verdicts:
-        parts = _flatten(verdict.parts)
+        parts = _flatten_verdicts(verdict.parts)
         flattened += parts
         if verdict.answer not in [part.answer for part in parts]:
             flattened.append(verdict)

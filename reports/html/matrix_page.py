@@ -131,7 +131,7 @@ def render_matrix_page(table: MatrixTable) -> str:
         ],
         command=sanitize(table.command, 2000),
         style=style,
-        policy=_policy(style),
+        policy=_build_policy(style),
     )
 
 
@@ -255,6 +255,6 @@ def _format_value(value: object) -> str:
     return sanitize(str(value), 40)
 
 
-def _policy(style: str) -> str:
+def _build_policy(style: str) -> str:
     """Return a content security policy that allows only this style sheet."""
     return f"default-src 'none'; style-src {hash_source(style)}; base-uri 'none'; form-action 'none'"

@@ -43,14 +43,14 @@ def build_chrome_trace(
     entries: list[dict[str, Any]] = []
     for pid, name in ((CLIENTS, "clients"), (NODES, "nodes"), (FAULTS, "faults")):
         entries.append({"ph": "M", "name": "process_name", "pid": pid, "tid": 0, "args": {"name": name}})
-    entries += _operation_slices(events, started_ns)
-    entries += _fault_slices(events, started_ns)
-    entries += _log_instants(logs)
+    entries += _list_operation_slices(events, started_ns)
+    entries += _list_fault_slices(events, started_ns)
+    entries += _list_log_instants(logs)
     entries += full_trace.list_chrome_events(recording)
     return {"traceEvents": entries}
 
 
-def _operation_slices(events: Sequence[Op], started_ns: int) -> Iterator[dict[str, Any]]:
+def _list_operation_slices(events: Sequence[Op], started_ns: int) -> Iterator[dict[str, Any]]:
     invocations: dict[int | str, Op] = {}  # the open one of each process
     for op in events:
         if op.process == NEMESIS:
@@ -74,7 +74,7 @@ def _operation_slices(events: Sequence[Op], started_ns: int) -> Iterator[dict[st
         }
 
 
-def _fault_slices(events: Sequence[Op], started_ns: int) -> Iterator[dict[str, Any]]:
+def _list_fault_slices(events: Sequence[Op], started_ns: int) -> Iterator[dict[str, Any]]:
     if not events:
         return
     end_ns = events[-1].time or 0
@@ -86,7 +86,7 @@ def _fault_slices(events: Sequence[Op], started_ns: int) -> Iterator[dict[str, A
         yield {**facts, "ph": "e", "ts": (stop_ns + started_ns) / 1000}
 
 
-def _log_instants(logs: Mapping[str, Sequence[str]]) -> Iterator[dict[str, Any]]:
+def _list_log_instants(logs: Mapping[str, Sequence[str]]) -> Iterator[dict[str, Any]]:
     for number, (node, lines) in enumerate(logs.items()):
         yield {"ph": "M", "name": "thread_name", "pid": NODES, "tid": number, "args": {"name": node}}
         for line in lines:

@@ -25,74 +25,116 @@ from splitbrain.harness.plan import Plan
 MS = 1_000_000
 SECOND = 1_000_000_000
 FAULTS = (
-    FaultProof("partition-1", "partition", ("n1", "n2"), "n1 n2 | n3 n4 n5", 4 * SECOND, 9 * SECOND, True,
-               ("12 cut links probed, nothing passes (n1→n3, n3→n1…)", "12 links probed, all pass again"),
-               sides=(("n1", "n2"), ("n3", "n4", "n5"))),
-    FaultProof("kill-1", "kill", ("n3",), "n3", 12 * SECOND, 14 * SECOND, True, ("n3 stopped", "n3 running")),
-    FaultProof("pause-1", "pause", ("n2",), "n2", 18 * SECOND, None, False, ("n2 paused",)),
-)  # fmt: skip
+    FaultProof(
+        fault="partition-1",
+        kind="partition",
+        nodes=("n1", "n2"),
+        detail="n1 n2 | n3 n4 n5",
+        start_ns=4 * SECOND,
+        stop_ns=9 * SECOND,
+        proven=True,
+        evidence=("12 cut links probed, nothing passes (n1→n3, n3→n1…)", "12 links probed, all pass again"),
+        sides=(("n1", "n2"), ("n3", "n4", "n5")),
+    ),
+    FaultProof(
+        fault="kill-1",
+        kind="kill",
+        nodes=("n3",),
+        detail="n3",
+        start_ns=12 * SECOND,
+        stop_ns=14 * SECOND,
+        proven=True,
+        evidence=("n3 stopped", "n3 running"),
+    ),
+    FaultProof(
+        fault="pause-1",
+        kind="pause",
+        nodes=("n2",),
+        detail="n2",
+        start_ns=18 * SECOND,
+        stop_ns=None,
+        proven=False,
+        evidence=("n2 paused",),
+    ),
+)
+TimedEvent = tuple[int, int, Op]
+"""An event with its sort key: (time in nanoseconds, rank among events of the same time, event)."""
 
 
 def busy_history(operations: int, seed: int = 1, processes: int = 24, keys: int = 50, length_s: int = 30) -> History:
     """Many clients on many keys for `length_s` seconds; latencies are long-tailed and grow under faults."""
     rng = random.Random(seed)
-    events: list[tuple[int, int, Op]] = []
-    step = length_s * SECOND // operations
-    free_at = dict.fromkeys(range(processes), 0)
-    turn = deque(range(processes))
-    retired = processes
-    doubt = min(0.002, 12 / operations)
-    last: dict[int, int] = {}
+    events: list[TimedEvent] = []
+    interval_ns = length_s * SECOND // operations
+    timeout_share = min(0.002, 12 / operations)
+    free_at_ns = dict.fromkeys(range(processes), 0)
+    turns = deque(range(processes))
+    next_process = processes
+    values: dict[int, int] = {}  # by key
     for number in range(operations):
-        at = number * step + rng.randrange(step or 1)
-        for _ in range(len(turn)):  # the next one in turn that is free, or else the next one
-            process = turn[0]
-            turn.rotate(-1)
-            if free_at[process] < at:
+        start_ns = number * interval_ns + rng.randrange(interval_ns or 1)
+        for _ in range(len(turns)):  # take the next process that is free; if none is, wait for the last one tried
+            process = turns[0]
+            turns.rotate(-1)
+            if free_at_ns[process] < start_ns:
                 break
-        at = max(at, free_at[process] + 1)
+        start_ns = max(start_ns, free_at_ns[process] + 1)
         key = rng.randrange(keys)
         f = rng.choice(("read", "read", "write", "cas"))
-        slow = any(fault.start_ns <= at < (fault.stop_ns or length_s * SECOND) for fault in FAULTS)
-        latency_ns = int(rng.lognormvariate(1.0 + slow, 0.7) * MS)
-        value = None if f == "read" else number if f == "write" else [last.get(key), number]
+        value = {"read": None, "write": number, "cas": [values.get(key), number]}[f]
         node = f"n{process % 5 + 1}"
-        invocation = Op(0, at, process, "invoke", f, f"k{key}", value, node)
-        events.append((at, number * 2, invocation))
+        invocation = Op(
+            index=0, time=start_ns, process=process, type="invoke", f=f, key=f"k{key}", value=value, node=node
+        )
+
+        is_under_fault = any(fault.start_ns <= start_ns < (fault.stop_ns or length_s * SECOND) for fault in FAULTS)
+        log_latency_ms = 2.0 if is_under_fault else 1.0
+        error_factor = 5 if is_under_fault else 1
+        stop_ns = start_ns + int(rng.lognormvariate(log_latency_ms, 0.7) * MS)
         roll = rng.random()
-        if roll < doubt * (1 + 4 * slow):
+        if roll < timeout_share * error_factor:
             completion = invocation.info("timeout: no answer within 2 s")
-            latency_ns = 2 * SECOND
-            turn[turn.index(process)] = retired
-            free_at[retired] = at + latency_ns
-            retired += 1
+            stop_ns = start_ns + 2 * SECOND
+            # A new process takes the place of one whose operation is indeterminate.
+            turns[turns.index(process)] = next_process
+            process = next_process
+            next_process += 1
+        elif roll < 0.02 * error_factor:
+            completion = invocation.fail("not-leader: n2")
+        elif f == "read":
+            completion = invocation.ok(values.get(key), version=(1, number), node=node)
         else:
-            free_at[process] = at + latency_ns
-            if roll < 0.02 * (1 + 4 * slow):
-                completion = invocation.fail("not-leader: n2")
-            else:
-                completion = invocation.ok(last.get(key) if f == "read" else value, version=(1, number), node=node)
-                if f != "read":
-                    last[key] = number
-        events.append((at + latency_ns, number * 2 + 1, msgspec.structs.replace(completion, time=at + latency_ns)))
+            completion = invocation.ok(value, version=(1, number), node=node)
+            values[key] = number
+        free_at_ns[process] = stop_ns
+        events.append((start_ns, number * 2, invocation))
+        events.append((stop_ns, number * 2 + 1, msgspec.structs.replace(completion, time=stop_ns)))
     return History(Header(splitbrain=1, model="cas-register"), in_order([*events, *fault_events()]))
 
 
-def fault_events() -> list[tuple[int, int, Op]]:
+def fault_events() -> list[TimedEvent]:
+    """Return the nemesis' events for FAULTS. Starting or stopping a fault takes 20 ms."""
     events = []
     for fault in FAULTS:
-        value = {"fault": fault.fault, "kind": fault.kind, "nodes": list(fault.nodes), "detail": fault.detail,
-                 "proven": True, "evidence": fault.evidence[0]}  # fmt: skip
+        value = {
+            "fault": fault.fault,
+            "kind": fault.kind,
+            "nodes": list(fault.nodes),
+            "detail": fault.detail,
+            "proven": True,
+            "evidence": fault.evidence[0],
+        }
         start = Op(0, fault.start_ns, NEMESIS, "invoke", f"start-{fault.kind}")
         events += [(fault.start_ns, -2, start), (fault.start_ns + 20 * MS, -1, start.ok(value))]
         if fault.stop_ns is not None:
             stop = Op(0, fault.stop_ns - 20 * MS, NEMESIS, "invoke", f"stop-{fault.kind}")
             lifted = stop.ok({**value, "evidence": fault.evidence[1]})
             events += [(fault.stop_ns - 20 * MS, -2, stop), (fault.stop_ns, -1, lifted)]
-    return [(time, order, msgspec.structs.replace(op, time=time)) for time, order, op in events]
+    return [(time_ns, rank, msgspec.structs.replace(op, time=time_ns)) for time_ns, rank, op in events]
 
 
-def in_order(events: Sequence[tuple[int, int, Op]]) -> list[Op]:
+def in_order(events: Sequence[TimedEvent]) -> list[Op]:
+    """Sort events, and number them."""
     ordered = sorted(events, key=lambda event: event[:2])
     return [msgspec.structs.replace(op, index=index) for index, (_, _, op) in enumerate(ordered)]
 

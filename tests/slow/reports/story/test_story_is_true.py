@@ -17,7 +17,7 @@ from splitbrain.harness.runs.keep import write_result
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, BugSetting
-from tests.support.story_facts import problems
+from tests.support.story_facts import find_false_claims
 
 WEAK = {
     "async, leader cut off": ("register", {"replication": "async"}, ("partition",), "leader"),
@@ -58,7 +58,7 @@ def check_story(plan: Plan, folder: Path) -> tuple[Any, list[str]]:
     if finished.exact is None:  # a planted bug may keep the cluster from starting
         return "failed", []
     result, _ = write_result(run, finished.result)
-    return result.outcome, problems(folder) if result.outcome == "violation" else []
+    return result.outcome, find_false_claims(folder) if result.outcome == "violation" else []
 
 
 @pytest.mark.parametrize("name", WEAK)
