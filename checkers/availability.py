@@ -36,8 +36,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from splitbrain.checkers.datatypes.calls import calls_of
-from splitbrain.checkers.finding import finding
+from splitbrain.checkers.datatypes.calls import iterate_calls
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.statistics import (
     OUTAGE_S,
@@ -47,6 +46,7 @@ from splitbrain.checkers.statistics import (
     measure_lengths_s,
     measure_unavailability,
 )
+from splitbrain.checkers.verdict_builders import record_anomaly
 from splitbrain.checkers.wording import format_count
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
@@ -166,12 +166,12 @@ class Availability:
     def _check_success_share(self, history: History, share: float) -> list[Anomaly]:
         if self.ok_share_min is None or share >= self.ok_share_min:
             return []
-        culprit = next(call for call in calls_of(history) if not call.ok)
+        culprit = next(call for call in iterate_calls(history) if not call.ok)
         sentence = (
             f"{100 * share:.1f} % of {len(history.operations):,} operations succeeded; "
             f"{100 * self.ok_share_min:g} % were promised."
         )
-        return [finding("unavailable", "availability:share", [], culprit, sentence, least=self.ok_share_min)]
+        return [record_anomaly("unavailable", "availability:share", [], culprit, sentence, least=self.ok_share_min)]
 
     def _check_outages(self, unserved: Times) -> list[Anomaly]:
         limit_s = self.unavailable_s_max

@@ -90,12 +90,12 @@ def frozen(value: Any) -> Any:
     return Decimal(value) if kind is float else value
 
 
-def denies(value: Any) -> bool:
+def is_false(value: Any) -> bool:
     """Whether a value, frozen or not, is false; null and 0 are not."""
     return type(value) in _BOOLEAN_TYPES and not value
 
 
-def changed(element: Any, answer: Any) -> bool | None:
+def parse_reported_change(element: Any, answer: Any) -> bool | None:
     """Whether an add or remove of an element says that it changed the set; None if its answer says nothing."""
     if type(answer) not in _BOOLEAN_TYPES:
         return None

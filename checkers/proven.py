@@ -3,7 +3,7 @@
     with collecting_proven() as anomalies:
         checker.check(history, budget)       # calls record_proven(anomaly), and then runs out of time
 
-`checkers.finding.finding` records every anomaly that it builds.
+`checkers.verdict_builders.record_anomaly` records every anomaly that it builds.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.datatypes.calls import Call, by_key, first_anomalies
+from splitbrain.checkers.datatypes.calls import Call, group_by_key, select_anomalies
 from splitbrain.checkers.datatypes.decision import BrokenRule, Decision
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
@@ -68,7 +68,7 @@ def judge_objects(history: History, fs: Collection[str], rules: Rules, model: st
         model: The name of the model for the search, where the rules do not apply.
         budget: The time for all objects together.
     """
-    objects = ObjectResults(calls_by_key=by_key(history, frozenset(fs)), model=model)
+    objects = ObjectResults(calls_by_key=group_by_key(history, frozenset(fs)), model=model)
     if not objects.calls_by_key:
         objects.undecided = f"no operation is {' or '.join(sorted(fs))}"
     try:
@@ -152,7 +152,7 @@ class ObjectResults:
         if self.anomalies:
             from splitbrain.checkers.linearizability.entering import entered
 
-            anomalies = entered(first_anomalies(self.anomalies), self.calls_by_key.values(), self.model, header)
+            anomalies = entered(select_anomalies(self.anomalies), self.calls_by_key.values(), self.model, header)
             return Verdict(
                 checker=checker,
                 answer="invalid",

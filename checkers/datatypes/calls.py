@@ -62,15 +62,15 @@ class Call(msgspec.Struct, frozen=True, gc=False):
         return self.status == FAIL and self.error == error
 
 
-def calls_of(history: History) -> Iterator[Call]:
+def iterate_calls(history: History) -> Iterator[Call]:
     """Yield every client operation, in order of invocation."""
     return chain.from_iterable(_build_chunks(history))
 
 
-def by_key(history: History, fs: frozenset[str] | None = None) -> dict[Hashable, list[Call]]:
+def group_by_key(history: History, fs: frozenset[str] | None = None) -> dict[Hashable, list[Call]]:
     """Group the calls by the token of their key. `fs` selects functions; None selects all."""
     calls_by_code: dict[int, list[Call]] = {}
-    for key_code, call in zip(history.operations.key.tolist(), calls_of(history), strict=True):
+    for key_code, call in zip(history.operations.key.tolist(), iterate_calls(history), strict=True):
         if fs is None or call.f in fs:
             calls_by_code.setdefault(key_code, []).append(call)
     return {token_of(calls[0].key): calls for calls in calls_by_code.values()}
@@ -134,6 +134,6 @@ def find_earliest_ends(calls: Sequence[Call]) -> list[Call]:
     return earliest
 
 
-def first_anomalies(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
+def select_anomalies(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
     """Select the anomalies for a verdict: the first ANOMALIES_MAX, by culprit."""
     return tuple(sorted(anomalies, key=lambda anomaly: anomaly.culprit or 0)[:ANOMALIES_MAX])

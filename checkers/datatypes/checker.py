@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from splitbrain.checkers.certificates.objects import verify_objects
-from splitbrain.checkers.datatypes.calls import by_key, first_anomalies
+from splitbrain.checkers.datatypes.calls import group_by_key, select_anomalies
 from splitbrain.checkers.datatypes.decision import BrokenRule
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
 from splitbrain.checkers.protocol import Budget, CheckerInfo
@@ -49,7 +49,7 @@ class FastPathChecker:
         orders = []
         undecided = ""
         undecided_keys = []
-        keys = by_key(history)
+        keys = group_by_key(history)
         for calls in keys.values():
             key = calls[0].key
             decision = None if budget.spent() else decide(calls, history.header.initial)
@@ -66,7 +66,7 @@ class FastPathChecker:
         decided = len(orders) + len(anomalies)
         counts = {"anomalies": len(anomalies), "keys": len(keys), "keys_decided": decided}
         if anomalies:
-            listed = entered(first_anomalies(anomalies), keys.values(), self.model, history.header)
+            listed = entered(select_anomalies(anomalies), keys.values(), self.model, history.header)
             return Verdict(
                 checker=self.info.name,
                 answer="invalid",

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.model import IMPOSSIBLE, UNKNOWN, Model, Sentinel, keep_maximal, observation
-from splitbrain.checkers.json_values import Decimal, changed
+from splitbrain.checkers.json_values import Decimal, parse_reported_change
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.operations import FAIL
@@ -85,7 +85,7 @@ def _step_set(present: bool, call: Call) -> Any:
     if call.f == "contains":
         return present if call.result == present else IMPOSSIBLE
     present_after = call.f == "add"
-    reported_change = changed(call.argument, call.result)
+    reported_change = parse_reported_change(call.argument, call.result)
     if reported_change is not None and reported_change != (present != present_after):
         return IMPOSSIBLE
     return present_after
@@ -97,7 +97,7 @@ SET: Final = Model(
     step=_step_set,
     initial=False,
     key=lambda call: (call.key, call.argument),
-    is_read_only=lambda call: call.f == "contains" or changed(call.argument, call.result) is False,
+    is_read_only=lambda call: call.f == "contains" or parse_reported_change(call.argument, call.result) is False,
     describe_state=lambda state: "in the set" if state else "not in the set",
     summary="elements one by one: add, remove, contains",
     cost="O(n) for elements added and removed once; else search",
@@ -108,7 +108,7 @@ SET: Final = Model(
 def _step_grow_set(state: frozenset[Any], call: Call) -> Any:
     if call.f == "add":
         is_new = call.argument not in state
-        reported_change = changed(call.argument, call.result)
+        reported_change = parse_reported_change(call.argument, call.result)
         if reported_change is not None and reported_change != is_new:
             return IMPOSSIBLE
         return state | {call.argument}
@@ -129,7 +129,11 @@ def _canonicalize_sets(calls: Sequence[Call]) -> Callable[[Any], Any]:
     largest_reads = keep_maximal(reads, frozenset.issubset)
     if len(largest_reads) > READS_MAX:
         return lambda state: state
-    reported = {call.argument for call in calls if call.f == "add" and changed(call.argument, call.result) is not None}
+    reported = {
+        call.argument
+        for call in calls
+        if call.f == "add" and parse_reported_change(call.argument, call.result) is not None
+    }
     unseen = frozenset([_UNSEEN])
 
     def canonicalize(state: frozenset[Any]) -> frozenset[Any]:
@@ -167,7 +171,7 @@ GROW_SET: Final = Model(
     fs=("add", "read"),
     step=_step_grow_set,
     initial=lambda value: frozenset(value or ()),
-    is_read_only=lambda call: call.f == "read" or changed(call.argument, call.result) is False,
+    is_read_only=lambda call: call.f == "read" or parse_reported_change(call.argument, call.result) is False,
     canonicalize=_canonicalize_sets,
     summary="elements are added, the whole is read: add, read",
     cost="O(size of reads + n log n)",

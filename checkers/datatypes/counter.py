@@ -29,11 +29,11 @@ from msgspec.structs import replace
 from splitbrain.checkers.certificates.invariants import verify_counter_bounds
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
-from splitbrain.checkers.datatypes.calls import Call, by_key, find_earliest_ends
+from splitbrain.checkers.datatypes.calls import Call, find_earliest_ends, group_by_key
 from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order, build_broken_rule
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_name, format_value, maybe_retried
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
@@ -119,7 +119,7 @@ class CounterBounds:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        keys = by_key(history, FS)
+        keys = group_by_key(history, FS)
         start = history.header.initial or 0
         anomalies: list[Anomaly] = []
         undecided = "" if keys else "the history has no counter"
@@ -141,7 +141,7 @@ class CounterBounds:
                 least, most = bounds.find_range(call)
                 if not least <= number <= most:
                     sentence = _explain_range(call, number, least, most)
-                    anomaly = finding("out-of-bounds", "counter-bounds", [], call, sentence)
+                    anomaly = record_anomaly("out-of-bounds", "counter-bounds", [], call, sentence)
                     if number > most:
                         anomaly = maybe_retried(anomaly)
                     anomalies.append(anomaly)
@@ -151,7 +151,7 @@ class CounterBounds:
         else:
             summary = "No counter was read, so nothing can be wrong."
         counts = {"keys": len(keys), "reads": read_count}
-        return verdict_of(self.info.name, anomalies, counts, summary, undecided)
+        return build_verdict(self.info.name, anomalies, counts, summary, undecided)
 
 
 @dataclass(frozen=True)

@@ -24,10 +24,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from splitbrain.checkers.certificates.invariants import verify_final_set
-from splitbrain.checkers.datatypes.calls import Call, by_key, is_marked_final
-from splitbrain.checkers.finding import finding, verdict_of
+from splitbrain.checkers.datatypes.calls import Call, group_by_key, is_marked_final
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_name, format_times, format_value, maybe_retried
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused
@@ -52,7 +52,7 @@ class FinalSet:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        keys = by_key(history, frozenset({"add", "read"}))
+        keys = group_by_key(history, frozenset({"add", "read"}))
         anomalies: list[Anomaly] = []
         counts = {
             "keys": len(keys),
@@ -85,7 +85,7 @@ class FinalSet:
                 f"{counts['lost']:,} of {counts['acknowledged_elements']:,} acknowledged elements were lost."
             )
         summary = "The final read shows all that was acknowledged."
-        return verdict_of(self.info.name, anomalies, counts, summary, undecided, invalid_summary)
+        return build_verdict(self.info.name, anomalies, counts, summary, undecided, invalid_summary)
 
 
 def _compare_final_reads(
@@ -128,19 +128,21 @@ def _compare_final_read(read: Call, adds_of: dict[Hashable, list[Call]], counts:
         else:
             element = earlier_add.argument
             sentence = f"{subject} lacks {format_value(element)}, which was acknowledged before it began."
-            yield finding("lost", "set-final:lost", [earlier_add], read, sentence, element=element)
+            yield record_anomaly("lost", "set-final:lost", [earlier_add], read, sentence, element=element)
 
     # Was everything added that the read shows?
     for token, element in shown.items():
         if times_shown[token] > 1:
             sentence = f"{subject} shows {format_value(element)} {format_times(times_shown[token])}."
-            yield maybe_retried(finding("duplicated", "set-final:duplicated", [], read, sentence, element=element))
+            yield maybe_retried(
+                record_anomaly("duplicated", "set-final:duplicated", [], read, sentence, element=element)
+            )
         adds = adds_of.get(token, [])
         if not adds:
             counts["never_tried"] += 1
         if not any(add.status != FAIL and add.invoke < read.response for add in adds):
             sentence = f"{subject} shows {format_value(element)}, {_explain_unexpected(adds)}."
-            yield finding("unexpected", "set-final:unexpected", adds[:1], read, sentence, element=element)
+            yield record_anomaly("unexpected", "set-final:unexpected", adds[:1], read, sentence, element=element)
 
 
 def _explain_unexpected(adds: Sequence[Call]) -> str:

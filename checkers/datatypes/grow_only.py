@@ -42,7 +42,7 @@ from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.json_values import changed, thawed, token_of
+from splitbrain.checkers.json_values import parse_reported_change, thawed, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_name, format_times, format_value, maybe_retried
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
@@ -209,7 +209,7 @@ class GrowOnlyObject:
         """Whether an add says that it changed the set; None if it says nothing."""
         if self.is_list or not insert.ok:
             return None
-        return changed(insert.argument, insert.result)
+        return parse_reported_change(insert.argument, insert.result)
 
     def judge(self) -> Ruling:
         """Apply all rules."""

@@ -28,7 +28,7 @@ from typing import Any, Final
 
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, build_broken_rule
-from splitbrain.checkers.json_values import Truth, changed, denies, token_of
+from splitbrain.checkers.json_values import Truth, is_false, parse_reported_change, token_of
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
 
@@ -102,7 +102,7 @@ class _ElementCalls:
                 self.found_absent.append(call)
             return
 
-        changed_nothing = call.ok and changed(call.argument, call.result) is False
+        changed_nothing = call.ok and parse_reported_change(call.argument, call.result) is False
         if call.f == "add":
             if changed_nothing:
                 self.found_present.append(call)
@@ -130,7 +130,7 @@ class _ElementCalls:
         blind_removes = []
         if remove is not None and remove.ok:
             may_precede_add = add is None or remove.invoke < add.response
-            if may_precede_add and changed(remove.argument, remove.result) is None:
+            if may_precede_add and parse_reported_change(remove.argument, remove.result) is None:
                 blind_removes = [remove]
             else:
                 sightings = [*sightings, remove]
@@ -201,7 +201,7 @@ class _ElementCalls:
 
 
 def _blame_element(name: str, ops: Sequence[Call], culprit: Call, sentence: str) -> BrokenRule:
-    observers = [call.invoke for call in (*ops, culprit) if call.f == "contains" or denies(call.result)]
+    observers = [call.invoke for call in (*ops, culprit) if call.f == "contains" or is_false(call.result)]
     return build_broken_rule(name, "set-values", ops, culprit, sentence, values=[culprit.argument], observers=observers)
 
 

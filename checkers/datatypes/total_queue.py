@@ -31,7 +31,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.total_queue import verify_total_queue
-from splitbrain.checkers.datatypes.calls import Call, by_key, find_earliest_ends, first_anomalies
+from splitbrain.checkers.datatypes.calls import Call, find_earliest_ends, group_by_key, select_anomalies
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_count, format_name, format_times, format_value, maybe_retried
@@ -67,7 +67,7 @@ class TotalQueue:
                 reason="the history has drains; harness.history.drains makes dequeues of them.",
             )
 
-        keys = by_key(history, frozenset({"enqueue", "dequeue"}))
+        keys = group_by_key(history, frozenset({"enqueue", "dequeue"}))
         anomalies: list[Anomaly] = []
         undecided = "" if keys else "no operation is an enqueue or a dequeue."
         totals = {"lost": 0, "duplicates": 0, "invented": 0, "recovered": 0}
@@ -88,7 +88,7 @@ class TotalQueue:
                 checker=name,
                 answer="invalid",
                 summary=_summarize_damage(totals, acknowledged),
-                anomalies=first_anomalies(anomalies),
+                anomalies=select_anomalies(anomalies),
                 counts=counts,
             )
         if undecided:

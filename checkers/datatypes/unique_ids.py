@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from splitbrain.checkers.certificates.invariants import verify_unique_ids
-from splitbrain.checkers.datatypes.calls import Call, calls_of
-from splitbrain.checkers.finding import finding, verdict_of
+from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_plain, format_times, format_value
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused
@@ -63,7 +63,7 @@ class UniqueIds:
         repeats_of: dict[Hashable, list[Call]] = {}
         requested = 0
         issued = 0
-        for call in calls_of(history):
+        for call in iterate_calls(history):
             if call.f != self.f:
                 continue
             requested += 1
@@ -84,12 +84,12 @@ class UniqueIds:
             times = format_times(1 + len(repeats))
             sentence = f"ID {format_value(first.result)} was issued {times}: {_name_receivers(first, second)}."
             calls = [first, *repeats[:REPEATS_SHOWN]]
-            anomalies.append(finding("duplicate-id", "unique-ids", calls, second, sentence, f=self.f))
+            anomalies.append(record_anomaly("duplicate-id", "unique-ids", calls, second, sentence, f=self.f))
 
         counts = {"asked": requested, "acknowledged": issued, "duplicated_ids": len(repeats_of)}
         summary = f"All of {issued:,} IDs are different."
         undecided = "" if issued else f"no operation {self.f} was acknowledged"
-        return verdict_of(self.info.name, anomalies, counts, summary, undecided, f=self.f)
+        return build_verdict(self.info.name, anomalies, counts, summary, undecided, f=self.f)
 
 
 def _name_receivers(first: Call, second: Call) -> str:

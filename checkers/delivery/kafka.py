@@ -30,11 +30,11 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.checkers.certificates.logs import verify_log
-from splitbrain.checkers.datatypes.calls import Call, calls_of
+from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.delivery.groups import ConsumerCall, ConsumerGroups, GroupLog, Skip
-from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_count, format_plain, format_value, maybe_retried
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.base.errors import HistoryError
@@ -181,7 +181,7 @@ class LogConsistency:
             counts["not_yet_consumed"] = analysis.lag
             summary += f" Consumer groups had yet to get {format_count(analysis.lag, 'message')} at the end."
         certificate = {} if analysis.anomalies or undecided else analysis.build_certificate()
-        return verdict_of(self.info.name, analysis.anomalies, counts, summary, undecided, **certificate)
+        return build_verdict(self.info.name, analysis.anomalies, counts, summary, undecided, **certificate)
 
 
 class _LogMessage(msgspec.Struct, gc=False, eq=False):
@@ -325,14 +325,14 @@ class _LogAnalysis:
         sentence = f"{process_name(culprit.process)} {sentence}"
         values = [message.value for message in messages]
         key = messages[0].key if messages else None
-        anomaly = finding(name, "log-consistency", ops, culprit, sentence, values=values, **proof)
+        anomaly = record_anomaly(name, "log-consistency", ops, culprit, sentence, values=values, **proof)
         self.anomalies.append(msgspec.structs.replace(anomaly, key=key))
 
     # ── who sent and read what, and at which offset ──────────────────────────────────────────────────────────────────
 
     def _note_calls(self) -> None:
         """Note all sends, and collect the calls that do anything else."""
-        for call, end in zip(calls_of(self._history), self._history.operations.completion.tolist(), strict=True):
+        for call, end in zip(iterate_calls(self._history), self._history.operations.completion.tolist(), strict=True):
             steps = _list_answered_steps(call)
             sent_count = self._note_sends(call, steps) if call.f in _WITH_STEPS else 0
             only_sends = sent_count > 0 and sent_count == len(call.argument) and sent_count >= len(steps)

@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.checkers.certificates.offsets import verify_offsets
-from splitbrain.checkers.datatypes.calls import Call, calls_of
+from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.delivery.groups import list_commits
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.linearizability import Linearizability
@@ -87,7 +87,7 @@ def _translate_history(history: History) -> _OffsetRegisters:
     group_of_process: dict[Any, Any] = {}
     uncertain_groups = set()
     reads = []
-    for call, end in zip(calls_of(history), history.operations.completion.tolist(), strict=True):
+    for call, end in zip(iterate_calls(history), history.operations.completion.tolist(), strict=True):
         if call.f == "subscribe" and call.ok:
             group_of_process[call.process] = call.key
         elif call.f == "assign" and call.ok:

@@ -26,7 +26,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from splitbrain.checkers.certificates.watches import verify_watch
-from splitbrain.checkers.datatypes.calls import Call, calls_of
+from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.delivery.store import (
     ABSENT,
     AT,
@@ -40,9 +40,9 @@ from splitbrain.checkers.delivery.store import (
     StoreSearch,
     Write,
 )
-from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_count, format_plain, format_value
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.base.errors import HistoryError
@@ -198,7 +198,7 @@ class WatchConsistency:
         if not undecided and not event_count:
             undecided = "no stream delivered an event."
         anomalies = list(analysis.anomalies.values())
-        return verdict_of(self.info.name, anomalies, counts, summary, undecided, writes=analysis.execution)
+        return build_verdict(self.info.name, anomalies, counts, summary, undecided, writes=analysis.execution)
 
 
 class _RevisionSeen(NamedTuple):
@@ -324,7 +324,7 @@ class _WatchAnalysis:
         origin = stream.watch if stream else culprit
         if (name, origin.invoke) not in self.anomalies:
             sentence = f"{process_name(culprit.process)} {sentence}."
-            anomaly = finding(name, "watch-consistency", [origin, *others], culprit, sentence, revision=revision)
+            anomaly = record_anomaly(name, "watch-consistency", [origin, *others], culprit, sentence, revision=revision)
             self.anomalies[name, origin.invoke] = msgspec.structs.replace(anomaly, key=key)
 
     def _report_change(
@@ -344,7 +344,9 @@ class _WatchAnalysis:
 
     def _read_calls(self) -> None:
         open_streams: dict[Any, _StreamState] = {}  # by process
-        for call, log_index in zip(calls_of(self._history), self._history.operations.log_index.tolist(), strict=True):
+        for call, log_index in zip(
+            iterate_calls(self._history), self._history.operations.log_index.tolist(), strict=True
+        ):
             revision = log_index if call.ok and log_index >= 0 else None
             if revision is not None and (call.f in _WRITES or call.f == "watch"):
                 self._revisions_seen.append(_RevisionSeen(revision, call))

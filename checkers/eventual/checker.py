@@ -20,11 +20,11 @@ from typing import Final
 import msgspec
 
 from splitbrain.checkers.certificates.eventual import verify_eventual
-from splitbrain.checkers.datatypes.calls import Call, by_key
+from splitbrain.checkers.datatypes.calls import Call, group_by_key
 from splitbrain.checkers.eventual import counters, sets
 from splitbrain.checkers.eventual.final_reads import describe_unread, find_unanswered, select_final
-from splitbrain.checkers.finding import verdict_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.verdict_builders import build_verdict
 from splitbrain.checkers.wording import format_count, format_name
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
@@ -73,7 +73,7 @@ class Eventual:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        objects = by_key(history, frozenset({"add", "increment", "read"})).values()
+        objects = group_by_key(history, frozenset({"add", "increment", "read"})).values()
         are_counters = _has_counters(history.header.model, [call for calls in objects for call in calls])
         analysis = _ConvergenceAnalysis(history, are_counters)
         if not objects:
@@ -86,7 +86,7 @@ class Eventual:
             analysis.doubts.append("no final read succeeded")
 
         convergence_s = _measure_convergence(history, analysis.lagging)
-        verdict = verdict_of(
+        verdict = build_verdict(
             self.info.name,
             analysis.anomalies,
             {"keys": len(objects), **analysis.count()},

@@ -20,7 +20,7 @@ from typing import Final
 
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.eventual.final_reads import describe_read
-from splitbrain.checkers.finding import finding
+from splitbrain.checkers.verdict_builders import record_anomaly
 from splitbrain.checkers.wording import format_count, format_value
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history import History
@@ -63,7 +63,7 @@ def find_anomalies(history: History, adds: Sequence[Call], final_reads: Sequence
         )
         if optional:
             sentence += f" No choice among the {len(optional):,} that may also have happened gives the difference."
-        yield finding("wrong-final-sum", "eventual:sum", certain[-1:], read, sentence)
+        yield record_anomaly("wrong-final-sum", "eventual:sum", certain[-1:], read, sentence)
 
 
 def _list_sums(amounts: Sequence[int]) -> set[int]:

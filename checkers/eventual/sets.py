@@ -14,8 +14,8 @@ from typing import Any
 
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.eventual.final_reads import describe_read
-from splitbrain.checkers.finding import finding
 from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.verdict_builders import record_anomaly
 from splitbrain.checkers.wording import format_count, format_value
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
@@ -101,7 +101,7 @@ def _report_invented(read: Call, element: Any, *, was_attempted: bool) -> Anomal
         "although every add of it so far had failed, or none had begun" if was_attempted else "which was never added"
     )
     sentence = f"A read by {process_name(read.process)} shows {format_value(element)}, {reason}."
-    return finding("invented-element", "eventual:invented", [], read, sentence, element=element)
+    return record_anomaly("invented-element", "eventual:invented", [], read, sentence, element=element)
 
 
 def _report_missing(
@@ -125,4 +125,4 @@ def _report_missing(
         name = "lost-element"
         others = "No final read shows it."
     sentence = f"{describe_read(history, read, 'set')} lacks {format_value(element)}, which {reason}. {others}"
-    return finding(name, "eventual:missing", [add, witness], read, sentence, element=element)
+    return record_anomaly(name, "eventual:missing", [add, witness], read, sentence, element=element)

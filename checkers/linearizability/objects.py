@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Final
 
-from splitbrain.checkers.datatypes.calls import calls_of
+from splitbrain.checkers.datatypes.calls import iterate_calls
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE, Call, Model
 from splitbrain.checkers.json_values import frozen, thawed
 from splitbrain.checkers.linearizability.batches import BatchTransitions
@@ -198,7 +198,7 @@ def objects(history: History, model: Model) -> list[ModelObject]:
 
 def _prepared_calls(history: History, model: Model) -> Iterator[tuple[Call, Call | None]]:
     """Yield each call with its prepared form, which is None if the model leaves the call out."""
-    for call in calls_of(history):
+    for call in iterate_calls(history):
         if call.f not in model.fs:
             wanted = ", ".join(model.fs)
             raise HistoryError(f"Event {call.invoke} asks for {call.f!r}; the model {model.name} has {wanted}.")

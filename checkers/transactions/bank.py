@@ -22,9 +22,9 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.invariants import verify_bank
-from splitbrain.checkers.datatypes.calls import Call, calls_of
-from splitbrain.checkers.finding import finding, verdict_of
+from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
@@ -64,7 +64,9 @@ class Bank:
     overdraft: bool = False
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        reads = [call for call in calls_of(history) if call.f == "read" and call.ok and isinstance(call.result, dict)]
+        reads = [
+            call for call in iterate_calls(history) if call.f == "read" and call.ok and isinstance(call.result, dict)
+        ]
         total, source = self._find_total(history.header.initial, reads)
         anomalies: list[Anomaly] = []
         for read in with_checkpoints(reads):
@@ -76,7 +78,9 @@ class Bank:
         else:
             summary = f"All of {len(reads):,} reads show a total of {total:,}."
         counts = {"reads": len(reads)}
-        return verdict_of(self.info.name, anomalies, counts, summary, undecided, total=total, overdraft=self.overdraft)
+        return build_verdict(
+            self.info.name, anomalies, counts, summary, undecided, total=total, overdraft=self.overdraft
+        )
 
     def _find_total(self, initial: Any, reads: list[Call]) -> tuple[int | None, Call | None]:
         """Return the total that all reads must show, if it is known, and the read that it comes from, if any."""
@@ -97,12 +101,14 @@ class Bank:
         if balances.keys() != first_read.result.keys():
             accounts = f"{_format_accounts(read)}, not {_format_accounts(first_read)}"
             sentence = f"{opening} other accounts than process {first_read.process} had: {accounts}."
-            yield finding("other-accounts", "bank:accounts", [first_read], read, sentence, other=first_read.invoke)
+            yield record_anomaly(
+                "other-accounts", "bank:accounts", [first_read], read, sentence, other=first_read.invoke
+            )
             return
         for account, balance in balances.items():
             if type(balance) is not int:
                 sentence = f"{opening} {format_value(balance)} as the balance of account {account}."
-                yield finding("no-balance", "bank:balance", [], read, sentence, account=account)
+                yield record_anomaly("no-balance", "bank:balance", [], read, sentence, account=account)
                 return
 
         actual = sum(balances.values())
@@ -113,11 +119,13 @@ class Bank:
                 sentence += f", as process {source.process} had read"
                 source_invocation = source.invoke
             sentence += "."
-            yield finding("wrong-total", "bank:total", [source], read, sentence, total=total, other=source_invocation)
+            yield record_anomaly(
+                "wrong-total", "bank:total", [source], read, sentence, total=total, other=source_invocation
+            )
         for account, balance in balances.items():
             if balance < 0 and not self.overdraft:
                 sentence = f"{opening} a balance of {balance:,} in account {account}."
-                yield finding("negative-balance", "bank:negative", [], read, sentence, account=account)
+                yield record_anomaly("negative-balance", "bank:negative", [], read, sentence, account=account)
 
 
 def _sum_balances(balances: dict[str, Any]) -> int | None:

@@ -16,10 +16,10 @@ from collections.abc import Hashable, Set
 from dataclasses import dataclass
 
 from splitbrain.checkers.certificates.invariants import verify_comments
-from splitbrain.checkers.datatypes.calls import Call, calls_of
-from splitbrain.checkers.finding import finding, verdict_of
+from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
@@ -44,7 +44,7 @@ class Comments:
         writes: dict[Hashable, Call] = {}  # by id
         reads: list[Call] = []
         undecided = ""
-        for call in calls_of(history):
+        for call in iterate_calls(history):
             if call.f in ("write", "add", "insert") and (call.ok or call.indeterminate):
                 first_write = writes.setdefault(token_of(call.argument), call)
                 if first_write is not call:
@@ -66,7 +66,7 @@ class Comments:
                 anomalies += _check_read(read, seen_ids, writes, acknowledged_ids)
         counts = {"reads": len(reads), "writes": len(writes), "unknown_elements": unknown_count}
         summary = f"All of {len(reads):,} reads see what came before."
-        return verdict_of(self.info.name, anomalies, counts, summary, undecided)
+        return build_verdict(self.info.name, anomalies, counts, summary, undecided)
 
 
 def _check_read(
@@ -85,4 +85,4 @@ def _check_read(
         f"Process {read.process} saw {seen_id} without {format_value(missing.argument)}, "
         f"which was acknowledged before {seen_id} was begun."
     )
-    return [finding("missing-predecessor", "comments", [missing, latest], read, sentence)]
+    return [record_anomaly("missing-predecessor", "comments", [missing, latest], read, sentence)]

@@ -23,10 +23,10 @@ from itertools import product
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.invariants import verify_long_fork
-from splitbrain.checkers.datatypes.calls import Call, calls_of
-from splitbrain.checkers.finding import finding, verdict_of
+from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
@@ -62,7 +62,7 @@ class LongFork:
         reads: list[tuple[Call, list[Step]]] = []  # acknowledged transactions, each with its reading steps
         write_counts = Counter[Hashable]()
         values_shown: dict[Hashable, set[Hashable]] = {}
-        for call in calls_of(history):
+        for call in iterate_calls(history):
             steps = _list_steps(call)
             for f, key, value in steps:
                 if f in ("w", "append"):
@@ -79,10 +79,10 @@ class LongFork:
         if rewritten:
             key = format_value(rewritten[0])
             undecided = f"key {key} has more than one value, so its order doesn't follow from null alone"
-            return verdict_of(self.info.name, [], counts, "", undecided)
+            return build_verdict(self.info.name, [], counts, "", undecided)
         undecided = "" if reads else "there are no reads"
         summary = f"All of {len(reads):,} reads see the writes in one order."
-        return verdict_of(self.info.name, list(_find_forks(reads)), counts, summary, undecided)
+        return build_verdict(self.info.name, list(_find_forks(reads)), counts, summary, undecided)
 
 
 def _list_steps(call: Call) -> list[Step]:
@@ -116,4 +116,4 @@ def _find_forks(reads: Sequence[tuple[Call, list[Step]]]) -> Iterator[Anomaly]:
                     f"Process {opposite.process} saw {other} written and {one} not yet, "
                     f"process {read.process} saw {one} written and {other} not yet."
                 )
-                yield finding("long-fork", "long-fork", [opposite], read, sentence, keys=[written, unwritten])
+                yield record_anomaly("long-fork", "long-fork", [opposite], read, sentence, keys=[written, unwritten])

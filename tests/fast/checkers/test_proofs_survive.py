@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.checkers import finding
+from splitbrain.checkers import verdict_builders
 from splitbrain.checkers.compose import check_here
 from splitbrain.checkers.datatypes import AppendOnly
 from splitbrain.checkers.datatypes.final_set import FinalSet
@@ -47,7 +47,7 @@ def make_history(model: str, operations: Sequence[Operation]) -> History:
         (Transactions(), "list-append", FRACTURED, dependency_graph, "sort_components"),
         (Sessions(), "session", STALE, sessions._SessionJudge, "_decide"),
         (AppendOnly(), "list", [("append", 1), ("append", 2), ("read", [])], GrowOnlyObject, "_describe_missing"),
-        (FinalSet(), "set-final", LOST, finding, "record_proven"),
+        (FinalSet(), "set-final", LOST, verdict_builders, "record_proven"),
     ],
 )
 def test_a_violation_stands_if_the_time_ends_right_after_it_was_found(

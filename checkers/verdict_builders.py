@@ -6,12 +6,12 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from splitbrain.checkers.datatypes.calls import Call, first_anomalies
+from splitbrain.checkers.datatypes.calls import Call, select_anomalies
 from splitbrain.checkers.proven import record_proven
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 
-def finding(
+def record_anomaly(
     name: str, rule: str, ops: Iterable[Call | None], culprit: Call, sentence: str, **certificate: Any
 ) -> Anomaly:
     """Build an anomaly from its calls, and record it, so that it counts even if the checker's time runs out.
@@ -36,7 +36,7 @@ def finding(
     return record_proven(anomaly)
 
 
-def verdict_of(
+def build_verdict(
     checker: str,
     anomalies: Sequence[Anomaly],
     counts: dict[str, int],
@@ -59,7 +59,7 @@ def verdict_of(
             checker=checker,
             answer="invalid",
             summary=wrong or _count_by_name(anomalies),
-            anomalies=first_anomalies(list(anomalies)),
+            anomalies=select_anomalies(list(anomalies)),
             counts=counts,
         )
     if undecided:
