@@ -122,7 +122,7 @@ class EventStream:
         take = self._check.take  # the loop runs once per event
         ops = list[Op]()
         for event in events:
-            if 0 <= self._last_index <= event.index == self.count:
+            if event.index == self.count and 0 <= self._last_index <= event.index:  # it is numbered as we would
                 self._last_index = event.index
             else:
                 event = self._renumber(event)

@@ -60,10 +60,11 @@ class File:
 
     def edn(self) -> str:
         """EDN has no header."""
-        return "".join(
-            "{" + ", ".join(f":{name} {format_edn(value, steps=False)}" for name, value in fields.items()) + "}\n"
-            for fields in self.events
-        )
+        text = ""
+        for fields in self.events:
+            entries = [f":{name} {format_edn(value)}" for name, value in fields.items()]
+            text += "{" + ", ".join(entries) + "}\n"
+        return text
 
 
 def well_formed(random: Random) -> File:
@@ -81,8 +82,10 @@ def well_formed(random: Random) -> File:
     timed = random.random() < 0.3
     keyed = random.random() < 0.2
     for place, fields in enumerate(records):
-        fields |= {"index": place} if numbered else {}
-        fields |= {"time": place * 10} if timed else {}
+        if numbered:
+            fields["index"] = place
+        if timed:
+            fields["time"] = place * 10
         if keyed and model not in ("transactions", "multi-register"):
             fields["value"] = ["k", fields["value"]]
         if fields["value"] is None and random.random() < 0.5 and fields.get("type", "invoke") == "invoke":
@@ -99,8 +102,10 @@ def spoiled(seed: int) -> File:
     if random.random() < 0.5:
         model = file.header.pop("model", None)
         initial = file.header.pop("initial", None)
-        file.options += ["--model", model] if model in (*OBJECTS, "session", "transactions") else []
-        file.options += [] if initial is None else ["--initial", json.dumps(initial)]
+        if model in (*OBJECTS, "session", "transactions"):
+            file.options += ["--model", model]
+        if initial is not None:
+            file.options += ["--initial", json.dumps(initial)]
         file.header = {}
     return file
 
@@ -124,7 +129,9 @@ def lose_a_field_everywhere(random: Random, file: File) -> None:
 
 def misspell_a_field(random: Random, file: File) -> None:
     name, other = random.choice(list(MISSPELT.items()))
-    for fields in file.events if random.random() < 0.5 else [any_event(random, file)]:
+    is_everywhere = random.random() < 0.5
+    events = file.events if is_everywhere else [any_event(random, file)]
+    for fields in events:
         if name in fields:
             fields[other] = fields.pop(name)
 
