@@ -104,7 +104,8 @@ def format_value(value: Any) -> str:
     if isinstance(value, tuple):
         return ",".join(value) or "none"
     if isinstance(value, dict):
-        return ",".join(f"{name}={format_value(setting)}" for name, setting in value.items())
+        # Sorted, as in plan.json. Otherwise the verdict of a replay would have another command than the original.
+        return ",".join(f"{name}={format_value(value[name])}" for name in sorted(value))
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, float):

@@ -37,6 +37,11 @@ def test_without_any_run_a_command_says_what_to_do(command: str, capsys: Output)
     assert "There is no run in store yet. Make one with `splitbrain run`" in capsys.readouterr().err
 
 
+def test_a_replay_is_the_same_in_whatever_order_the_world_was_typed(capsys: Output) -> None:
+    make_run(capsys, 1, "--world", "scheduler=random,delay=lognormal")
+    assert main(["replay"]) == 0
+
+
 def test_show_and_replay_take_the_latest_run(capsys: Output) -> None:
     first = make_run(capsys, 1)
     second = make_run(capsys, 2)
