@@ -53,7 +53,7 @@ class LongFork:
         name="long-fork",
         kinds=KINDS,
         polls_budget=True,
-        cost="O(reads²) per group of keys",
+        cost="O(n g²) for reads of g keys",
         source="the long fork test of Jepsen",
     )
     verify = staticmethod(verify_long_fork)

@@ -479,7 +479,7 @@ class _BlockParser:
         elif min(processes) < 0:
             return False
         block["process"][:] = np.fromiter(processes, np.int64, len(ops))
-        return int(block["process"].max()) < _PROCESS_LIMIT
+        return int(block["process"].max(initial=0)) < _PROCESS_LIMIT
 
     def _fill_codes(self, block: _BlockColumns, ops: Sequence[Op]) -> None:
         """Fill the interned columns: type, function, node, key, error and session."""

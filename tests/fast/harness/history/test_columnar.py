@@ -122,6 +122,16 @@ def test_the_columns_match_the_events(tmp_path: Path, seed: int, values: list[An
     assert_same(read_history(path), ops)
 
 
+def test_a_long_run_of_blank_lines_is_skipped(tmp_path: Path) -> None:
+    invocation = '{"process":0,"type":"invoke","f":"write","value":1}\n'
+    completion = '{"process":0,"type":"ok","f":"write","value":1}\n'
+    path = tmp_path / "history.jsonl"
+    path.write_text('{"splitbrain":1}\n' + "\n" * 600_000)
+    assert len(read_history(path).events) == 0
+    path.write_text('{"splitbrain":1}\n' + invocation + "\n" * 600_000 + completion)
+    assert [op.type for op in read_history(path).events] == ["invoke", "ok"]
+
+
 def test_strings_that_end_in_digits_stay_distinct(tmp_path: Path) -> None:
     pairs = [("k1", "n"), ("k", "n1"), ("1", "n1"), ("k1", "n1"), ("k", "n"), ("k11", "n1"), ("k1", "n11")]
     ops = []
