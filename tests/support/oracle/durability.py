@@ -33,36 +33,38 @@ class Operation:
 def operations(events: list[Op]) -> list[Operation]:
     """Return successful reads, and the writes and compare-and-sets that did not fail."""
     running: dict[object, Op] = {}
-    ends: dict[int, Op] = {}
+    completions: dict[int, Op] = {}
     for op in events:
         if op.type == "invoke":
             running[op.process] = op
         else:
-            ends[running[op.process].index] = op
+            completions[running[op.process].index] = op
+
     ops = []
     for op in events:
         if op.type != "invoke":
             continue
-        end = ends.get(op.index)
-        kind = end.type if end else "info"
-        if kind == "fail" or (op.f == "read" and kind != "ok"):
+        completion = completions.get(op.index, Op(type="info"))
+        if completion.type == "fail" or (op.f == "read" and completion.type != "ok"):
             continue
-        session = op.process if op.session is None else f"session {op.session}"
-        value = end.value if op.f == "read" else op.value[1] if op.f == "cas" else op.value
-        cas_expected = op.value[0] if op.f == "cas" else None
-        last = end.index if kind == "ok" else NEVER
-        ops.append(
-            Operation(
-                op.f,
-                op.index,
-                last,
-                session,
-                value,
-                end.version if end else None,
-                cas_expected,
-                end.node if end else None,
-            )
+        cas_expected = None
+        if op.f == "read":
+            value = completion.value
+        elif op.f == "cas":
+            cas_expected, value = op.value
+        else:
+            value = op.value
+        operation = Operation(
+            f=op.f,
+            begin=op.index,
+            end=completion.index if completion.type == "ok" else NEVER,
+            session=op.process if op.session is None else f"session {op.session}",
+            value=value,
+            version=completion.version,
+            cas_expected=cas_expected,
+            node=completion.node,
         )
+        ops.append(operation)
     return ops
 
 

@@ -4,50 +4,49 @@ from itertools import combinations
 
 from tests.support.oracle.structures import operations
 
-START, END, KIND, F, ARGUMENT, RESULT = range(6)
 
-
-def _of(events, f, *kinds):
-    return [op for op in operations(events) if op[F] == f and op[KIND] in kinds]
+def _select(events, f, *outcomes):
+    return [op for op in operations(events) if op.f == f and op.outcome in outcomes]
 
 
 def set_final(events):
     """Whether the final read is correct; None if the only gap is an element that was added too late for it."""
-    final = _of(events, "read", "ok")[-1]
-    shown = final[RESULT]
-    for element in {op[ARGUMENT] for op in _of(events, "add", "ok") if op[END] < final[START]}:
-        if element not in shown:
-            return False
-    tried = [op[ARGUMENT] for op in _of(events, "add", "ok", "info") if op[START] < final[END]]
-    right = all(element in tried and shown.count(element) == 1 for element in shown)
-    return (None if {op[ARGUMENT] for op in _of(events, "add", "ok")} - {*shown} else True) if right else False
+    final = _select(events, "read", "ok")[-1]
+    shown = final.result
+    missing = [add for add in _select(events, "add", "ok") if add.argument not in shown]
+    if any(add.end < final.start for add in missing):
+        return False
+    tried = [add.argument for add in _select(events, "add", "ok", "info") if add.start < final.end]
+    if not all(element in tried and shown.count(element) == 1 for element in shown):
+        return False
+    return None if missing else True
 
 
 def unique_ids(events):
-    return all(one[RESULT] != other[RESULT] for one, other in combinations(_of(events, "generate", "ok"), 2))
+    return all(one.result != other.result for one, other in combinations(_select(events, "generate", "ok"), 2))
 
 
 def counter_bounds(events):
     """Whether each read lies within the sums that any subset of the concurrent adds can give."""
-    adds = _of(events, "add", "ok", "info")
-    for read in _of(events, "read", "ok"):
-        sure = sum(op[ARGUMENT] for op in adds if op[END] < read[START])
+    adds = _select(events, "add", "ok", "info")
+    for read in _select(events, "read", "ok"):
+        sure = sum(op.argument for op in adds if op.end < read.start)
         sums = {sure}
         for op in adds:
-            if op[END] > read[START] and op[START] < read[END]:
-                sums |= {number + op[ARGUMENT] for number in sums}
-        if not min(sums) <= read[RESULT] <= max(sums):
+            if op.end > read.start and op.start < read.end:
+                sums |= {number + op.argument for number in sums}
+        if not min(sums) <= read.result <= max(sums):
             return False
     return True
 
 
 def bank(events):
-    reads = _of(events, "read", "ok")
-    return all(sum(op[RESULT].values()) == 10 and min(op[RESULT].values()) >= 0 for op in reads)
+    reads = _select(events, "read", "ok")
+    return all(sum(op.result.values()) == 10 and min(op.result.values()) >= 0 for op in reads)
 
 
 def long_fork(events):
-    reads = [{key: value for _, key, value in op[RESULT]} for op in _of(events, "read", "ok")]
+    reads = [{key: value for _, key, value in op.result} for op in _select(events, "read", "ok")]
     for one, other in combinations(reads, 2):
         keys = one.keys() & other.keys()
         ahead = any(one[key] is not None and other[key] is None for key in keys)
@@ -58,11 +57,11 @@ def long_fork(events):
 
 
 def comments(events):
-    writes = _of(events, "write", "ok", "info")
-    for read in _of(events, "read", "ok"):
+    writes = _select(events, "write", "ok", "info")
+    for read in _select(events, "read", "ok"):
         for then in writes:
             for first in writes:
-                before = first[KIND] == "ok" and first[END] < then[START]
-                if before and then[ARGUMENT] in read[RESULT] and first[ARGUMENT] not in read[RESULT]:
+                before = first.outcome == "ok" and first.end < then.start
+                if before and then.argument in read.result and first.argument not in read.result:
                     return False
     return True

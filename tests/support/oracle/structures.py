@@ -1,54 +1,62 @@
 """Linearizability of any object by trying every order: the definition itself, for histories of a few events.
 
-    holds(events, step, state)      step(state, op) -> the state after it, or None if it is illegal
+    holds(events, step, state)      step(state, op) returns the state after `op`, or None if `op` is illegal there
 
-An op is (start, end, kind, f, argument, result, error). Indeterminate ones are optional. Shares nothing with the
-checkers.
+An indeterminate operation never ends, and may be left out. This module shares nothing with the checkers.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NamedTuple
 
 ENDLESS = 1 << 62
+REVEALING_ERRORS = ("empty", "held", "not-holder")
+"""An operation that fails with one of these has observed the state. Other failures say nothing."""
 
 
-def operations(events):
-    """Pair the events into tuples, in order of invocation, including failed operations."""
+class PairedOp(NamedTuple):
+    """An operation. `start` and `end` are event indices, and `outcome` is "ok", "fail" or "info"."""
+
+    start: int
+    end: int
+    outcome: str
+    f: str
+    argument: Any
+    result: Any = None
+    error: str | None = None
+
+
+def operations(events) -> list[PairedOp]:
+    """Pair the events, in order of invocation. Failed operations are included."""
     running = {}
     ops = []
-    for op in events:
-        if op.type == "invoke":
-            running[op.process] = op
-        else:
-            start = running.pop(op.process)
-            end = ENDLESS if op.type == "info" else op.index
-            ops.append((start.index, end, op.type, op.f, start.value, op.value, op.error))
-    ops += [(op.index, ENDLESS, "info", op.f, op.value, None, None) for op in running.values()]
-    return sorted(ops, key=lambda op: op[0])
+    for event in events:
+        if event.type == "invoke":
+            running[event.process] = event
+            continue
+        invocation = running.pop(event.process)
+        end = ENDLESS if event.type == "info" else event.index
+        ops.append(
+            PairedOp(
+                start=invocation.index,
+                end=end,
+                outcome=event.type,
+                f=event.f,
+                argument=invocation.value,
+                result=event.value,
+                error=event.error,
+            )
+        )
+    for event in running.values():
+        ops.append(PairedOp(start=event.index, end=ENDLESS, outcome="info", f=event.f, argument=event.value))
+    return sorted(ops, key=lambda op: op.start)
 
 
 def holds(events, step, state: Any) -> bool:
-    """Whether there is an order."""
-    ops = [op for op in operations(events) if op[2] != "fail" or op[6] in ("empty", "held", "not-holder")]
-    required = sum(1 << place for place, op in enumerate(ops) if op[2] != "info")
-    seen = set()
-    todo = [(0, state)]
-    while todo:
-        done, state = todo.pop()
-        if done & required == required:
-            return True
-        horizon = min(op[1] for place, op in enumerate(ops) if not done >> place & 1)
-        for place, op in enumerate(ops):
-            if op[0] > horizon:
-                break
-            if done >> place & 1:
-                continue
-            after = step(state, op)
-            if after is not None and (item := (done | 1 << place, after)) not in seen:
-                seen.add(item)
-                todo.append(item)
-    return False
+    """Whether some legal order contains every operation that is not indeterminate."""
+    ops = _list_relevant(events)
+    required = {op.start for op in ops if op.outcome != "info"}
+    return any(required <= done for done, _ in _walk_prefixes(ops, step, state))
 
 
 def states_before(events, step, state: Any, moment: int) -> set[Any]:
@@ -56,107 +64,128 @@ def states_before(events, step, state: Any, moment: int) -> set[Any]:
 
     Operations that are open at that moment are optional, but must match the results that they returned later.
     """
-    ops = [op for op in operations(events) if op[0] < moment]
-    ops = [op for op in ops if op[2] != "fail" or op[6] in ("empty", "held", "not-holder")]
-    required = sum(1 << place for place, op in enumerate(ops) if op[2] != "info" and op[1] < moment)
-    seen = {(0, state)}
-    todo = [(0, state)]
-    while todo:
-        done, state = todo.pop()
-        horizon = min((op[1] for place, op in enumerate(ops) if not done >> place & 1), default=ENDLESS)
-        for place, op in enumerate(ops):
-            if op[0] < horizon and not done >> place & 1:
-                item = (done | 1 << place, step(state, op))
-                if item[1] is not None and item not in seen:
-                    seen.add(item)
-                    todo.append(item)
-    return {state for done, state in seen if done & required == required}
+    ops = [op for op in _list_relevant(events) if op.start < moment]
+    required = {op.start for op in ops if op.end < moment}
+    return {state for done, state in _walk_prefixes(ops, step, state) if required <= done}
+
+
+def _list_relevant(events) -> list[PairedOp]:
+    return [op for op in operations(events) if op.outcome != "fail" or op.error in REVEALING_ERRORS]
+
+
+def _walk_prefixes(ops, step, initial):
+    """Yield (the starts of its operations, the state after them) for every legal beginning of an order."""
+    empty_prefix = (frozenset(), initial)
+    seen = {empty_prefix}
+    to_visit = [empty_prefix]
+    while to_visit:
+        done, state = to_visit.pop()
+        yield done, state
+        remaining = [op for op in ops if op.start not in done]
+        first_end = min((op.end for op in remaining), default=ENDLESS)
+        for op in remaining:
+            if op.start > first_end:
+                break  # real time: another remaining operation ended before this one began
+            after = step(state, op)
+            prefix = (done | {op.start}, after)
+            if after is not None and prefix not in seen:
+                seen.add(prefix)
+                to_visit.append(prefix)
 
 
 def queue(state, op):
-    """State: elements, oldest first."""
-    _, _, kind, f, argument, result, _ = op
-    if f == "enqueue":
-        return (*state, argument)
-    if kind == "info":
+    """The state is the elements, oldest first."""
+    if op.f == "enqueue":
+        return (*state, op.argument)
+    if op.outcome == "info":
         return state[1:]
-    if kind == "fail" or result is None:
+    if op.outcome == "fail" or op.result is None:
         return None if state else state
-    return state[1:] if state and state[0] == result else None
+    return state[1:] if state and state[0] == op.result else None
 
 
 def stack(state, op):
-    """State: elements, newest last."""
-    _, _, kind, f, argument, result, _ = op
-    if f == "push":
-        return (*state, argument)
-    if kind == "info":
+    """The state is the elements, newest last."""
+    if op.f == "push":
+        return (*state, op.argument)
+    if op.outcome == "info":
         return state[:-1]
-    if kind == "fail" or result is None:
+    if op.outcome == "fail" or op.result is None:
         return None if state else state
-    return state[:-1] if state and state[-1] == result else None
+    return state[:-1] if state and state[-1] == op.result else None
 
 
 def members(state, op):
-    """State: a frozen set. An add or remove that returns true changed it, one that returns false did not."""
-    _, _, kind, f, argument, result, _ = op
-    if f == "contains":
-        return state if kind == "info" or result == (argument in state) else None
-    after = state | {argument} if f == "add" else state - {argument}
-    return None if kind == "ok" and isinstance(result, bool) and result != (after != state) else after
+    """The state is a frozen set. An add or remove that returns true changed it; one that returns false did not."""
+    if op.f == "contains":
+        return _observe(state, op, expected=op.argument in state)
+    after = state | {op.argument} if op.f == "add" else state - {op.argument}
+    if _reports_change(op) and op.result != (after != state):
+        return None
+    return after
 
 
-def mutex(state, op):
-    """State: whether it is held."""
-    _, _, kind, f, _, _, _ = op
-    if kind == "fail":
-        return state if state else None
-    return None if state == (f == "acquire") else f == "acquire"
+def mutex(held, op):
+    if op.outcome == "fail":
+        return True if held else None
+    if op.f == "acquire":
+        return None if held else True
+    return False if held else None
 
 
-def counter(state, op):
-    """State: the number; adds return nothing."""
-    _, _, kind, f, argument, result, _ = op
-    if f == "add":
-        return state + argument
-    return state if kind == "info" or result == state else None
+def counter(number, op):
+    """A counter whose adds return nothing."""
+    if op.f == "add":
+        return number + op.argument
+    return _observe(number, op, expected=number)
 
 
-def numbered(state, op):
-    """A counter whose increments return the number."""
-    _, _, kind, f, argument, result, _ = op
-    if f == "increment":
-        state += argument
-    return state if kind == "info" or result == state else None
+def numbered(number, op):
+    """A counter whose increments return the new number."""
+    if op.f == "increment":
+        number += op.argument
+    return _observe(number, op, expected=number)
 
 
 def grown(state, op):
-    """State: what a log or a set shows, as a tuple; a set is sorted."""
-    _, _, kind, f, argument, result, _ = op
-    if f == "read":
-        return state if kind == "info" or tuple(result) == state else None
-    return (*state, argument) if f == "append" else tuple(sorted((*state, argument)))
+    """The state is what a log or a set shows, as a tuple. A set is sorted."""
+    if op.f == "append":
+        return (*state, op.argument)
+    if op.f == "add":
+        return tuple(sorted((*state, op.argument)))
+    return state if op.outcome == "info" or tuple(op.result) == state else None
 
 
 def reporting_set(state, op):
-    """State: the elements of a set whose adds may say whether they changed it."""
-    _, _, kind, f, argument, result, _ = op
-    if f == "read":
-        return state if kind == "info" or set(result) == state else None
-    reports_change = kind == "ok" and isinstance(result, bool)
-    return None if reports_change and result is (argument in state) else state | {argument}
+    """The state is the elements of a set whose adds may say whether they changed it."""
+    if op.f == "read":
+        return state if op.outcome == "info" or set(op.result) == state else None
+    is_new = op.argument not in state
+    if _reports_change(op) and op.result != is_new:
+        return None
+    return state | {op.argument}
 
 
 def fenced(state, op):
-    """State: (held token or None, greatest token so far); an indeterminate acquire holds a placeholder."""
-    start, _, kind, f, argument, result, error = op
-    held, greatest = state
-    if kind == "fail":
-        return state if (held is not None if error == "held" else held != argument) else None
-    if f == "release":
-        return (None, greatest) if held == argument else None
-    if held is not None:
+    """The state is (the holder's token or None, the greatest token so far)."""
+    token, greatest = state
+    if op.error == "held":
+        return state if token is not None else None
+    if op.error == "not-holder":
+        return state if token != op.argument else None
+    if op.f == "release":
+        return (None, greatest) if token == op.argument else None
+    if token is not None:
         return None
-    if kind == "info":
-        return f"unknown {start}", greatest
-    return (result, result) if result > greatest else None
+    if op.outcome == "info":
+        return f"unknown {op.start}", greatest  # a token that no release can name
+    return (op.result, op.result) if op.result > greatest else None
+
+
+def _observe(state, op, expected):
+    """Keep the state if the operation returned what is expected, or if its result is unknown."""
+    return state if op.outcome == "info" or op.result == expected else None
+
+
+def _reports_change(op) -> bool:
+    return op.outcome == "ok" and isinstance(op.result, bool)
