@@ -100,10 +100,11 @@ class FakeQueue:
 
     def finish(self, maker):
         """A last process dequeues up to two remaining elements, and then finds the queue empty."""
-        last = ("fail", "dequeue", None, "empty")
-        for answer in (*(("ok", "dequeue", element) for element in self.elements[:2]), last)[
-            : 3 if maker.drains else 0
-        ]:
+        if not maker.drains:
+            return
+        answers = [("ok", "dequeue", element) for element in self.elements[:2]]
+        answers.append(("fail", "dequeue", None, "empty"))
+        for answer in answers:
             maker.emit(maker.free_process - 1, "invoke", "dequeue", None)
             maker.emit(maker.free_process - 1, *answer)
 

@@ -66,20 +66,30 @@ class FakePool:
 
     def answer(self, random, f, argument, misbehaves):
         if f == self.put:
-            if not misbehaves or random.random() < 0.7:
-                self.held.insert(random.randrange(len(self.held) + 1) if misbehaves else len(self.held), argument)
+            if not misbehaves:
+                self.held.append(argument)
+            elif random.random() < 0.7:  # otherwise the element is lost
+                self.held.insert(random.randrange(len(self.held) + 1), argument)
             return "ok", f, argument
         if not self.held or (misbehaves and random.random() < 0.3):
-            return ("ok", f, None) if random.random() < 0.7 else ("fail", f, None, "empty")
-        place = random.randrange(len(self.held)) if misbehaves else -1 if self.newest else 0
-        return "ok", f, self.held[place] if misbehaves and random.random() < 0.3 else self.held.pop(place)
+            if random.random() < 0.7:
+                return "ok", f, None
+            return "fail", f, None, "empty"
+        if not misbehaves:
+            return "ok", f, self.held.pop(-1 if self.newest else 0)
+        place = random.randrange(len(self.held))
+        if random.random() < 0.3:
+            return "ok", f, self.held[place]  # it stays inside, and can come out again
+        return "ok", f, self.held.pop(place)
 
 
 class FakeMembers:
     """A set of few elements, each added and removed once at most."""
 
     def __init__(self):
-        self.held, self.next, self.removed = set(), 0, set()
+        self.held = set()
+        self.next = 0
+        self.removed = set()
 
     def ask(self, random):
         kind = random.random()
