@@ -24,7 +24,7 @@ from splitbrain.system_under_test import (
     skeleton,
 )
 
-RUN_CODE = [
+SYSTEMS_THAT_RUN_CODE = [
     kubernetes.SYSTEM,
     postgres.SYSTEM,
     patroni.SYSTEM,
@@ -45,12 +45,15 @@ def new_cluster(ports: Mapping[str, int]) -> Members:
     return cluster
 
 
-@pytest.mark.parametrize("system", RUN_CODE, ids=lambda system: system.name)
+@pytest.mark.parametrize("system", SYSTEMS_THAT_RUN_CODE, ids=lambda system: system.name)
 def test_the_password_reaches_the_server_but_no_command_line(system: System) -> None:
     cluster = new_cluster(system.ports)
     options = {option.name: option.default for option in system.options}
     answer = asyncio.run(call(system.start, cluster.nodes[0], cluster, options))
-    starts = [answer] if isinstance(answer, Start) else list(answer.values())
+    if isinstance(answer, Start):
+        starts = [answer]
+    else:  # several programs run on one node
+        starts = list(answer.values())
     assert cluster.password in str([(start.files, start.environment) for start in starts])
     assert cluster.password not in str([(start.command, start.before) for start in starts])
 
@@ -61,7 +64,7 @@ def test_a_password_of_ours_is_hidden_wherever_a_server_prints_it() -> None:
     assert password != passwords.make_password()
 
 
-def test_a_restarted_node_gets_the_same_certificate_and_another_run_another() -> None:
+def test_a_certificate_survives_a_restart_and_differs_between_runs() -> None:
     cluster = new_cluster({})
     assert make_certificate(cluster) == make_certificate(cluster)
     assert make_certificate(cluster).key != make_certificate(new_cluster({})).key

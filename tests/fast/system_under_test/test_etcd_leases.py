@@ -26,11 +26,13 @@ def run_keep_alive(
         asked.append(member)
         return answer(member, len(asked))
 
+    # Time passes only while the lease sleeps.
     slept_s: list[float] = []
     clock = SimpleNamespace(sleep_s=slept_s.append, monotonic_ns=lambda: int(sum(slept_s) * 1e9))
     monkeypatch.setattr(etcd_leases, "clock", clock)
     monkeypatch.setattr(etcd_leases, "ask", ask)
     monkeypatch.setattr(etcd_leases.sb, "open_http", lambda node, _: node)
+    # The renewal loop runs in this thread, so the constructor returns only when the lease has ended.
     monkeypatch.setattr(
         etcd_leases, "Thread", lambda target, args, daemon: SimpleNamespace(start=lambda: target(*args))
     )
@@ -41,11 +43,13 @@ def test_another_member_is_asked_when_one_does_not_answer(monkeypatch: pytest.Mo
     def answer(member: str, count: int) -> Any:
         if member == "n1" and count > 3:
             raise TimeoutError
-        return ALIVE if count < 8 else GONE
+        if count < 8:
+            return ALIVE
+        return GONE
 
     lease, asked = run_keep_alive(monkeypatch, answer)
     assert asked == ["n1"] * 4 + ["n2"] * 4
-    assert not lease.is_lapsed, "it was renewed all the time, so the members have lost it"
+    assert not lease.is_lapsed, "every renewal came in time, so the cluster lost the lease"
 
 
 def test_a_lease_that_nobody_renews_in_time_is_known_to_be_lapsed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -54,7 +58,7 @@ def test_a_lease_that_nobody_renews_in_time_is_known_to_be_lapsed(monkeypatch: p
 
     lease, asked = run_keep_alive(monkeypatch, answer)
     assert lease.is_lapsed
-    assert {*asked} == {"n1", "n2"}
+    assert set(asked) == {"n1", "n2"}
 
 
 @pytest.mark.parametrize(("late_answer", "is_lapsed"), [(ALIVE, False), (GONE, True)])

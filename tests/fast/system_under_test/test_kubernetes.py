@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -28,15 +28,21 @@ def listing(version: int, *items: dict[str, Any]) -> dict[str, Any]:
     return {"metadata": {"resourceVersion": str(version)}, "items": list(items)}
 
 
-class Api:
-    """Gives the answers in order, and notes each request as (method, path, body)."""
+class ApiRequest(NamedTuple):
+    method: str
+    path: str
+    body: Any
+
+
+class FakeApiServer:
+    """Returns or raises its answers in order, and records each request."""
 
     def __init__(self) -> None:
         self.answers: list[Any] = []
-        self.requests: list[tuple[str, str, Any]] = []
+        self.requests: list[ApiRequest] = []
 
     def request_json(self, _http: object, method: str, path: str, body: Any = None) -> Any:
-        self.requests.append((method, path, body))
+        self.requests.append(ApiRequest(method=method, path=path, body=body))
         answer = self.answers.pop(0)
         if isinstance(answer, Exception):
             raise answer
@@ -53,34 +59,36 @@ class Api:
 
 
 @pytest.fixture
-def api(monkeypatch: pytest.MonkeyPatch) -> Api:
-    made = Api()
-    monkeypatch.setattr(products, "request_json", made.request_json)
+def api(monkeypatch: pytest.MonkeyPatch) -> FakeApiServer:
+    server = FakeApiServer()
+    monkeypatch.setattr(products, "request_json", server.request_json)
     monkeypatch.setattr(kubernetes_client, "NETWORK_POLL_S", 0)
-    return made
+    return server
 
 
-def test_not_older_carries_the_newest_version_to_the_next_api_server(api: Api) -> None:
+def test_not_older_carries_the_newest_version_to_the_next_api_server(api: FakeApiServer) -> None:
     api.answers = [(200, config_map(9)), (200, listing(10, config_map(7))), (200, listing(12))]
     reads = [Op(f="read", key="k", node=node) for node in ("n2", "n3")]
     _, *answers = api.invoke(Op(f="write", key="k", value=1), *reads, read="not-older")
     assert [answer.applied for answer in answers] == [(1, 10), (1, 12)]
-    for _, path, _ in api.requests[1:]:
-        assert path.endswith("&resourceVersion=9&resourceVersionMatch=NotOlderThan")
+    for request in api.requests[1:]:
+        assert request.path.endswith("&resourceVersion=9&resourceVersionMatch=NotOlderThan")
 
 
-def test_compare_and_set_names_the_version_of_a_fresh_read_and_starts_over_after_a_conflict(api: Api) -> None:
+def test_compare_and_set_names_the_version_of_a_fresh_read_and_starts_over_after_a_conflict(api: FakeApiServer) -> None:
     api.answers = [(200, config_map(7)), CONFLICT, (200, config_map(8, "5"))]
     [completion] = api.invoke(Op(f="cas", key="k", value=[1, 2]), read="any")
     assert (completion.type, completion.value) == ("fail", [1, 2, 5])
-    assert "resourceVersion" not in api.requests[0][1]
-    assert api.requests[1][2]["metadata"]["resourceVersion"] == "7"
+    assert "resourceVersion" not in api.requests[0].path
+    assert api.requests[1].body["metadata"]["resourceVersion"] == "7"
 
 
-def test_a_write_creates_a_missing_key_and_replaces_one_that_another_client_has_just_created(api: Api) -> None:
+def test_a_write_creates_a_missing_key_and_replaces_one_that_another_client_has_just_created(
+    api: FakeApiServer,
+) -> None:
     api.answers = [NOT_FOUND, CONFLICT, (200, config_map(4))]
     [completion] = api.invoke(Op(f="write", key="k", value=1))
-    assert [method for method, _, _ in api.requests] == ["PUT", "POST", "PUT"]
+    assert [request.method for request in api.requests] == ["PUT", "POST", "PUT"]
     assert (completion.type, completion.version) == ("ok", (1, 4))
 
 
@@ -95,12 +103,12 @@ def test_a_write_creates_a_missing_key_and_replaces_one_that_another_client_has_
         (ConnectionResetError(), "info"),
     ],
 )
-def test_a_change_fails_only_if_it_cannot_have_happened(api: Api, f: str, answer: Any, outcome: str) -> None:
+def test_a_change_fails_only_if_it_cannot_have_happened(api: FakeApiServer, f: str, answer: Any, outcome: str) -> None:
     api.answers = [answer]
     assert api.invoke(Op(f=f, key="k", value=1))[0].type == outcome
 
 
-def test_a_node_that_exists_is_asked_for_until_it_has_a_network(api: Api) -> None:
+def test_an_existing_node_is_polled_until_it_has_a_network(api: FakeApiServer) -> None:
     assigned = (200, {"spec": {"podCIDR": "10.0.3.0/24"}})
     api.answers = [CONFLICT, NOT_FOUND, ConnectionRefusedError(), (200, {"spec": {}}), assigned]
     [completion] = api.invoke(Op(f="generate", key="node-1"))
@@ -126,7 +134,9 @@ def test_both_leaders_are_found_although_programs_are_down_and_caches_are_stale(
     monkeypatch.setattr(kubernetes, "ask_etcd", lambda node: statuses[node.name])
     monkeypatch.setattr(kubernetes, "read_lease", lambda node: leases[node.name])
     situation = asyncio.run(SYSTEM.situation(CLUSTER))
-    assert (situation.leader, situation.claimants, situation.lease_holder) == ("n2", {"n1"}, "n3")
+    assert situation.leader == "n2"
+    assert situation.claimants == {"n1"}
+    assert situation.lease_holder == "n3"
 
 
 @pytest.mark.parametrize(
@@ -137,7 +147,9 @@ def test_both_leaders_are_found_although_programs_are_down_and_caches_are_stale(
         ([CONFLICT, (200, {"spec": {"podCIDR": "10.0.0.0/24"}})], False),
     ],
 )
-def test_only_a_new_pod_network_shows_that_a_manager_works(api: Api, answers: list[Any], *, is_stalled: bool) -> None:
+def test_only_a_new_pod_network_shows_that_a_manager_works(
+    api: FakeApiServer, answers: list[Any], *, is_stalled: bool
+) -> None:
     api.answers = list(answers)
     cluster: Any = SimpleNamespace(members=members_at({"n1": ("10.0.0.1", 6443)}, SYSTEM.ports))
     assert bool(asyncio.run(SYSTEM.find_stalled(cluster))) == is_stalled

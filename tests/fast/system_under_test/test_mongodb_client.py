@@ -22,7 +22,7 @@ WRITE = Op(f="write", key="k", value=1)
 APPEND = Op(f="txn", value=[["append", "k", 1]])
 
 
-class Server:
+class FakeServer:
     """The driver's pool for one node, with its only session and its only collection."""
 
     def __init__(self, *, is_primary: bool) -> None:
@@ -34,8 +34,8 @@ class Server:
         self.documents.find_one.return_value = None
 
 
-def start_servers(monkeypatch: pytest.MonkeyPatch, *primaries: str) -> Mapping[str, Server]:
-    servers = {name: Server(is_primary=name in primaries) for name in NAMES}
+def start_servers(monkeypatch: pytest.MonkeyPatch, *primaries: str) -> Mapping[str, FakeServer]:
+    servers = {name: FakeServer(is_primary=name in primaries) for name in NAMES}
     monkeypatch.setattr(mongodb, "open_pool", lambda node, _: servers[node.name].pool)
     return servers
 
@@ -65,7 +65,8 @@ def invoke(*ops: Op, **options: Any) -> Op:
     ],
 )
 def test_a_write_fails_only_if_it_surely_did_not_happen(error, outcome, monkeypatch) -> None:
-    start_servers(monkeypatch, "n1")["n1"].documents.update_one.side_effect = error
+    primary = start_servers(monkeypatch, "n1")["n1"]
+    primary.documents.update_one.side_effect = error
     assert invoke(WRITE).type == outcome
 
 

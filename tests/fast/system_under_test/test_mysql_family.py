@@ -22,7 +22,7 @@ OPTIONS = {"read": "primary", "isolation": "serializable", "route": "own", "sync
 WRITE = Op(f="write", key="k", value=1)
 
 
-def members() -> Members:
+def make_members() -> Members:
     return members_at({name: (name, 3306) for name in NAMES}, {})
 
 
@@ -47,10 +47,12 @@ def test_a_write_fails_only_if_it_surely_did_not_happen(op, verb, number, outcom
         if statement.startswith(verb):
             raise pymysql.OperationalError(number, "no")
 
-    monkeypatch.setattr("pymysql.connect", connect := MagicMock())
+    connect = MagicMock()
+    monkeypatch.setattr("pymysql.connect", connect)
     connect.return_value.cursor.return_value.execute = execute
     completion = invoke(galera.SYSTEM, op)
-    assert completion.type == outcome and str(number) in str(completion.error)
+    assert completion.type == outcome
+    assert str(number) in str(completion.error)
 
 
 @pytest.mark.parametrize(
@@ -61,7 +63,7 @@ def test_a_client_passes_over_dead_and_read_only_nodes(primaries, outcome, serve
         if host == "n1":
             raise pymysql.OperationalError(2003, "cannot connect")
         connection = MagicMock()
-        connection.cursor.return_value.fetchone.return_value = (host not in primaries,)
+        connection.cursor.return_value.fetchone.return_value = (host not in primaries,)  # is it read-only?
         return connection
 
     monkeypatch.setattr("pymysql.connect", connect)
@@ -79,11 +81,11 @@ def test_a_client_leaves_a_primary_that_has_become_read_only(monkeypatch) -> Non
 
         connection = MagicMock()
         connection.cursor.return_value.execute = execute
-        connection.cursor.return_value.fetchone.return_value = (host not in primaries,)
+        connection.cursor.return_value.fetchone.return_value = (host not in primaries,)  # is it read-only?
         return connection
 
     monkeypatch.setattr("pymysql.connect", connect)
-    store = mysql.MYSQL.connect(members()["n2"], OPTIONS, 60)
+    store = mysql.MYSQL.connect(make_members()["n2"], OPTIONS, 60)
     store.put("k", "1")
     primaries[0] = "n3"
     with pytest.raises(Refused):
@@ -106,14 +108,14 @@ def test_a_fail_over_promotes_the_most_advanced_replica(product, behind, ahead, 
         return [row for statement in statements if statement.startswith(("SELECT", "SHOW"))]
 
     monkeypatch.setattr(mysql, "ask", ask)
-    cluster = members()
+    cluster = make_members()
     assert asyncio.run(product.fail_over(cluster, cluster["n1"])).startswith("n3 was promoted")
     assert product.follow.format(host="n3", port=3306, password=cluster.password) in sent["n2"]
     assert "RESET REPLICA ALL" in sent["n3"]
 
 
-class GaleraNode:
-    """A node whose data folder is a dict, and whose server recovers up to `last_commit`; None: its data is damaged."""
+class FakeGaleraNode:
+    """A node whose data folder is a dict. Its server recovers up to `last_commit`, which is None for damaged data."""
 
     host = "db"
     data = "/data"
@@ -163,7 +165,7 @@ def galera_cluster(*nodes: Any) -> Members:
     return cluster
 
 
-def restart(node: GaleraNode) -> list[str]:
+def restart(node: FakeGaleraNode) -> list[str]:
     """Kill and start a node, and return its command line."""
     asyncio.run(node.kill())
     asyncio.run(node.start())
@@ -171,7 +173,11 @@ def restart(node: GaleraNode) -> list[str]:
 
 
 def test_galera_is_bootstrapped_once_from_its_most_advanced_node() -> None:
-    nodes = [GaleraNode("n1", last_commit=9), GaleraNode("n2", last_commit=10), GaleraNode("n3", last_commit=None)]
+    nodes = [
+        FakeGaleraNode("n1", last_commit=9),
+        FakeGaleraNode("n2", last_commit=10),
+        FakeGaleraNode("n3", last_commit=None),
+    ]
     asyncio.run(galera.bootstrap(galera_cluster(*nodes)))
     assert ["--wsrep-new-cluster" in node.started.command for node in nodes] == [False, True, False]
     assert not any("/data/db/gvwstate.dat" in node.contents for node in nodes)
@@ -188,7 +194,7 @@ def test_galera_is_bootstrapped_once_from_its_most_advanced_node() -> None:
     ids=["intact", "damaged", "half-copied"],
 )
 def test_a_galera_node_resumes_from_its_last_commit_only_if_its_data_is_whole(last_commit, cluster_id, position):
-    node = GaleraNode("n1", last_commit, cluster_id)
+    node = FakeGaleraNode("n1", last_commit, cluster_id)
     galera_cluster(node)
     assert f"--wsrep-start-position={position}" in restart(node)
 
@@ -208,5 +214,6 @@ def test_a_galera_node_is_ready_when_it_is_synced_with_all_others(changed, leads
     state |= {"local_state_comment": "Synced", "local_index": "0", **changed}
     rows = [{"Variable_name": f"wsrep_{name}", "Value": value} for name, value in state.items()]
     monkeypatch.setattr(mysql_family, "ask", lambda *_: rows)
-    status = galera.SYSTEM.status(members()["n1"])
-    assert (status.leads, not status.missing) == (leads, is_ready)
+    status = galera.SYSTEM.status(make_members()["n1"])
+    assert status.leads == leads
+    assert (not status.missing) == is_ready

@@ -12,12 +12,14 @@ from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.system_under_test import mysql_family, mysql_group
 
 
-def describe_view(states: str) -> list[dict[str, Any]]:
+def make_view_rows(states: str) -> list[dict[str, Any]]:
     """Return the rows of a primary that sees its members in these states, itself first."""
-    return [
-        {"is_self": number == 0, "state": state, "role": "PRIMARY" if number == 0 else "SECONDARY", "view_id": "17:4"}
-        for number, state in enumerate(states.split())
-    ]
+    rows = []
+    for number, state in enumerate(states.split()):
+        is_self = number == 0
+        role = "PRIMARY" if is_self else "SECONDARY"
+        rows.append({"is_self": is_self, "state": state, "role": role, "view_id": "17:4"})  # view 4 is the term
+    return rows
 
 
 @pytest.mark.parametrize(
@@ -33,13 +35,15 @@ def describe_view(states: str) -> list[dict[str, Any]]:
     ],
 )
 def test_only_a_member_of_the_majority_has_a_term(states, leads, term, is_ready, monkeypatch) -> None:
-    monkeypatch.setattr(mysql_family, "ask", lambda *_: [{"read_only": 0, "version": "8.4.2"}, *describe_view(states)])
+    monkeypatch.setattr(mysql_family, "ask", lambda *_: [{"read_only": 0, "version": "8.4.2"}, *make_view_rows(states)])
     cluster = members_at({name: (name, 3306) for name in ("n1", "n2", "n3")}, {})
     status = mysql_group.SYSTEM.status(cluster["n1"])
-    assert (status.leads, status.term, not status.missing) == (leads, term, is_ready)
+    assert status.leads == leads
+    assert status.term == term
+    assert (not status.missing) == is_ready
 
 
-class Member:
+class FakeMember:
     """A node that sees its group in the given `states`, and has the first `commits` of its log."""
 
     ports = {"client": 3306}
@@ -61,23 +65,27 @@ class Member:
 
     def ask(self, *statements: str, timeout_s: float = 1.0) -> list[dict[str, Any]]:
         if mysql_group.MEMBERS in statements:
-            return [{"read_only": 1, "version": "8.4.2"}, *describe_view(self._states)]
+            return [{"read_only": 1, "version": "8.4.2"}, *make_view_rows(self._states)]
         if mysql_group.RECEIVED in statements:
             return [{"commits": str(self._commits)}]
-        if compared := re.search(r"GTID_SUBSET\('(\d*)', '(\d*)'\)", statements[0]):
-            return [{"is_behind": int(compared[1]) <= int(compared[2] or 0)}]
+        subset_query = re.search(r"GTID_SUBSET\('(\d*)', '(\d*)'\)", statements[0])
+        if subset_query:
+            # In this fake, a set of transactions is the number of commits.
+            return [{"is_behind": int(subset_query[1]) <= int(subset_query[2] or 0)}]
         if "START GROUP_REPLICATION" in statements:
-            self.starts.append("founds" if "bootstrap_group = ON" in statements[0] else "joins")
+            is_bootstrap = "bootstrap_group = ON" in statements[0]
+            self.starts.append("founds" if is_bootstrap else "joins")
         return []
 
 
-def repair(monkeypatch: pytest.MonkeyPatch, *views: tuple[str, int]) -> list[Member]:
+def repair(monkeypatch: pytest.MonkeyPatch, *views: tuple[str, int]) -> list[FakeMember]:
+    """Repair a group with one node for each (states, commits), and return the nodes."""
     system = mysql_group.MysqlGroup()
-    nodes: Any = [Member(system, f"n{number}", *view) for number, view in enumerate(views, 1)]
+    nodes: Any = [FakeMember(system, f"n{number}", *view) for number, view in enumerate(views, 1)]
     cluster = Members(tuple(nodes), formed=True)
     for node in nodes:
         node.members = cluster
-    monkeypatch.setattr(mysql_family, "ask", Member.ask)
+    monkeypatch.setattr(mysql_family, "ask", FakeMember.ask)
     monkeypatch.setattr("splitbrain.harness.interfaces.system.STATUS_S", 600)
     asyncio.run(system.repair(cluster))
     return list(nodes)

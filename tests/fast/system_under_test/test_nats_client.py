@@ -11,6 +11,12 @@ from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 from splitbrain.harness.products import Refused
 from splitbrain.system_under_test.nats import NatsStore
 
+# Error codes of JetStream.
+NO_MESSAGE_FOUND = 10037
+STREAM_NOT_FOUND = 10059
+WRONG_LAST_SEQUENCE = 10071
+STORE_FAILED = 10077
+
 
 def failing_store(error: Exception) -> NatsStore:
     jetstream = Mock(publish=AsyncMock(side_effect=error), get_msg=AsyncMock(side_effect=error))
@@ -19,7 +25,11 @@ def failing_store(error: Exception) -> NatsStore:
 
 @pytest.mark.parametrize(
     ("error", "raised"),
-    [(NoStreamResponseError(), Refused), (TimeoutError(), TimeoutError), (APIError(503, err_code=10077), APIError)],
+    [
+        (NoStreamResponseError(), Refused),
+        (TimeoutError(), TimeoutError),
+        (APIError(503, err_code=STORE_FAILED), APIError),
+    ],
 )
 def test_only_an_undelivered_write_is_refused(error, raised) -> None:
     with pytest.raises(raised):
@@ -27,15 +37,15 @@ def test_only_an_undelivered_write_is_refused(error, raised) -> None:
 
 
 def test_a_write_to_an_empty_key_is_conditional_too() -> None:
-    store = failing_store(APIError(400, err_code=10071))
+    store = failing_store(APIError(400, err_code=WRONG_LAST_SEQUENCE))
     assert asyncio.run(store.put("k", "1", 0)) is None
     assert store.jetstream.publish.call_args.kwargs["headers"] == {"Nats-Expected-Last-Subject-Sequence": "0"}
 
 
 def test_a_missing_stream_is_not_an_empty_key() -> None:
-    assert asyncio.run(failing_store(NotFoundError(404, err_code=10037)).get("k")) == (None, 0)
+    assert asyncio.run(failing_store(NotFoundError(404, err_code=NO_MESSAGE_FOUND)).get("k")) == (None, 0)
     with pytest.raises(NotFoundError):
-        asyncio.run(failing_store(NotFoundError(404, err_code=10059)).get("k"))
+        asyncio.run(failing_store(NotFoundError(404, err_code=STREAM_NOT_FOUND)).get("k"))
 
 
 def test_updates_read_from_the_leader_although_reads_are_direct() -> None:

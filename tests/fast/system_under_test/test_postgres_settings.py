@@ -30,13 +30,15 @@ def test_a_commit_with_remote_apply_waits_for_every_standby(nodes: int, monkeypa
 
 def test_a_cluster_that_already_runs_gets_its_table_once_at_its_own_port(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(postgres, "ask", lambda *_: (False, "17.0", "leads", "1"))
-    monkeypatch.setattr("psycopg.connect", connect := MagicMock())
+    connect = MagicMock()
+    monkeypatch.setattr("psycopg.connect", connect)
     monkeypatch.setenv("PGUSER", "shop")
     cluster = RunningCluster({"n1": ("db", 5433)}, postgres.SYSTEM.ports, "run-")
     for _ in range(2):
         asyncio.run(postgres.SYSTEM.wait_ready(cluster, {}, 30))
     [call] = connect.call_args_list
-    assert "host=db port=5433" in call.args[0] and "user=" not in call.args[0]
+    assert "host=db port=5433" in call.args[0]
+    assert "user=" not in call.args[0]
     assert "client_encoding=utf8" in call.args[0]
     assert "CREATE TABLE IF NOT EXISTS" in connect.return_value.execute.call_args_list[0].args[0]
 
@@ -54,4 +56,5 @@ def test_patroni_is_ready_once_it_can_fail_over(
         "/cluster": {"members": [{"role": "leader"}, {"role": role}]},
     }
     monkeypatch.setattr(products, "request_json", lambda _http, _method, path: (200, answers[path]))
-    assert (patroni.SYSTEM.status(Address("n1", "db", patroni.SYSTEM.ports)).missing == "") == is_ready
+    status = patroni.SYSTEM.status(Address("n1", "db", patroni.SYSTEM.ports))
+    assert (status.missing == "") == is_ready

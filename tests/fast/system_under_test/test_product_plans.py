@@ -11,8 +11,9 @@ from splitbrain.harness.runs.suites import judged_guarantees
 from splitbrain.reports.story.why import explain_promise
 
 
-def parts_of(arguments: str) -> Test:
-    return plan_arguments.parse(["--system", *arguments.split()])[1]
+def parse_test(arguments: str) -> Test:
+    _, test = plan_arguments.parse(["--system", *arguments.split()])
+    return test
 
 
 @pytest.mark.parametrize(
@@ -27,22 +28,22 @@ def parts_of(arguments: str) -> Test:
 )
 def test_impossible_options_are_refused_before_anything_starts(arguments: str, message: str) -> None:
     with pytest.raises(PlanError, match=message):
-        parts_of(arguments)
+        parse_test(arguments)
 
 
 def test_possible_options_are_accepted() -> None:
-    parts = parts_of("kafka --transactions true --min-insync-replicas 3")
-    parts.system.check_plan(parts.plan)
+    test = parse_test("kafka --transactions true --min-insync-replicas 3")
+    test.system.check_plan(test.plan)
 
 
 @pytest.mark.parametrize(("system", "workload"), [("etcd-watch", "watch"), ("etcd-leases", "set")])
 def test_a_plain_run_tests_what_the_system_is_for(system: str, workload: str) -> None:
-    assert parts_of(system).plan.workload == workload
+    assert parse_test(system).plan.workload == workload
 
 
 @pytest.mark.parametrize("system", ["kafka", "kubernetes", "etcd-lock"])
 def test_every_workload_of_a_table_judges_one_of_its_promises(system: str) -> None:
-    promises = parts_of(system).system.promises
+    promises = parse_test(system).system.promises
     assert all(judged_guarantees(workload, promises) for workload in promises.workloads)
 
 
@@ -61,13 +62,13 @@ def test_every_workload_of_a_table_judges_one_of_its_promises(system: str) -> No
     ],
 )
 def test_documented_behaviour_gets_its_reason_and_is_no_bug(arguments: str, guarantee: str, reason: str) -> None:
-    selection = select(
-        plan_arguments.parse_fields(["--system", *arguments.split()])[1]
-    )  # power faults need loop devices
-    explanation = explain_promise(
-        selection.system.promises, fill_in_options(selection), selection.plan.nemesis, guarantee
-    )
-    assert explanation is not None and not explanation.promised
+    # Only select the parts: a full parse would refuse power faults on a machine without loop devices.
+    _, fields = plan_arguments.parse_fields(["--system", *arguments.split()])
+    selection = select(fields)
+    options = fill_in_options(selection)
+    explanation = explain_promise(selection.system.promises, options, selection.plan.nemesis, guarantee)
+    assert explanation is not None
+    assert not explanation.promised
     assert reason in explanation.text
 
 

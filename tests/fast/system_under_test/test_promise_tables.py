@@ -17,8 +17,8 @@ from splitbrain.reports.story.why import MISSING_AT_THE_END
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 
-NONE = frozenset[str]()
-CUT = frozenset({"partition"})
+NO_FAULTS = frozenset[str]()
+PARTITION = frozenset({"partition"})
 
 
 def test_a_break_needs_its_options_its_faults_and_its_guarantee() -> None:
@@ -32,26 +32,26 @@ def test_a_break_needs_its_options_its_faults_and_its_guarantee() -> None:
     unsynced = {"read": "safe", "sync": False}
     killed = frozenset({"kill"})
     assert table.promise(safe, killed, "linearizability").holds
-    assert not table.promise(fast, NONE, "linearizability").holds
+    assert not table.promise(fast, NO_FAULTS, "linearizability").holds
     assert table.promise(fast, killed, "durability").holds
-    assert table.promise(unsynced, CUT, "durability").holds
+    assert table.promise(unsynced, PARTITION, "durability").holds
     assert table.promise(unsynced, killed, "durability").reason == "nothing is on disk"
 
 
 @pytest.mark.parametrize(
     ("changed", "faults", "guarantee", "holds"),
     [
-        ({}, CUT, "durability", True),
-        ({}, NONE, "read-your-writes", False),
-        ({"read": "primary"}, NONE, "read-your-writes", True),
-        ({"replication": "remote-apply"}, NONE, "read-your-writes", True),
+        ({}, PARTITION, "durability", True),
+        ({}, NO_FAULTS, "read-your-writes", False),
+        ({"read": "primary"}, NO_FAULTS, "read-your-writes", True),
+        ({"replication": "remote-apply"}, NO_FAULTS, "read-your-writes", True),
         ({}, frozenset({"postgres-fail-over"}), "durability", False),
         ({"replication": "quorum"}, frozenset({"postgres-fail-over"}), "durability", True),
-        ({}, NONE, "read-committed", True),
-        ({}, NONE, "snapshot-isolation", False),
-        ({"isolation": "repeatable-read"}, NONE, "snapshot-isolation", True),
-        ({"isolation": "repeatable-read"}, NONE, "serializable", False),
-        ({"isolation": "serializable"}, CUT, "transactions", True),
+        ({}, NO_FAULTS, "read-committed", True),
+        ({}, NO_FAULTS, "snapshot-isolation", False),
+        ({"isolation": "repeatable-read"}, NO_FAULTS, "snapshot-isolation", True),
+        ({"isolation": "repeatable-read"}, NO_FAULTS, "serializable", False),
+        ({"isolation": "serializable"}, PARTITION, "transactions", True),
     ],
 )
 def test_postgres_promises_by_default_what_its_documentation_says(changed, faults, guarantee, holds) -> None:
@@ -70,7 +70,7 @@ def test_the_dimensions_are_options_with_the_same_values(product) -> None:
     [
         (
             {"read": "replica"},
-            NONE,
+            NO_FAULTS,
             "read-your-writes",
             "postgres with --replication async does not promise read-your-writes; --replication remote-apply does.",
         ),
@@ -80,8 +80,8 @@ def test_the_dimensions_are_options_with_the_same_values(product) -> None:
             "linearizability",
             "postgres does not promise linearizability here: the old primary answers until it is stopped.",
         ),
-        ({"read": "primary"}, NONE, "read-your-writes", ""),
-        ({}, NONE, "unique-ids", ""),
+        ({"read": "primary"}, NO_FAULTS, "read-your-writes", ""),
+        ({}, NO_FAULTS, "unique-ids", ""),
     ],
 )
 def test_a_missing_promise_names_the_option_that_provides_it(changed, faults, guarantee, expected) -> None:
@@ -100,6 +100,7 @@ def test_the_tables_name_only_anomalies_that_exist() -> None:
     for name in registry.names("systems"):
         promises = registry.load("systems", name).promises
         if isinstance(promises, PromiseTable):
-            named.update(anomaly for exception in promises.breaks for anomaly in exception.anomalies)
+            for exception in promises.breaks:
+                named.update(exception.anomalies)
     assert "precommitted-read" in named
     assert named - known == set()

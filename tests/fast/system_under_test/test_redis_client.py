@@ -53,8 +53,8 @@ def test_a_write_fails_only_if_the_primary_did_not_apply_it(server, command, ans
 
 def test_an_asynchronous_write_is_acknowledged_by_the_primary_alone(server) -> None:
     server.wait.return_value = 0
-    done = write("async")
-    assert (done.type, done.node) == ("ok", "n2")
+    completion = write("async")
+    assert (completion.type, completion.node) == ("ok", "n2")
 
 
 def test_a_replaced_primary_is_unhealthy_and_older_than_its_successor(server) -> None:

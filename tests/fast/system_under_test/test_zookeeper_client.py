@@ -22,7 +22,8 @@ def scripted_store(*answers: object, read: str = "local") -> ZooKeeperStore:
 
 @pytest.mark.parametrize(("read", "before"), [("local", []), ("sync", ["sync_async"]), ("quorum", ["set_async"])])
 def test_the_option_read_decides_what_precedes_a_read(read, before) -> None:
-    store = scripted_store(*[None] * len(before), (b"7", Mock(version=0)), read=read)
+    answers_before = [None for _ in before]
+    store = scripted_store(*answers_before, (b"7", Mock(version=0)), read=read)
     assert store.get("k") == ("7", 1)
     assert [name for name, _, _ in store.session.method_calls] == [*before, "get_async"]
 

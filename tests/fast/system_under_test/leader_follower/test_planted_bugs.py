@@ -1,4 +1,4 @@
-"""The registry of planted bugs: complete, and out of reach unless a bug is named."""
+"""The registry of planted bugs: it is complete, and a bug is active only if it is named."""
 
 import re
 from pathlib import Path
@@ -18,8 +18,10 @@ SOURCES = sorted(Path(str(store.__file__)).parent.rglob("*.py"))
 
 
 def test_the_registry_lists_exactly_the_bugs_in_the_source():
-    places = {name for path in SOURCES for name in re.findall(r'has_bug\(\s*"([^"]*)"', path.read_text())}
-    assert places == set(BUGS)
+    planted = set()
+    for path in SOURCES:
+        planted.update(re.findall(r'has_bug\(\s*"([^"]*)"', path.read_text()))
+    assert planted == set(BUGS)
 
 
 def test_there_are_at_least_25_bugs_and_each_cites_a_real_system():
@@ -34,7 +36,7 @@ def test_no_setting_is_left_without_a_bug():
     assert {bug.setting for bug in BUGS.values()} == set(SETTINGS)
 
 
-def test_no_bug_is_in_force_unless_it_is_named():
+def test_no_bug_is_active_unless_it_is_named():
     plain = Configuration("n1", NODES)
     assert plain.bugs == frozenset()
     assert not any(plain.has_bug(name) for name in BUGS)
@@ -42,7 +44,7 @@ def test_no_bug_is_in_force_unless_it_is_named():
 
 
 @pytest.mark.parametrize("name", BUGS)
-def test_naming_one_bug_puts_only_that_one_in_force(name):
+def test_naming_one_bug_activates_only_that_one(name):
     assert Configuration("n1", NODES, bug=name).bugs == {name}
     assert [other for other in BUGS if Configuration("n1", NODES, bug=name).has_bug(other)] == [name]
 

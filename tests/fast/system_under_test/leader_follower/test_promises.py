@@ -8,17 +8,18 @@ from splitbrain.system_under_test.leader_follower.promises import DIMENSIONS, FA
 from splitbrain.system_under_test.leader_follower.statements import SAFE, SCENARIOS, STATEMENTS
 from splitbrain.system_under_test.leader_follower.system import OPTIONS, SYSTEM
 
-EVERYTHING = "partition kill power pause clock"
+ALL_FAULTS = "partition kill power pause clock"
 SESSION = {"read-your-writes", "monotonic-reads"}
-ALL = set(GUARANTEES)
+ALL_GUARANTEES = set(GUARANTEES)
 
 
 def promised(faults: str, **switches) -> set[str]:
+    """Return the guarantees that hold under these faults, in the safest configuration with some switches changed."""
     kinds = frozenset(faults.split())
     return {name for name in GUARANTEES if PROMISES.promise(SAFE | switches, kinds, name).holds}
 
 
-def configurations():
+def possible_configurations():
     for values in product(*DIMENSIONS.values()):
         configuration = dict(zip(DIMENSIONS, values, strict=True))
         if PROMISES.possible(configuration):
@@ -28,30 +29,30 @@ def configurations():
 @pytest.mark.parametrize(
     ("faults", "switches", "expected"),
     [
-        (EVERYTHING, {}, ALL),
-        (EVERYTHING, {"replication": "sync"}, ALL),
-        (EVERYTHING, {"election": "paxos"}, ALL),
-        ("", {"replication": "async"}, ALL),
-        ("clock", {"replication": "async"}, ALL),
+        (ALL_FAULTS, {}, ALL_GUARANTEES),
+        (ALL_FAULTS, {"replication": "sync"}, ALL_GUARANTEES),
+        (ALL_FAULTS, {"election": "paxos"}, ALL_GUARANTEES),
+        ("", {"replication": "async"}, ALL_GUARANTEES),
+        ("clock", {"replication": "async"}, ALL_GUARANTEES),
         ("partition", {"replication": "async"}, set()),
         ("kill", {"replication": "async"}, set()),
-        (EVERYTHING, {"replication": "async", "election": "none"}, ALL),
+        (ALL_FAULTS, {"replication": "async", "election": "none"}, ALL_GUARANTEES),
         ("", {"read": "follower"}, {"durability"}),
         ("", {"replication": "sync", "read": "follower"}, {"durability"}),
         ("", {"read": "bounded"}, {"durability"}),
-        (EVERYTHING, {"read": "session"}, {"durability"} | SESSION),
+        (ALL_FAULTS, {"read": "session"}, {"durability"} | SESSION),
         ("partition", {"read": "session", "replication": "async"}, set()),
         ("power", {"fsync": "never"}, set()),
-        ("kill", {"fsync": "never"}, ALL),
+        ("kill", {"fsync": "never"}, ALL_GUARANTEES),
         ("pause", {"fencing": False}, set()),
-        ("", {"fencing": False}, ALL),
-        ("pause", {"fencing": False, "election": "none"}, ALL),
+        ("", {"fencing": False}, ALL_GUARANTEES),
+        ("pause", {"fencing": False, "election": "none"}, ALL_GUARANTEES),
         ("partition", {"read": "leader-local"}, {"durability"}),
-        ("", {"read": "leader-local"}, ALL),
-        (EVERYTHING, {"read": "lease", "lease": "monotonic"}, ALL),
+        ("", {"read": "leader-local"}, ALL_GUARANTEES),
+        (ALL_FAULTS, {"read": "lease", "lease": "monotonic"}, ALL_GUARANTEES),
         ("partition clock", {"read": "lease", "lease": "wall"}, {"durability"}),
-        ("partition", {"read": "lease", "lease": "wall"}, ALL),
-        ("clock", {"read": "lease", "lease": "wall"}, ALL),
+        ("partition", {"read": "lease", "lease": "wall"}, ALL_GUARANTEES),
+        ("clock", {"read": "lease", "lease": "wall"}, ALL_GUARANTEES),
     ],
 )
 def test_the_promises_of_the_pattern(faults, switches, expected) -> None:
@@ -66,8 +67,8 @@ def test_the_dimensions_are_the_switches_of_the_server() -> None:
 
 
 def test_more_faults_never_mean_more_promises() -> None:
-    for configuration in configurations():
-        for guarantee, (fewer, more) in product(GUARANTEES, product(FAULTS, FAULTS)):
+    for configuration in possible_configurations():
+        for guarantee, fewer, more in product(GUARANTEES, FAULTS, FAULTS):
             if fewer < more and PROMISES.promise(configuration, more, guarantee).holds:
                 assert PROMISES.promise(configuration, fewer, guarantee).holds, (configuration, fewer, more, guarantee)
 
@@ -77,7 +78,7 @@ def test_more_faults_never_mean_more_promises() -> None:
 )
 def test_the_safest_value_of_a_switch_breaks_nothing_that_another_keeps(name, safest) -> None:
     """Two exceptions: without elections no leader is replaced, and `--read lease` needs a lease."""
-    for configuration in configurations():
+    for configuration in possible_configurations():
         safer = configuration | {name: safest}
         if not PROMISES.possible(safer) or (name == "election" and configuration["election"] == "none"):
             continue
@@ -87,7 +88,7 @@ def test_the_safest_value_of_a_switch_breaks_nothing_that_another_keeps(name, sa
 
 
 def test_without_durability_nothing_is_promised() -> None:
-    for configuration, faults in product(configurations(), FAULTS):
+    for configuration, faults in product(possible_configurations(), FAULTS):
         if not PROMISES.promise(configuration, faults, "durability").holds:
             assert not any(PROMISES.promise(configuration, faults, name).holds for name in GUARANTEES)
 
@@ -95,10 +96,12 @@ def test_without_durability_nothing_is_promised() -> None:
 def test_every_rule_is_the_reason_of_some_row_and_every_row_has_a_reason() -> None:
     reasons = {
         PROMISES.promise(configuration, faults, guarantee)
-        for configuration, faults, guarantee in product(configurations(), FAULTS, GUARANTEES)
+        for configuration, faults, guarantee in product(possible_configurations(), FAULTS, GUARANTEES)
     }
     assert {rule.reason for rule in RULES} == {promise.reason for promise in reasons if not promise.holds}
-    assert all(len(promise.reason.split()) >= 4 and not promise.reason.endswith(".") for promise in reasons)
+    for promise in reasons:
+        assert len(promise.reason.split()) >= 4
+        assert not promise.reason.endswith(".")
 
 
 def test_a_configuration_that_the_server_refuses_is_not_possible() -> None:
@@ -110,6 +113,9 @@ def test_a_configuration_that_the_server_refuses_is_not_possible() -> None:
 def test_every_statement_is_about_rows_that_exist() -> None:
     names = [scenario.name for scenario in SCENARIOS]
     assert len(names) == len(set(names))
-    assert {name for statement in STATEMENTS for name in statement.scenarios} == set(names)
+    named = set()
+    for statement in STATEMENTS:
+        named.update(statement.scenarios)
+    assert named == set(names)
     assert all(set(scenario.configuration) == set(DIMENSIONS) for scenario in SCENARIOS)
     assert all(PROMISES.possible(scenario.configuration) for scenario in SCENARIOS)

@@ -2,7 +2,10 @@
 
 import pytest
 
-from splitbrain.system_under_test.leader_follower.core.messages import Append, AppendAnswer, Received, Reply, Send, Tick
+from splitbrain.system_under_test.leader_follower.core.messages import Append, Received, Reply, Send, Tick
+from tests.fast.system_under_test.leader_follower.message_builders import (
+    acknowledgement,
+)
 from tests.support.leader_follower.leaders import leader, make_durable
 from tests.support.leader_follower.nodes import make_node, of_type
 from tests.support.leader_follower.store_pump import MS
@@ -12,15 +15,22 @@ OPTIONS = {"nodes": THREE, "members": "", "autopilot_ms": 200}
 
 
 def receive_answer(node, name, time_ms):
-    return node.handle(Received(name, AppendAnswer(node.state.generation, True, 1, 1)), time_ms * MS)
+    return node.handle(Received(name, acknowledgement(node.state.generation, index=1, round=1)), time_ms * MS)
 
 
 def changes(effects):
-    return [entry.command for append in of_type(effects, Append) for entry in append.entries if entry.command]
+    """Return the commands that the effects append to the log. In these tests, all are membership changes."""
+    commands = []
+    for append in of_type(effects, Append):
+        commands += [entry.command for entry in append.entries if entry.command]
+    return commands
 
 
 def changes_after_ticks(node, *times_ms):
-    return [command for time_ms in times_ms for command in changes(node.handle(Tick(), time_ms * MS))]
+    commands = []
+    for time_ms in times_ms:
+        commands += changes(node.handle(Tick(), time_ms * MS))
+    return commands
 
 
 def test_only_the_member_that_is_silent_for_too_long_is_removed():

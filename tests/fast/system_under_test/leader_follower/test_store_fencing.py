@@ -12,11 +12,11 @@ FENCED = [("refused", "older-generation")]
 
 
 def ask(node, generation, f="write", value=5):
-    """The effects of a request from a client that has seen `generation`."""
+    """Return the effects of a request from a client that has seen `generation`."""
     return node.handle(Request((1, 1), f, "x", value, generation=generation), 460 * MS)
 
 
-def errors(effects):
+def statuses_and_errors(effects):
     return [(reply.answer["status"], reply.answer.get("error")) for reply in of_type(effects, Reply)]
 
 
@@ -24,10 +24,12 @@ def errors(effects):
 def test_a_leader_that_is_asked_with_a_newer_generation_refuses_and_steps_down(f, value):
     node = make_node()
     generation = elect(node)
-    end = node.state.log.last_index
-    assert errors(ask(node, generation + 1, f, value)) == FENCED
-    assert (node.state.role, node.state.leader, node.state.log.last_index) == ("follower", None, end)
-    assert node.state.generation == generation, "only elections make generations"
+    last_index = node.state.log.last_index
+    assert statuses_and_errors(ask(node, generation + 1, f, value)) == FENCED
+    assert node.state.role == "follower"
+    assert node.state.leader is None
+    assert node.state.log.last_index == last_index
+    assert node.state.generation == generation, "only an election starts a generation"
 
 
 def test_a_fenced_leader_leaves_pending_writes_indeterminate():
@@ -38,11 +40,11 @@ def test_a_fenced_leader_leaves_pending_writes_indeterminate():
     assert statuses == {7: "indeterminate", 1: "refused"}
 
 
-@pytest.mark.parametrize("newer", [0, -1])
-def test_a_leader_goes_on_where_the_client_knows_of_nothing_newer(newer):
+@pytest.mark.parametrize("difference", [0, -1])
+def test_a_leader_continues_if_the_client_knows_no_newer_generation(difference):
     node = make_node()
     generation = elect(node)
-    assert errors(ask(node, generation + newer)) == []
+    assert statuses_and_errors(ask(node, generation + difference)) == []
     assert node.state.role == "leader"
 
 
@@ -50,22 +52,22 @@ def test_a_leader_goes_on_where_the_client_knows_of_nothing_newer(newer):
 def test_without_fencing_the_leader_accepts_the_write(switch):
     node = make_node(**switch)
     generation = elect(node)
-    end = node.state.log.last_index
-    assert errors(ask(node, generation + 1)) == []
-    assert (node.state.role, node.state.log.last_index) == ("leader", end + 1)
+    last_index = node.state.log.last_index
+    assert statuses_and_errors(ask(node, generation + 1)) == []
+    assert (node.state.role, node.state.log.last_index) == ("leader", last_index + 1)
 
 
 def test_a_fixed_leader_refuses_but_does_not_step_down():
     node = make_node(election="none")
     node.handle(Started(), 0)
-    assert errors(ask(node, node.state.generation + 1)) == FENCED
+    assert statuses_and_errors(ask(node, node.state.generation + 1)) == FENCED
     assert node.state.role == "leader"
 
 
-def test_a_read_is_not_fenced_as_a_round_confirms_it():
+def test_a_read_is_not_fenced_because_a_round_confirms_it():
     node = make_node()
     generation = elect(node)
-    assert errors(ask(node, generation + 1, "read", None)) == []
+    assert statuses_and_errors(ask(node, generation + 1, "read", None)) == []
     assert node.state.role == "leader"
 
 
@@ -73,7 +75,8 @@ def test_a_follower_does_not_forward_to_a_replaced_leader():
     node = follower()
     assert forwarded(ask(node, 4)) != []
     effects = ask(node, 5)
-    assert (errors(effects), forwarded(effects)) == (FENCED, [])
+    assert statuses_and_errors(effects) == FENCED
+    assert forwarded(effects) == []
     assert node.state.leader == "n2", "it still knows the leader of its own generation"
 
 

@@ -3,7 +3,6 @@
 import pytest
 
 from splitbrain.system_under_test.leader_follower.core.messages import (
-    AppendRequest,
     Forward,
     ForwardAnswer,
     Received,
@@ -12,6 +11,9 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Send,
     Started,
     Tick,
+)
+from tests.fast.system_under_test.leader_follower.message_builders import (
+    append_request,
 )
 from tests.support.leader_follower.followers import follower, forwarded
 from tests.support.leader_follower.nodes import elect, make_node, of_type
@@ -28,7 +30,9 @@ def forward_answers(effects):
 def test_a_follower_forwards_a_command_and_relays_the_answer():
     node = follower()
     (sent,) = forwarded(node.handle(REQUEST, 2 * MS))
-    assert (sent.to, sent.message.generation, sent.message.command) == ("n2", 4, COMMAND)
+    assert sent.to == "n2"
+    assert sent.message.generation == 4
+    assert sent.message.command == COMMAND
     answer = {"status": "ok", "value": 3, "node": "n2"}
     reply = node.handle(Received("n2", ForwardAnswer(sent.message.number, answer)), 3 * MS)
     assert of_type(reply, Reply) == [Reply((1, 5), answer)]
@@ -47,7 +51,7 @@ def test_a_command_that_the_leader_does_not_answer_is_indeterminate():
 def test_a_command_is_indeterminate_as_soon_as_the_leader_changes():
     node = follower()
     assert forwarded(node.handle(REQUEST, 2 * MS))
-    node.handle(Received("n3", AppendRequest(5, 0, 0, [], 0, 1)), 9 * MS)
+    node.handle(Received("n3", append_request(generation=5, round=1)), 9 * MS)
     assert node.next_deadline_ns() == 9 * MS
     (reply,) = of_type(node.handle(Tick(), 9 * MS), Reply)
     assert (reply.answer["status"], reply.answer["error"]) == ("indeterminate", "leader-silent")
@@ -80,28 +84,31 @@ def test_the_leader_appends_a_duplicated_command_once():
     generation = elect(node)
     before = node.state.log.last_index
     for _ in range(3):
-        node.handle(Received("n2", Forward(generation, 77, COMMAND)), 500 * MS)
+        node.handle(Received("n2", Forward(generation=generation, number=77, command=COMMAND)), 500 * MS)
     assert node.state.log.last_index == before + 1
     assert node.state.log.entry(before + 1).command == COMMAND
-    node.handle(Received("n3", Forward(generation, 77, COMMAND)), 500 * MS)
+    node.handle(Received("n3", Forward(generation=generation, number=77, command=COMMAND)), 500 * MS)
     assert node.state.log.last_index == before + 2
 
 
-@pytest.mark.parametrize("off", [-1, 1])
-def test_a_command_for_another_generation_is_refused(off):
+@pytest.mark.parametrize("difference", [-1, 1])
+def test_a_command_for_another_generation_is_refused(difference):
     node = make_node()
     generation = elect(node)
     before = node.state.log.last_index
-    (answer,) = forward_answers(node.handle(Received("n2", Forward(generation + off, 77, COMMAND)), 500 * MS))
-    assert (answer.number, answer.answer["status"], answer.answer["error"]) == (77, "refused", "not-leader")
+    (answer,) = forward_answers(
+        node.handle(Received("n2", Forward(generation=generation + difference, number=77, command=COMMAND)), 500 * MS)
+    )
+    assert answer.number == 77
+    assert answer.answer["status"] == "refused"
+    assert answer.answer["error"] == "not-leader"
     assert node.state.log.last_index == before
 
 
 def test_a_leader_that_steps_down_leaves_forwarded_commands_indeterminate():
     node = make_node()
     generation = elect(node)
-    node.handle(Received("n2", Forward(generation, 77, COMMAND)), 500 * MS)
-    effects = node.handle(Received("n3", AppendRequest(generation + 1, 0, 0, [], 0, 1)), 501 * MS)
-    assert [(message.number, message.answer["status"]) for message in forward_answers(effects)] == [
-        (77, "indeterminate")
-    ]
+    node.handle(Received("n2", Forward(generation=generation, number=77, command=COMMAND)), 500 * MS)
+    effects = node.handle(Received("n3", append_request(generation + 1, round=1)), 501 * MS)
+    (answer,) = forward_answers(effects)
+    assert (answer.number, answer.answer["status"]) == (77, "indeterminate")

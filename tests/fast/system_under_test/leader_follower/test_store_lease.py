@@ -4,41 +4,40 @@ import pytest
 
 from splitbrain.system_under_test.leader_follower.core import lease, rounds
 from splitbrain.system_under_test.leader_follower.core.messages import (
-    AppendAnswer,
-    AppendRequest,
     Entry,
     Flush,
     Persisted,
-    PrepareRequest,
     Received,
     Reply,
     Request,
     Started,
     Tick,
     VoteAnswer,
-    VoteRequest,
 )
 from splitbrain.system_under_test.leader_follower.core.state import FreshnessTarget
+from tests.fast.system_under_test.leader_follower.message_builders import (
+    acknowledgement,
+    append_request,
+    prepare_request,
+    vote_request,
+)
 from tests.support.leader_follower.nodes import elect, make_node, of_type
 from tests.support.leader_follower.store_pump import MS, Pump
 
 READS = ("write", "cas", "lease", "bounded", "leader", "session")
 
 
-def heartbeat(generation=1, number=1, vouched=0, commit=0, entries=(), previous=(0, 0)):
-    return AppendRequest(generation, *previous, list(entries), commit, number, vouched)
-
-
 def leader(**options):
-    """n1 of three, with an entry of its own committed at 455 ms by the answer of n2 to round 1, asked at 452 ms."""
+    """Return n1 as the leader of three. It began round 1 at 452 ms; n2 answered at 455 ms, which committed entry 1."""
     node = make_node(**{"lease": "monotonic"} | options)
     generation = elect(node)
-    node.handle(Persisted(generation, 1), 453 * MS)
-    node.handle(Received("n2", AppendAnswer(generation, True, 1, 1)), 455 * MS)
+    node.handle(Persisted(generation=generation, index=1), 453 * MS)
+    node.handle(Received("n2", acknowledgement(generation, index=1, round=1)), 455 * MS)
     return node
 
 
 def read_outcomes(node, mode, time_ms, wall_ms=0):
+    """Read at a time, and return the error or status of each immediate reply. A read that must wait has none."""
     effects = node.handle(Request((1, 1), "read", "x", mode=mode), time_ms * MS, wall_ms * MS)
     return [reply.answer.get("error", reply.answer["status"]) for reply in of_type(effects, Reply)]
 
@@ -54,6 +53,9 @@ def test_wall_clock_leases_overlap_when_clocks_jump():
         except AssertionError as error:
             errors.append(str(error))
     assert any("both hold a lease" in message for message in errors)
+
+
+# Each of these functions plants one mistake in the store.
 
 
 def promises_nothing(patch):
@@ -106,10 +108,10 @@ def test_random_schedules_detect_the_mistake(mistake, options, monkeypatch):
 def test_a_follower_grants_no_vote_during_a_lease(pre_vote):
     node = make_node("n2", lease="monotonic", lease_ms=400)
     node.handle(Started(), 0)
-    node.handle(Received("n1", heartbeat()), 100 * MS)
-    request = VoteRequest(2, 5, 5, pre_vote)
+    node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
+    request = vote_request(generation=2, log_end=(5, 5), pre_vote=pre_vote)
     (refusal,) = node.handle(Received("n3", request), 499 * MS)
-    assert refusal.message == VoteAnswer(1, False, pre_vote)
+    assert refusal.message == VoteAnswer(generation=1, granted=False, pre_vote=pre_vote)
     assert node.state.generation == 1
     assert node.handle(Received("n3", request), 500 * MS)[-1].message.granted
 
@@ -117,16 +119,16 @@ def test_a_follower_grants_no_vote_during_a_lease(pre_vote):
 def test_a_follower_refuses_ballots_during_a_lease():
     node = make_node("n2", lease="monotonic", lease_ms=400, election="paxos")
     node.handle(Started(), 0)
-    node.handle(Received("n1", heartbeat()), 100 * MS)
-    (refusal,) = node.handle(Received("n3", PrepareRequest(2, 1, 0, 0)), 499 * MS)
+    node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
+    (refusal,) = node.handle(Received("n3", prepare_request(generation=2, number=1)), 499 * MS)
     assert (refusal.message.granted, node.state.generation) == (False, 1)
-    assert node.handle(Received("n3", PrepareRequest(2, 1, 0, 0)), 500 * MS)[-1].message.granted
+    assert node.handle(Received("n3", prepare_request(generation=2, number=1)), 500 * MS)[-1].message.granted
 
 
 def test_a_follower_starts_no_election_during_a_lease():
     node = make_node("n2", lease="monotonic", lease_ms=2000)
     node.handle(Started(), 0)
-    node.handle(Received("n1", heartbeat()), 100 * MS)
+    node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
     for time_ms in range(150, 2100, 50):
         assert node.handle(Tick(), time_ms * MS) == []
     assert node.handle(Tick(), 2100 * MS)
@@ -136,18 +138,20 @@ def test_a_follower_starts_no_election_during_a_lease():
 def test_a_node_that_restarts_holds_back_for_a_whole_lease():
     node = make_node("n2", lease="monotonic", lease_ms=400, generation=3)
     node.handle(Started(), 10 * MS)
-    (refusal,) = node.handle(Received("n3", VoteRequest(4, 5, 5, False)), 409 * MS)
+    (refusal,) = node.handle(Received("n3", vote_request(generation=4, log_end=(5, 5))), 409 * MS)
     assert not refusal.message.granted
-    assert node.handle(Received("n3", VoteRequest(4, 5, 5, False)), 410 * MS)[-1].message.granted
+    assert node.handle(Received("n3", vote_request(generation=4, log_end=(5, 5))), 410 * MS)[-1].message.granted
 
 
 def test_a_follower_votes_early_only_if_its_leader_released_the_lease():
     node = make_node("n2", lease="monotonic", lease_ms=400)
     node.handle(Started(), 0)
-    node.handle(Received("n1", heartbeat(generation=2)), 100 * MS)
-    (refusal,) = node.handle(Received("n3", VoteRequest(3, 5, 5, False, 1)), 110 * MS)
+    node.handle(Received("n1", append_request(generation=2, round=1)), 100 * MS)
+    (refusal,) = node.handle(Received("n3", vote_request(generation=3, log_end=(5, 5), released=1)), 110 * MS)
     assert not refusal.message.granted
-    assert node.handle(Received("n3", VoteRequest(3, 5, 5, False, 2)), 111 * MS)[-1].message.granted
+    assert node.handle(Received("n3", vote_request(generation=3, log_end=(5, 5), released=2)), 111 * MS)[
+        -1
+    ].message.granted
 
 
 # ── the leader's trust ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -155,25 +159,25 @@ def test_a_follower_votes_early_only_if_its_leader_released_the_lease():
 
 def test_the_lease_starts_with_the_request_and_is_shortened_by_the_drift():
     node = leader(lease_ms=300, drift_ppm=100_000)
-    trusted_ms = 300 * 900_000 // 1_100_000
+    trusted_ms = 300 * 900_000 // 1_100_000  # the follower's clock may be 10 % fast, and the leader's 10 % slow
     assert node.state.lease_until_ns == 452 * MS + node.state.configuration.trusted_lease_ns
     assert read_outcomes(node, "lease", 452 + trusted_ms) == ["ok"]
     assert read_outcomes(node, "lease", 452 + trusted_ms + 1) == []
 
 
-def test_without_a_lease_in_force_a_majority_is_asked():
+def test_a_leader_whose_lease_has_expired_asks_a_majority():
     node = leader(lease_ms=300)
     assert read_outcomes(node, "lease", 900) == []
     assert node.wants_flush()
     node.handle(Flush(), 901 * MS)
-    effects = node.handle(Received("n3", AppendAnswer(1, True, 1, 2)), 902 * MS)
+    effects = node.handle(Received("n3", acknowledgement(generation=1, index=1, round=2)), 902 * MS)
     assert [reply.answer["status"] for reply in of_type(effects, Reply)] == ["ok"]
 
 
 def test_a_new_leader_does_not_serve_by_lease_before_it_has_committed_something():
     node = make_node(lease="monotonic")
     generation = elect(node)
-    node.handle(Received("n2", AppendAnswer(generation, True, 0, 1)), 453 * MS)
+    node.handle(Received("n2", acknowledgement(generation, index=0, round=1)), 453 * MS)
     assert lease.holds(node.state)
     assert read_outcomes(node, "lease", 454) == []
 
@@ -193,12 +197,12 @@ def test_a_wall_clock_that_is_set_back_makes_the_lease_longer():
     node = make_node(lease="wall", lease_ms=300)
     node.handle(Started(), 0, 0)
     node.handle(Tick(), 450 * MS, 9000 * MS)
-    node.handle(Received("n2", VoteAnswer(1, True, True)), 451 * MS, 9001 * MS)
-    node.handle(Received("n2", VoteAnswer(1, True, False)), 452 * MS, 9002 * MS)
-    node.handle(Persisted(1, 1), 453 * MS, 9003 * MS)
-    node.handle(Received("n2", AppendAnswer(1, True, 1, 1)), 455 * MS, 9005 * MS)
-    assert read_outcomes(node, "lease", 1000, 8000) == ["ok"]
-    assert read_outcomes(node, "lease", 1000, 9550) == []
+    node.handle(Received("n2", VoteAnswer(generation=1, granted=True, pre_vote=True)), 451 * MS, 9001 * MS)
+    node.handle(Received("n2", VoteAnswer(generation=1, granted=True, pre_vote=False)), 452 * MS, 9002 * MS)
+    node.handle(Persisted(generation=1, index=1), 453 * MS, 9003 * MS)
+    node.handle(Received("n2", acknowledgement(generation=1, index=1, round=1)), 455 * MS, 9005 * MS)
+    assert read_outcomes(node, "lease", 1000, wall_ms=8000) == ["ok"]
+    assert read_outcomes(node, "lease", 1000, wall_ms=9550) == []
 
 
 # ── local and bounded reads ──────────────────────────────────────────────────────────────────────────────────────────
@@ -214,10 +218,10 @@ def test_leader_local_reads_ask_nobody_and_are_refused_by_followers():
 def test_a_follower_is_as_fresh_as_its_latest_answer_that_is_vouched_for():
     node = make_node("n2", max_lag_ms=200)
     node.handle(Started(), 0)
-    node.handle(Received("n1", heartbeat(number=1)), 100 * MS)
-    node.handle(Received("n1", heartbeat(number=2)), 150 * MS)
+    node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
+    node.handle(Received("n1", append_request(generation=1, round=2)), 150 * MS)
     assert read_outcomes(node, "bounded", 151) == ["too-stale"]
-    node.handle(Received("n1", heartbeat(number=3, vouched=1)), 200 * MS)
+    node.handle(Received("n1", append_request(generation=1, round=3, vouched_round=1)), 200 * MS)
     assert read_outcomes(node, "bounded", 300) == ["ok"]
     assert read_outcomes(node, "bounded", 301) == ["too-stale"]
 
@@ -225,12 +229,18 @@ def test_a_follower_is_as_fresh_as_its_latest_answer_that_is_vouched_for():
 def test_a_vouched_answer_counts_once_everything_committed_then_is_applied():
     node = make_node("n2", max_lag_ms=500)
     node.handle(Started(), 0)
-    node.handle(Received("n1", heartbeat(number=1)), 100 * MS)
+    node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
     first = Entry(1, 1, ["write", "x", 5])
-    node.handle(Received("n1", heartbeat(number=2, vouched=1, commit=2, entries=[first])), 150 * MS)
+    node.handle(
+        Received("n1", append_request(generation=1, round=2, vouched_round=1, commit_index=2, entries=[first])),
+        150 * MS,
+    )
     assert read_outcomes(node, "bounded", 151) == ["too-stale"]
     second = Entry(1, 2, ["write", "x", 6])
-    node.handle(Received("n1", heartbeat(number=2, commit=2, entries=[second], previous=(1, 1))), 160 * MS)
+    node.handle(
+        Received("n1", append_request(generation=1, round=2, commit_index=2, entries=[second], previous=(1, 1))),
+        160 * MS,
+    )
     assert read_outcomes(node, "bounded", 161) == ["ok"]
 
 
@@ -238,8 +248,8 @@ def test_delayed_heartbeats_do_not_make_a_follower_fresh():
     node = make_node("n2", max_lag_ms=200)
     node.handle(Started(), 0)
     for number, at_ms in ((1, 100), (2, 150)):
-        node.handle(Received("n1", heartbeat(number=number)), at_ms * MS)
-    node.handle(Received("n1", heartbeat(number=3, vouched=2)), 5000 * MS)
+        node.handle(Received("n1", append_request(generation=1, round=number)), at_ms * MS)
+    node.handle(Received("n1", append_request(generation=1, round=3, vouched_round=2)), 5000 * MS)
     assert read_outcomes(node, "bounded", 5001) == ["too-stale"]
 
 
@@ -249,7 +259,7 @@ def test_the_leader_vouches_for_an_answer_after_a_majority_answered_a_later_roun
     assert (progress.vouched_round, progress.pending_vouch) == (0, (1, 2))
     for send in node.handle(Tick(), 502 * MS):
         assert (send.message.round, send.message.vouched_round) == (2, 0)
-    node.handle(Received("n3", AppendAnswer(1, True, 1, 2)), 503 * MS)
+    node.handle(Received("n3", acknowledgement(generation=1, index=1, round=2)), 503 * MS)
     assert progress.vouched_round == 1
     vouched = {send.to: send.message.vouched_round for send in node.handle(Tick(), 553 * MS)}
     assert vouched == {"n2": 1, "n3": 0}
@@ -258,7 +268,7 @@ def test_the_leader_vouches_for_an_answer_after_a_majority_answered_a_later_roun
 def test_a_leader_alone_is_as_fresh_as_its_latest_round():
     node = make_node(nodes=("n1",), election="none", max_lag_ms=200)
     node.handle(Started(), 0)
-    node.handle(Persisted(1, 1), 1)
+    node.handle(Persisted(generation=1, index=1), 1)
     node.handle(Tick(), 50 * MS)
     assert read_outcomes(node, "bounded", 250) == ["ok"]
     assert read_outcomes(node, "bounded", 251) == ["too-stale"]

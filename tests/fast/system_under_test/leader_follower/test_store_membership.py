@@ -4,8 +4,6 @@ import pytest
 
 from splitbrain.system_under_test.leader_follower.core import membership
 from splitbrain.system_under_test.leader_follower.core.messages import (
-    AppendAnswer,
-    AppendRequest,
     Decided,
     Entry,
     Persisted,
@@ -17,20 +15,30 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Started,
     Tick,
     VoteAnswer,
-    VoteRequest,
 )
 from splitbrain.system_under_test.leader_follower.core.status import describe_node
+from tests.fast.system_under_test.leader_follower.message_builders import (
+    acknowledgement,
+    append_request,
+    vote_request,
+)
 from tests.support.leader_follower.leaders import FOUR, leader, make_durable
 from tests.support.leader_follower.nodes import elect, make_node, of_type
 from tests.support.leader_follower.store_pump import MS
 
 
+def send_request(node, f, name, time_ms=460, number=1):
+    """Send a request whose key is `name`, and return the node's effects. `number` identifies the request."""
+    return node.handle(Request((1, number), f, name), time_ms * MS)
+
+
 def ask(node, f, name, time_ms=460, number=1):
-    effects = node.handle(Request((1, number), f, name), time_ms * MS)
-    return outcomes(effects), effects
+    """Send a request, and return the outcomes of the immediate replies. An accepted change has none yet."""
+    return outcomes(send_request(node, f, name, time_ms, number))
 
 
 def outcomes(effects):
+    """Return the error of each reply, or its status if it has no error."""
     return [reply.answer.get("error", reply.answer["status"]) for reply in of_type(effects, Reply)]
 
 
@@ -39,8 +47,8 @@ def outcomes(effects):
 
 def test_a_node_catches_up_is_added_and_the_reply_waits_for_the_commit():
     node = leader()
-    answers, effects = ask(node, "add-node", "n4")
-    assert answers == []
+    effects = send_request(node, "add-node", "n4")
+    assert outcomes(effects) == []
     assert {send.to for send in of_type(effects, Send)} == {"n2", "n3", "n4"}
     assert node.state.members == ("n1", "n2", "n3")
     make_durable(node, 1, "n4")
@@ -56,11 +64,11 @@ def test_adding_a_silent_node_times_out():
     ask(node, "add-node", "n4")
     answers = []
     for time_ms in range(480, 1500, 20):
-        node.handle(Received("n2", AppendAnswer(1, True, 1, 1)), time_ms * MS)
+        node.handle(Received("n2", acknowledgement(generation=1, index=1, round=1)), time_ms * MS)
         answers += outcomes(node.handle(Tick(), time_ms * MS))
     assert answers == ["not-caught-up"]
     assert "n4" not in node.state.followers
-    assert ask(node, "add-node", "n4", 1501)[0] == []
+    assert ask(node, "add-node", "n4", time_ms=1501) == []
 
 
 @pytest.mark.parametrize(
@@ -74,36 +82,36 @@ def test_adding_a_silent_node_times_out():
     ],
 )
 def test_an_impossible_change_is_refused(f, name, error):
-    assert ask(leader(), f, name)[0] == [error]
+    assert ask(leader(), f, name) == [error]
 
 
 @pytest.mark.parametrize("f", ["add-node", "remove-node", "transfer"])
 def test_only_a_leader_changes_anything(f):
     node = make_node(nodes=FOUR)
     node.handle(Started(), 0)
-    assert ask(node, f, "n2")[0] == ["not-leader"]
+    assert ask(node, f, "n2") == ["not-leader"]
 
 
 def test_one_change_at_a_time():
     node = leader()
     ask(node, "remove-node", "n3")
-    assert ask(node, "remove-node", "n2", number=2)[0] == ["change-in-progress"]
+    assert ask(node, "remove-node", "n2", number=2) == ["change-in-progress"]
     assert outcomes(make_durable(node, 2, "n1", "n2")) == ["ok"]
     ask(node, "add-node", "n4", number=3)
-    assert ask(node, "add-node", "n3", number=4)[0] == ["change-in-progress"]
+    assert ask(node, "add-node", "n3", number=4) == ["change-in-progress"]
 
 
 def test_no_change_before_the_leader_has_committed_something_itself():
     node = make_node(nodes=FOUR, members="n1,n2,n3")
     elect(node)
-    assert ask(node, "remove-node", "n3")[0] == ["not-ready"]
+    assert ask(node, "remove-node", "n3") == ["not-ready"]
 
 
 def test_the_last_member_stays():
     node = make_node(nodes=("n1", "n2"), members="n1", election="none")
     node.handle(Started(), 0)
-    node.handle(Persisted(1, 1), 1 * MS)
-    assert ask(node, "remove-node", "n1")[0] == ["last-member"]
+    node.handle(Persisted(generation=1, index=1), 1 * MS)
+    assert ask(node, "remove-node", "n1") == ["last-member"]
 
 
 def test_a_leader_that_removes_itself_does_not_count_itself_and_steps_down_when_it_is_done():
@@ -132,9 +140,9 @@ def test_a_node_whose_removal_is_uncommitted_campaigns_without_its_own_vote():
     node = make_node(entries=entries, generation=1)
     node.handle(Started(), 0)
     assert {send.to for send in of_type(node.handle(Tick(), 450 * MS), Send)} == {"n2", "n3"}
-    node.handle(Received("n2", VoteAnswer(2, True, True)), 451 * MS)
+    node.handle(Received("n2", VoteAnswer(generation=2, granted=True, pre_vote=True)), 451 * MS)
     assert node.state.role == "pre-candidate"
-    node.handle(Received("n3", VoteAnswer(2, True, True)), 452 * MS)
+    node.handle(Received("n3", VoteAnswer(generation=2, granted=True, pre_vote=True)), 452 * MS)
     assert node.state.role == "candidate"
 
 
@@ -151,7 +159,7 @@ def test_an_overwritten_change_is_rolled_back():
     node.handle(Started(), 0)
     assert node.state.members == FOUR
     assert membership.membership_at(node.state, 1).members == ("n1", "n2", "n3")
-    node.handle(Received("n3", AppendRequest(2, 1, 1, [Entry(2, 2, None)], 0, 1)), 1)
+    node.handle(Received("n3", append_request(generation=2, previous=(1, 1), entries=[Entry(2, 2, None)], round=1)), 1)
     assert node.state.members == ("n1", "n2", "n3")
 
 
@@ -169,34 +177,38 @@ def test_sync_waits_for_all_members_and_no_others():
 def test_a_transfer_waits_for_the_successor_to_catch_up_and_releases_the_lease():
     node = leader(lease="monotonic")
     node.handle(Request((1, 2), "write", "x", 5), 456 * MS)
-    answers, effects = ask(node, "transfer", "n2")
-    assert (answers, of_type(effects, Send)) == ([], [])
+    effects = send_request(node, "transfer", "n2")
+    assert outcomes(effects) == []
+    assert of_type(effects, Send) == []
     assert node.state.lease_until_ns > 460 * MS
-    assert ask(node, "write", "x", number=3)[0] == ["transferring"]
-    assert ask(node, "transfer", "n3", number=4)[0] == ["transfer-in-progress"]
+    assert ask(node, "write", "x", number=3) == ["transferring"]
+    assert ask(node, "transfer", "n3", number=4) == ["transfer-in-progress"]
     effects = make_durable(node, 2, "n1", "n2")
-    assert Send("n2", StandNow(1)) in effects
-    assert node.state.lease_released and node.state.lease_until_ns < 0
-    node.handle(Received("n2", VoteRequest(2, 1, 2, False, 1)), 480 * MS)
-    assert outcomes(node.handle(Received("n2", AppendRequest(2, 1, 2, [], 0, 1)), 490 * MS)) == ["ok"]
+    assert Send("n2", StandNow(generation=1)) in effects
+    assert node.state.lease_released
+    assert node.state.lease_until_ns < 0
+    node.handle(Received("n2", vote_request(generation=2, log_end=(1, 2), released=1)), 480 * MS)
+    assert outcomes(node.handle(Received("n2", append_request(generation=2, previous=(1, 2), round=1)), 490 * MS)) == [
+        "ok"
+    ]
 
 
 def test_the_successor_campaigns_without_a_pre_vote():
     node = make_node("n2")
     node.handle(Started(), 0)
-    node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 1)), 1)
-    assert node.handle(Received("n3", StandNow(1)), 2) == []
-    sent = of_type(node.handle(Received("n1", StandNow(1)), 3), Send)
-    assert [send.message for send in sent] == [VoteRequest(2, 0, 0, False, 1)] * 2
+    node.handle(Received("n1", append_request(generation=1, round=1)), 1)
+    assert node.handle(Received("n3", StandNow(generation=1)), 2) == []
+    sent = of_type(node.handle(Received("n1", StandNow(generation=1)), 3), Send)
+    assert [send.message for send in sent] == [vote_request(generation=2, released=1)] * 2
 
 
 def test_a_transfer_works_under_paxos():
     node = make_node("n2", election="paxos", lease="monotonic")
     node.handle(Started(), 0)
-    node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 1)), 1)
-    sent = of_type(node.handle(Received("n1", StandNow(1)), 3), Send)
+    node.handle(Received("n1", append_request(generation=1, round=1)), 1)
+    sent = of_type(node.handle(Received("n1", StandNow(generation=1)), 3), Send)
     assert {(send.message.generation, send.message.released) for send in sent} == {(2, 1)}
-    node.handle(Received("n3", Decided(2, "n2")), 4)
+    node.handle(Received("n3", Decided(generation=2, leader="n2")), 4)
     assert node.state.role == "leader"
 
 
@@ -206,22 +218,24 @@ def test_a_transfer_that_times_out_is_abandoned():
     ask(node, "transfer", "n2")
     answers = []
     for time_ms in range(480, 900, 20):
-        node.handle(Received("n2", AppendAnswer(1, True, 1, 3)), time_ms * MS)
+        node.handle(Received("n2", acknowledgement(generation=1, index=1, round=3)), time_ms * MS)
         answers += outcomes(node.handle(Tick(), time_ms * MS))
     assert answers == ["not-transferred"]
     assert node.state.role == "leader"
     assert node.state.lease_until_ns < 0, "votes may be under way: no lease again in this generation"
-    assert ask(node, "write", "x", 900)[0] == []
+    assert ask(node, "write", "x", time_ms=900) == []
 
 
 def test_a_transfer_reports_that_another_node_won():
     node = leader()
     ask(node, "transfer", "n2")
-    assert outcomes(node.handle(Received("n3", AppendRequest(2, 1, 1, [], 0, 1)), 480 * MS)) == ["other-leader: n3"]
+    assert outcomes(node.handle(Received("n3", append_request(generation=2, previous=(1, 1), round=1)), 480 * MS)) == [
+        "other-leader: n3"
+    ]
 
 
 def test_a_transfer_to_the_leader_itself_succeeds_at_once():
-    assert ask(leader(), "transfer", "n1")[0] == ["ok"]
+    assert ask(leader(), "transfer", "n1") == ["ok"]
 
 
 # ── status ───────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -237,17 +251,24 @@ def test_the_status_shows_the_health_and_progress_of_each_follower():
     status = describe_node(node.state)
     assert status["followers"]["n2"] == {"match_index": 2, "lag": 0, "lag_ms": 0, "heard_ms": 20, "member": True}
     behind = status["followers"]["n3"]
-    assert (behind["match_index"], behind["lag"], behind["heard_ms"]) == (0, 2, 148)
+    assert behind["match_index"] == 0
+    assert behind["lag"] == 2
+    assert behind["heard_ms"] == 148
     assert 90 <= behind["lag_ms"] <= 148, "entry 1 was appended 148 ms ago"
-    assert (status["role"], status["leader"], status["generation"]) == ("leader", "n1", 1)
+    assert status["role"] == "leader"
+    assert status["leader"] == "n1"
+    assert status["generation"] == 1
     assert status["members"] == ("n1", "n2", "n3")
 
 
 def test_the_status_of_a_follower_shows_its_leader_and_its_lag():
     node = make_node("n2")
     node.handle(Started(), 0)
-    node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 1)), 100 * MS)
+    node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
     assert describe_node(node.state)["lag_ms"] is None
-    node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 2, 1)), 160 * MS)
+    node.handle(Received("n1", append_request(generation=1, round=2, vouched_round=1)), 160 * MS)
     status = describe_node(node.state)
-    assert (status["role"], status["leader"], status["lag_ms"], status["followers"]) == ("follower", "n1", 60, {})
+    assert status["role"] == "follower"
+    assert status["leader"] == "n1"
+    assert status["lag_ms"] == 60
+    assert status["followers"] == {}

@@ -1,5 +1,6 @@
 """The state machine: what every operation does, what it refuses, and that a dump carries all of it."""
 
+import itertools
 import json
 
 import pytest
@@ -16,8 +17,8 @@ from splitbrain.system_under_test.leader_follower.core.sessions import REMEMBERE
 from splitbrain.system_under_test.leader_follower.core.store import StateMachine
 
 
-class Machine:
-    """Applies client commands to a store, as entries of generation 2."""
+class StoreDriver:
+    """Applies client commands to a store, as entries of generation 2. Each returns (error, value, version)."""
 
     def __init__(self):
         self.store = StateMachine()
@@ -26,22 +27,24 @@ class Machine:
         return self.apply(wrap_in_session(session, build_command(f, key, value)))
 
     def apply(self, command):
-        return self.store.apply(Entry(2, self.store.applied[1] + 1, command))
+        _, last_index = self.store.applied
+        return self.store.apply(Entry(generation=2, index=last_index + 1, command=command))
 
-    def reads(self, key="k"):
-        return self.store.read(key)[0]
+    def read(self, key="k"):
+        value, _version = self.store.read(key)
+        return value
 
 
 @pytest.fixture
 def machine():
-    return Machine()
+    return StoreDriver()
 
 
-def copy_of(store):
+def copy_through_json(store):
     """Copy a store through JSON, as a snapshot does."""
-    other = StateMachine()
-    other.load(json.loads(json.dumps(store.dump())))
-    return other
+    copy = StateMachine()
+    copy.load(json.loads(json.dumps(store.dump())))
+    return copy
 
 
 def test_a_deleted_key_reads_null_with_the_version_of_the_deletion(machine):
@@ -60,13 +63,13 @@ def test_a_list_keeps_the_order_of_arrival(machine):
 def test_a_set_has_every_element_once_and_reads_sorted(machine):
     for value in (3, 1, 2, 1, 3):
         machine.do("add", value=value)
-    assert machine.reads() == [1, 2, 3]
+    assert machine.read() == [1, 2, 3]
 
 
 def test_a_set_distinguishes_booleans_integers_and_floats(machine):
     for value in (1, True, 1.0, "1", None):
         machine.do("add", value=value)
-    assert [json.dumps(element) for element in machine.reads()] == ["null", "true", "1.0", "1", '"1"']
+    assert [json.dumps(element) for element in machine.read()] == ["null", "true", "1.0", "1", '"1"']
 
 
 def test_an_increment_starts_from_zero_and_returns_the_new_number(machine):
@@ -79,19 +82,19 @@ def test_an_increment_starts_from_zero_and_returns_the_new_number(machine):
 def test_only_a_whole_number_can_be_incremented(held, machine):
     machine.do("write", value=held)
     assert machine.do("increment", value=1) == ("wrong-type", None, (2, 1))
-    assert machine.reads() is held or machine.reads() == held
+    assert machine.read() is held or machine.read() == held
 
 
 def test_a_number_does_not_grow_without_bound(machine):
     machine.do("write", value=(1 << 63) - 1)
     assert machine.do("increment", value=1).error == "overflow"
-    assert machine.reads() == (1 << 63) - 1
+    assert machine.read() == (1 << 63) - 1
 
 
 def test_a_queue_gives_each_element_once_in_order(machine):
     for value in ("a", "b"):
         machine.do("enqueue", value=value)
-    assert machine.reads() == ["a", "b"]
+    assert machine.read() == ["a", "b"]
     assert [machine.do("dequeue")[:2] for _ in range(3)] == [(None, "a"), (None, "b"), ("empty", None)]
 
 
@@ -103,12 +106,12 @@ def test_a_dequeue_from_a_missing_key_is_empty_and_creates_no_queue(machine):
 def test_a_lock_has_one_holder_whose_token_is_the_entry_that_took_it(machine):
     machine.do("write", "other", 1)
     assert machine.do("acquire", value="alice") == (None, 2, (2, 2))
-    assert machine.reads() == ["alice", 2]
+    assert machine.read() == ["alice", 2]
     assert machine.do("acquire", value="bob") == ("held", None, (2, 2))
     assert machine.do("acquire", value="alice").error == "held"
     assert machine.do("release", value=3).error == "not-holder"
     assert machine.do("release", value=2).error is None
-    assert machine.reads() is None
+    assert machine.read() is None
     assert machine.do("release", value=2).error == "not-holder"
     assert machine.do("acquire", value="bob").value == 8
 
@@ -125,13 +128,25 @@ OPERATIONS = {
     "release": 1,
     "txn": [["append", "k", 1]],
 }
-KINDS = {"write": "register", "cas": "register", "increment": "register", "append": "list", "txn": "list"} | {
+"""A valid argument for each operation."""
+KINDS = {
+    "write": "register",
+    "cas": "register",
+    "increment": "register",
+    "append": "list",
+    "txn": "list",
     "add": "set",
     "enqueue": "queue",
     "dequeue": "queue",
     "acquire": "lock",
     "release": "lock",
 }
+"""The kind of object that each operation works on."""
+
+
+def key_for(f):
+    """A transaction names its keys in its steps, and has none of its own."""
+    return None if f == "txn" else "k"
 
 
 @pytest.mark.parametrize("first", ["write", "append", "add", "enqueue", "acquire"])
@@ -139,7 +154,7 @@ KINDS = {"write": "register", "cas": "register", "increment": "register", "appen
 def test_an_operation_on_another_kind_of_object_is_refused_and_changes_nothing(first, then, machine):
     machine.do(first, value=OPERATIONS[first])
     before = machine.store.dump()["objects"]
-    outcome = machine.do(then, None if then == "txn" else "k", OPERATIONS[then])
+    outcome = machine.do(then, key_for(then), OPERATIONS[then])
     if KINDS[first] != KINDS[then]:
         assert outcome.error == "wrong-type"
         assert machine.store.dump()["objects"] == before
@@ -177,24 +192,23 @@ def test_a_transaction_of_which_one_part_is_refused_does_nothing(machine):
 def test_later_writes_do_not_change_the_result_of_a_read(machine):
     machine.do("append", value=1)
     seen = machine.do("txn", None, [["r", "k", None], ["append", "k", 2], ["r", "k", None]]).value
-    read = machine.reads()
+    read = machine.read()
     machine.do("append", value=3)
     machine.do("txn", None, [["append", "k", 4]])
     assert (seen, read) == ([["r", "k", [1]], ["append", "k", 2], ["r", "k", [1, 2]]], [1, 2])
-    assert machine.reads() == [1, 2, 3, 4]
+    assert machine.read() == [1, 2, 3, 4]
 
 
 @pytest.mark.parametrize("f", ["append", "add", "enqueue"])
-def test_an_object_that_would_not_fit_into_an_answer_is_not_made(f, machine):
-    errors = []
-    count = 0
-    while not errors:
-        outcome = machine.do(f, value=f"{count:08d}" * 1000)
-        count += outcome.error is None
-        errors += [outcome.error] if outcome.error else []
-    assert errors == ["too-large"]
-    assert OBJECT_BYTES_MAX - 8010 < len(json.dumps(machine.reads(), separators=(",", ":"))) <= OBJECT_BYTES_MAX
-    machine.store = copy_of(machine.store)
+def test_an_object_cannot_grow_too_large_for_an_answer(f, machine):
+    for count in itertools.count():
+        outcome = machine.do(f, value=f"{count:08d}" * 1000)  # distinct elements of 8,000 characters
+        if outcome.error:
+            break
+    assert outcome.error == "too-large"
+    # The object is full: less room is left than one more element needs.
+    assert OBJECT_BYTES_MAX - 8010 < len(json.dumps(machine.read(), separators=(",", ":"))) <= OBJECT_BYTES_MAX
+    machine.store = copy_through_json(machine.store)
     assert machine.do(f, value="z" * 8000).error == "too-large"
     assert machine.do(f, value="small").error is None
 
@@ -211,7 +225,7 @@ def test_a_transaction_whose_answer_would_not_fit_is_refused_whole(machine):
         pass
     assert machine.do("txn", None, [["r", "k", None], ["w", "x", 1]]).error is None
     assert machine.do("txn", None, [["r", "k", None], ["w", "x", 2], ["r", "k", None]]).error == "too-large"
-    assert machine.reads("x") == 1
+    assert machine.read("x") == 1
 
 
 def test_membership_entries_do_not_change_the_objects(machine):
@@ -223,7 +237,7 @@ def test_membership_entries_do_not_change_the_objects(machine):
     assert machine.store.applied == (2, 3)
 
 
-# ── shapes ───────────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── malformed commands ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
 @pytest.mark.parametrize(
@@ -298,7 +312,7 @@ def test_a_malformed_entry_is_not_a_command(command):
 
 def test_every_client_operation_is_a_command():
     for f, value in OPERATIONS.items():
-        command = build_command(f, None if f == "txn" else "k", value)
+        command = build_command(f, key_for(f), value)
         assert is_command(command)
         assert is_command(wrap_in_session((1, 2), command))
 
@@ -306,12 +320,12 @@ def test_every_client_operation_is_a_command():
 # ── sessions ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_request_that_comes_again_is_answered_as_the_first_time_and_done_once(machine):
+def test_a_repeated_request_gets_its_first_answer_and_is_applied_once(machine):
     session = machine.do("open", None).value
     first = machine.do("increment", value=5, session=(session, 1))
     machine.do("write", value=100)
     assert machine.do("increment", value=5, session=(session, 1)) == first == (None, 5, (2, 2))
-    assert machine.reads() == 100
+    assert machine.read() == 100
     assert machine.do("increment", value=5, session=(session, 2)).value == 105
 
 
@@ -323,16 +337,17 @@ def test_a_refusal_is_remembered_like_any_answer(machine):
     assert machine.do("dequeue", session=(session, 2)).value == 1
 
 
-def test_a_request_that_comes_after_a_later_one_is_not_done(machine):
+def test_a_request_that_comes_after_a_later_one_is_not_applied(machine):
     session = machine.do("open", None).value
     machine.do("increment", value=1, session=(session, 2))
     assert machine.do("increment", value=10, session=(session, 1)).error == "request-superseded"
-    assert machine.reads() == 1
+    assert machine.read() == 1
 
 
 def test_sessions_are_independent(machine):
     first, second = (machine.do("open", None).value for _ in range(2))
-    assert [machine.do("increment", value=1, session=(s, 1)).value for s in (first, second, first)] == [1, 2, 1]
+    outcomes = [machine.do("increment", value=1, session=(session, 1)) for session in (first, second, first)]
+    assert [outcome.value for outcome in outcomes] == [1, 2, 1]
 
 
 def test_the_least_recently_used_session_expires_when_there_are_too_many(machine):
@@ -342,32 +357,32 @@ def test_the_least_recently_used_session_expires_when_there_are_too_many(machine
     assert len(machine.store.sessions) == SESSIONS_MAX
     assert machine.do("increment", value=1, session=(sessions[1], 1)).error == "session-expired"
     assert machine.do("increment", value=1, session=(sessions[0], 1)).value == 1
-    assert machine.reads() == 1
+    assert machine.read() == 1
 
 
-def test_an_answer_too_large_to_remember_is_not_done_twice_either(machine):
+def test_a_request_whose_answer_is_too_large_to_remember_is_still_applied_once(machine):
     session = machine.do("open", None).value
     machine.do("append", value="x" * REMEMBERED_BYTES_MAX)
     parts = [["append", "k", 2], ["r", "k", None]]
     assert machine.do("txn", None, parts, (session, 1)).error is None
     assert machine.do("txn", None, parts, (session, 1)).error == "answer-forgotten"
-    assert machine.reads()[1:] == [2]
+    assert machine.read()[1:] == [2]
 
 
 # ── dump and load ────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_loaded_store_goes_on_like_the_one_that_was_dumped(machine):
+def test_a_loaded_store_behaves_like_the_one_that_was_dumped(machine):
     session = machine.do("open", None).value
     for f in ("write", "append", "add", "enqueue", "acquire"):
         machine.do(f, f, OPERATIONS[f])
     for key in (None, 1, "1"):
         machine.do("write", key, key)
     machine.do("increment", "n", 4, (session, 1))
-    twin = Machine()
-    twin.store = copy_of(machine.store)
+    twin = StoreDriver()
+    twin.store = copy_through_json(machine.store)
     assert twin.store.dump() == machine.store.dump()
-    assert [twin.reads(key) for key in (None, 1, "1", "add", "acquire")] == [None, 1, "1", [1], ["alice", 6]]
+    assert [twin.read(key) for key in (None, 1, "1", "add", "acquire")] == [None, 1, "1", [1], ["alice", 6]]
     for replica in (machine, twin):
         assert replica.do("increment", "n", 4, (session, 1)).value == 4
         assert replica.do("dequeue", "enqueue").value == 1
@@ -389,8 +404,8 @@ def test_later_writes_do_not_change_a_dump(machine):
 def test_a_loaded_store_forgets_sessions_in_the_same_order(machine):
     sessions = [machine.do("open", None).value for _ in range(SESSIONS_MAX)]
     machine.do("write", value=1, session=(sessions[0], 1))
-    twin = Machine()
-    twin.store = copy_of(machine.store)
+    twin = StoreDriver()
+    twin.store = copy_through_json(machine.store)
     for replica in (machine, twin):
         replica.do("open", None)
         assert replica.do("write", value=1, session=(sessions[1], 1)).error == "session-expired"

@@ -10,7 +10,7 @@ from splitbrain.harness.history.circumstances import Situation
 from splitbrain.system_under_test.leader_follower import system
 from tests.support import idle_time
 
-FINE = {"lag_ms": 0, "heard_ms": 10}
+UP_TO_DATE = {"lag_ms": 0, "heard_ms": 10}
 
 
 def status(role: str, generation: int, joining: str | None = None, **followers: Any) -> dict[str, Any]:
@@ -21,9 +21,9 @@ def status(role: str, generation: int, joining: str | None = None, **followers: 
     ("statuses", "expected"),
     [
         ({"n1": None, "n2": status("follower", 3)}, Situation(None)),
-        ({"n1": status("leader", 3, n2=FINE), "n2": status("follower", 3)}, Situation("n1")),
+        ({"n1": status("leader", 3, n2=UP_TO_DATE), "n2": status("follower", 3)}, Situation("n1")),
         (
-            {"n1": status("leader", 3, n2=FINE), "n2": status("leader", 4, n1=FINE)},
+            {"n1": status("leader", 3, n2=UP_TO_DATE), "n2": status("leader", 4, n1=UP_TO_DATE)},
             Situation("n2", claimants=frozenset({"n1"})),
         ),
         (

@@ -10,13 +10,18 @@ from splitbrain.system_under_test.leader_follower.server.state_files import load
 from splitbrain.system_under_test.leader_follower.server.wal import CorruptLog, WriteAheadLog
 from tests.support.leader_follower.memory_disk import MemoryDisk
 
+SEGMENT_BYTES = 200
+"""So small that a few entries fill a segment."""
+
 
 def entry(index, generation=1):
     return Entry(generation, index, ["write", "k", f"value {index} of {generation}"])
 
 
 def snapshot(index, generation=1):
-    return Snapshot((generation, index), (0, 0), ("n1", "n2"), f'"state at {index}"')
+    return Snapshot(
+        version=(generation, index), members_version=(0, 0), members=("n1", "n2"), state=f'"state at {index}"'
+    )
 
 
 class PowerCut(Exception):
@@ -28,7 +33,7 @@ class FailingDisk:
 
     def __init__(self, disk, operations):
         self.disk = disk
-        self.left = operations
+        self.operations_left = operations
 
     def __getattr__(self, name):
         method = getattr(self.disk, name)
@@ -36,18 +41,19 @@ class FailingDisk:
             return method
 
         def change(*arguments):
-            if self.left == 0:
+            if self.operations_left == 0:
                 raise PowerCut
-            self.left -= 1
+            self.operations_left -= 1
             return method(*arguments)
 
         return change
 
 
 def open_log(disk):
-    taken, first = load_snapshot(disk)
-    base = taken.version if taken else (0, 0)
-    wal, entries = WriteAheadLog.open(disk, 200, first=first, base=base)
+    """Recover as a node does. Returns the log, the version of its snapshot, and the entries after the snapshot."""
+    saved, first_segment = load_snapshot(disk)
+    base = saved.version if saved else (0, 0)
+    wal, entries = WriteAheadLog.open(disk, SEGMENT_BYTES, first=first_segment, base=base)
     return wal, base, entries
 
 
@@ -58,23 +64,23 @@ def write(wal, entries):
         wal.sync()
 
 
-def write_and_snapshot(disk, done):
-    """Take one snapshot and install another, between writes. Appends each durable version to `done`."""
+def write_and_snapshot(disk, durable):
+    """Take one snapshot and install another, between writes. Records each version in `durable`."""
     wal, _, _ = open_log(disk)
     for index in range(1, 13):
         write(wal, [entry(index)])
-        done.append((1, index))
+        durable.append((1, index))
     segment = wal.segment_after(9)
     save_snapshot(disk, snapshot(9), segment)
     wal.remove_before(segment)
     write(wal, [entry(13)])
-    done.append((1, 13))
+    durable.append((1, 13))
     save_snapshot(disk, snapshot(40, 2), wal.next_segment())
-    done.append((2, 40))
+    durable.append((2, 40))
     wal.start_over()
     for index in range(41, 45):
         write(wal, [entry(index, 2)])
-        done.append((2, index))
+        durable.append((2, index))
 
 
 @pytest.mark.parametrize("seed", range(6))
@@ -83,22 +89,27 @@ def test_a_power_cut_at_every_operation_loses_nothing_that_was_durable(seed):
     operations = 0
     while not finished:
         disk = SimDisk(Random(seed * 1000 + operations))
-        done = []
+        durable = []
         try:
-            write_and_snapshot(FailingDisk(disk, operations), done)
+            write_and_snapshot(FailingDisk(disk, operations), durable)
             finished = True
         except PowerCut:
             pass
         disk.lose_power()
         wal, base, entries = open_log(disk)
-        log = Log(entries, base)
-        reached = done[-1] if done else (0, 0)
-        assert log.last_version() >= reached
-        assert log.last_version() <= (max(reached[0], 1), reached[1] + 1) or log.last_version() == (2, 40)
-        generation, index = log.last_version()
+        recovered = Log(entries, base).last_version()
+        last_durable = durable[-1] if durable else (0, 0)
+        assert recovered >= last_durable
+        # The step that the power cut interrupted may have survived too: the next entry, or the installed snapshot.
+        durable_generation, durable_index = last_durable
+        next_entry = (max(durable_generation, 1), durable_index + 1)
+        assert recovered <= next_entry or recovered == (2, 40)
+
+        # The recovered log accepts more entries.
+        generation, index = recovered
         write(wal, [entry(index + 1, generation + 1)])
-        _, base, again = open_log(disk)
-        assert Log(again, base).last_version() == (generation + 1, index + 1)
+        _, base, entries_after = open_log(disk)
+        assert Log(entries_after, base).last_version() == (generation + 1, index + 1)
         operations += 1
     assert operations > 40
 
@@ -122,8 +133,9 @@ def test_whole_segments_before_the_snapshot_are_removed_and_no_others():
     segment = wal.segment_after(20)
     save_snapshot(disk, snapshot(20), segment)
     wal.remove_before(segment)
-    gone = [name for name in before if name not in disk.list()]
-    assert gone == before[: len(gone)] != []
+    removed = [name for name in before if name not in disk.list()]
+    assert removed
+    assert removed == before[: len(removed)]
     assert open_log(disk)[2] == [entry(index) for index in range(21, 30)]
 
 
@@ -131,9 +143,9 @@ def test_a_damaged_snapshot_and_one_that_does_not_fit_its_log_are_refused():
     disk = MemoryDisk()
     save_snapshot(disk, snapshot(3), 1)
     whole = disk.files["snapshot"]
-    for at in range(len(whole)):
+    for offset in range(len(whole)):
         flipped = bytearray(whole)
-        flipped[at] ^= 1 << (at % 8)
+        flipped[offset] ^= 1 << (offset % 8)
         with pytest.raises(CorruptLog, match="snapshot is damaged"):
             load_snapshot(MemoryDisk({"snapshot": bytes(flipped)}))
     write(open_log(disk)[0], [entry(index, 2) for index in range(4, 6)])
@@ -142,7 +154,7 @@ def test_a_damaged_snapshot_and_one_that_does_not_fit_its_log_are_refused():
         open_log(disk)
 
 
-def test_half_a_snapshot_does_not_keep_a_full_disk_full():
+def test_a_partial_snapshot_is_removed_from_a_full_disk():
     disk = SimDisk(Random(1), capacity_bytes=40)
     with pytest.raises(OSError, match="No space"):
         save_snapshot(disk, snapshot(3), 1)

@@ -15,13 +15,14 @@ from tests.support import idle_time
 ADDRESSES = {"n1": ("10.0.0.1", 7000), "n2": ("10.0.0.2", 7000)}
 
 
-def test_it_has_the_capabilities_it_claims():
+def test_the_store_has_the_capabilities_it_claims():
     assert isinstance(SYSTEM, Simulated)
     assert isinstance(SYSTEM, System)
 
 
 def test_the_switches_default_to_what_the_server_defaults_to():
-    server = {f.name: f.default for f in dataclasses.fields(Configuration) if f.default is not dataclasses.MISSING}
+    fields = dataclasses.fields(Configuration)
+    server = {field.name: field.default for field in fields if field.default is not dataclasses.MISSING}
     switches = {option.name: option.default for option in OPTIONS}
     assert switches == server
 
@@ -70,9 +71,18 @@ def test_a_bad_switch_is_reported_without_waiting():
 
 
 def status(role="follower", leader="n1", generation=3, ready=True, lag=0):
-    followers = {"n2": {"lag": lag, "lag_ms": 0, "heard_ms": 0}} if role == "leader" else {}
-    fields = {"role": role, "leader": leader, "generation": generation, "ready": ready, "followers": followers}
-    return fields | {"members": ["n1", "n2"], "joining": None}
+    followers = {}
+    if role == "leader":
+        followers["n2"] = {"lag": lag, "lag_ms": 0, "heard_ms": 0}
+    return {
+        "role": role,
+        "leader": leader,
+        "generation": generation,
+        "ready": ready,
+        "followers": followers,
+        "members": ["n1", "n2"],
+        "joining": None,
+    }
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,8 @@ def disk_with(batches, segment_bytes=1 << 20, disk=None):
 
 
 def read_log(disk):
-    return WriteAheadLog.open(disk)[1]
+    _, entries = WriteAheadLog.open(disk)
+    return entries
 
 
 def test_a_reopened_log_has_its_entries_and_accepts_more():
@@ -34,22 +35,24 @@ def test_a_reopened_log_has_its_entries_and_accepts_more():
     assert entries == [entry(1), entry(2), entry(3)]
     wal.append([entry(4)])
     assert wal.write() == (1, 4)
-    assert read_log(disk) == [entry(i) for i in (1, 2, 3, 4)]
+    assert read_log(disk) == [entry(index) for index in (1, 2, 3, 4)]
 
 
 def test_a_torn_tail_is_cut_at_every_byte():
     whole = disk_with([[entry(1), entry(2)], [entry(3)], [entry(4), entry(5)]]).files["log-00000001"]
-    ends = [0]
+    frame_ends = [0]
     offset = 0
     while (payload := frame_at(whole, offset)) is not None:
         offset += HEADER.size + len(payload)
-        ends.append(offset)
-    counts = dict(zip(ends, (0, 2, 3, 5), strict=True))
+        frame_ends.append(offset)
+    # Each batch is one frame, and the batches have 2, 1 and 2 entries.
+    entries_up_to = dict(zip(frame_ends, (0, 2, 3, 5), strict=True))
+
     for size in range(len(whole) + 1):
         disk = MemoryDisk({"log-00000001": whole[:size]})
-        kept = max(end for end in ends if end <= size)
-        assert len(read_log(disk)) == counts[kept]
-        assert len(disk.files["log-00000001"]) == kept
+        kept_bytes = max(end for end in frame_ends if end <= size)
+        assert len(read_log(disk)) == entries_up_to[kept_bytes]
+        assert len(disk.files["log-00000001"]) == kept_bytes
         wal, entries = WriteAheadLog.open(disk)
         wal.append([entry(len(entries) + 1)])
         wal.write()
@@ -64,19 +67,24 @@ def test_a_tail_of_zeros_is_cut():
 
 def test_a_flipped_bit_anywhere_is_refused():
     whole = disk_with([[entry(1)], [entry(2)]]).files["log-00000001"]
-    for place in range(len(whole) * 8):
+    for bit in range(len(whole) * 8):
         damaged = bytearray(whole)
-        damaged[place // 8] ^= 1 << place % 8
+        damaged[bit // 8] ^= 1 << (bit % 8)
         with pytest.raises(CorruptLog, match="not a torn write"):
             read_log(MemoryDisk({"log-00000001": bytes(damaged)}))
 
 
 def test_a_last_frame_with_holes_is_cut():
     whole = disk_with([[entry(1)], [entry(2)]]).files["log-00000001"]
-    last = max(at for at in range(len(whole)) if frame_at(whole, at))
-    for first in range(last, len(whole) - 1):
-        for size in (2, 7, 1000) if first >= last + HEADER.size else (1000,):
-            holed = whole[:first] + bytes(len(whole[first : first + size])) + whole[first + size :]
+    last_frame = max(offset for offset in range(len(whole)) if frame_at(whole, offset))
+    for hole_start in range(last_frame, len(whole) - 1):
+        if hole_start < last_frame + HEADER.size:
+            hole_sizes = (1000,)  # a hole that starts in the header reaches to the end of the file
+        else:
+            hole_sizes = (2, 7, 1000)
+        for size in hole_sizes:
+            hole_end = min(hole_start + size, len(whole))
+            holed = whole[:hole_start] + bytes(hole_end - hole_start) + whole[hole_end:]
             assert read_log(MemoryDisk({"log-00000001": holed})) == [entry(1)]
 
 
@@ -91,9 +99,9 @@ def test_without_checksums_damaged_values_are_accepted():
 
 
 def test_a_damaged_segment_that_is_not_the_last_is_refused_and_so_is_a_missing_one():
-    disk = disk_with([[entry(i)] for i in range(1, 30)], segment_bytes=200)
+    disk = disk_with([[entry(index)] for index in range(1, 30)], segment_bytes=200)
     assert len(disk.files) > 3
-    assert read_log(disk) == [entry(i) for i in range(1, 30)]
+    assert read_log(disk) == [entry(index) for index in range(1, 30)]
     cut = MemoryDisk(disk.files)
     cut.truncate("log-00000002", len(cut.files["log-00000002"]) - 1)
     with pytest.raises(CorruptLog, match="not the last segment"):
@@ -105,8 +113,8 @@ def test_a_damaged_segment_that_is_not_the_last_is_refused_and_so_is_a_missing_o
 
 
 def test_a_later_entry_replaces_the_tail_also_after_reopening():
-    disk = disk_with([[entry(1), entry(2), entry(3)], [entry(2, 2)]])
-    assert read_log(disk) == [entry(1), entry(2, 2)]
+    disk = disk_with([[entry(1), entry(2), entry(3)], [entry(2, generation=2)]])
+    assert read_log(disk) == [entry(1), entry(2, generation=2)]
 
 
 def test_a_gap_is_refused():
@@ -132,7 +140,7 @@ def test_a_write_to_a_full_disk_is_completed_later():
 def test_one_batch_is_one_sync_and_large_batches_are_several_frames():
     disk = MemoryDisk()
     wal, _ = WriteAheadLog.open(disk)
-    many = [Entry(1, i, ["write", "k", "x" * 8000]) for i in range(1, 201)]
+    many = [Entry(1, index, ["write", "k", "x" * 8000]) for index in range(1, 201)]
     wal.append(many)
     wal.write()
     wal.sync()

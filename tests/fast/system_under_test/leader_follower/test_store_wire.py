@@ -5,15 +5,14 @@ import json
 import pytest
 
 from splitbrain.system_under_test.leader_follower.core.commands import BadRequest, build_command
+from splitbrain.system_under_test.leader_follower.core.log import Log
 from splitbrain.system_under_test.leader_follower.core.messages import (
-    AppendAnswer,
-    AppendRequest,
     Entry,
     Forward,
     ForwardAnswer,
     VoteAnswer,
-    VoteRequest,
 )
+from splitbrain.system_under_test.leader_follower.core.replication import BATCH_BYTES, BATCH_ENTRIES
 from splitbrain.system_under_test.leader_follower.core.requests import parse_request
 from splitbrain.system_under_test.leader_follower.server.json_text import from_json, to_json
 from splitbrain.system_under_test.leader_follower.server.wire import (
@@ -23,12 +22,23 @@ from splitbrain.system_under_test.leader_follower.server.wire import (
     encode,
     encode_message,
 )
+from tests.fast.system_under_test.leader_follower.message_builders import (
+    acknowledgement,
+    append_request,
+    vote_request,
+)
 
 MESSAGES = [
-    VoteRequest(3, 2, 17, True),
-    VoteAnswer(3, False, False),
-    AppendRequest(3, 2, 17, [Entry(3, 18, None), Entry(3, 19, ["cas", "k", None, "ü"])], 16, 4),
-    AppendAnswer(3, True, 19, 4),
+    vote_request(generation=3, log_end=(2, 17), pre_vote=True),
+    VoteAnswer(generation=3, granted=False, pre_vote=False),
+    append_request(
+        generation=3,
+        previous=(2, 17),
+        entries=[Entry(3, 18, None), Entry(3, 19, ["cas", "k", None, "ü"])],
+        commit_index=16,
+        round=4,
+    ),
+    acknowledgement(generation=3, index=19, round=4),
 ]
 
 
@@ -63,12 +73,12 @@ def test_nan_and_infinity_are_not_encoded(value):
 @pytest.mark.parametrize(
     "data",
     [
-        (1 << 20).to_bytes(4, "big")[:3] + b"\x01",
+        (1 << 20).to_bytes(4, "big")[:3] + b"\x01",  # a length of 1 MiB and one byte
         b"\xff\xff\xff\xff",
         b"\0\0\0\1x",
         b"\0\0\0\3NaN",
         b"\0\0\0\1\xff",
-        (200_000).to_bytes(4, "big") + b"[" * 200_000,
+        (200_000).to_bytes(4, "big") + b"[" * 200_000,  # nested too deeply
     ],
 )
 def test_a_malformed_frame_is_refused(data):
@@ -138,40 +148,46 @@ def test_a_malformed_message_is_refused(value):
         ({"id": 1, "f": "read", "token": [1, "5"]}, "token"),
     ],
 )
-def test_a_bad_request_is_refused_by_the_field(frame, problem):
+def test_a_bad_request_is_refused_with_the_name_of_the_field(frame, problem):
     with pytest.raises(BadRequest, match=problem):
         parse_request(1, frame)
 
 
 def test_a_valid_request_is_parsed():
     request = parse_request(4, {"id": 7, "f": "read", "key": "x", "mode": "session", "token": [2, 14]})
-    assert (request.reference, request.mode, request.token) == ((4, 7), "session", (2, 14))
+    assert request.reference == (4, 7)
+    assert request.mode == "session"
+    assert request.token == (2, 14)
 
 
 def test_a_request_with_a_session_is_parsed():
     request = parse_request(4, {"id": 7, "f": "increment", "key": "x", "value": 3, "session": [12, 1]})
-    assert (request.f, request.key, request.value, request.session) == ("increment", "x", 3, (12, 1))
+    assert request.f == "increment"
+    assert request.key == "x"
+    assert request.value == 3
+    assert request.session == (12, 1)
 
 
-@pytest.mark.parametrize("message", [Forward(3, 77, ["write", "x", 5]), ForwardAnswer(77, {"status": "ok"})])
+@pytest.mark.parametrize(
+    "message", [Forward(generation=3, number=77, command=["write", "x", 5]), ForwardAnswer(77, {"status": "ok"})]
+)
 def test_forwarding_messages_round_trip(message):
     (value,) = Decoder().feed(encode_message("n1", message))
     assert decode_message(value) == ("n1", message)
 
 
 def test_the_largest_entries_fit_a_frame_in_the_largest_batch():
-    from splitbrain.system_under_test.leader_follower.core.log import Log
-    from splitbrain.system_under_test.leader_follower.core.replication import BATCH_BYTES, BATCH_ENTRIES
 
-    worst = "\U0001f600" * 8192
-    log = Log([Entry(1, i, ["cas", worst, worst, worst]) for i in range(1, 5)])
+    # JSON needs twelve bytes for this character. `encode_message` raises if a frame is too large.
+    longest = "\N{GRINNING FACE}" * 8192
+    log = Log([Entry(1, index, ["cas", longest, longest, longest]) for index in range(1, 5)])
     batch = log.batch(1, BATCH_ENTRIES, BATCH_BYTES)
     assert len(batch) >= 1
-    encode_message("n1", AppendRequest(1, 0, 0, batch, 0, 0))
+    encode_message("n1", append_request(generation=1, entries=batch))
     part = ["append", "\N{GRINNING FACE}" * 1000, "\N{GRINNING FACE}" * 1000]
     transaction = build_command("txn", None, [part] * 10)
-    batch = Log([Entry(1, i, transaction) for i in range(1, 5)]).batch(1, BATCH_ENTRIES, BATCH_BYTES)
-    encode_message("n1", AppendRequest(1, 0, 0, batch, 0, 0))
-    small = Log([Entry(1, i, ["write", "k", "x" * 500]) for i in range(1, 1000)])
+    batch = Log([Entry(1, index, transaction) for index in range(1, 5)]).batch(1, BATCH_ENTRIES, BATCH_BYTES)
+    encode_message("n1", append_request(generation=1, entries=batch))
+    small = Log([Entry(1, index, ["write", "k", "x" * 500]) for index in range(1, 1000)])
     assert 20 < len(small.batch(1, BATCH_ENTRIES, BATCH_BYTES)) <= BATCH_ENTRIES
     assert encode([1]) == b"\0\0\0\3[1]"
