@@ -15,6 +15,7 @@ from splitbrain.reports.html.compare_page import render_comparison
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.structure import AnomalyGroup, NodeRow, RoleSpan
 from splitbrain.reports.terminal.comparison import print_comparison
+from tests.support.made_runs import SECOND
 
 
 def side(*anomalies: str, latency_ms: float = 4.0, **plan: Any) -> Side:
@@ -36,10 +37,18 @@ def side(*anomalies: str, latency_ms: float = 4.0, **plan: Any) -> Side:
         Verdict("statistics", "valid", measures=measures, role="measure"),
         Verdict("durability", "valid", "None is lost."),
     )
-    result = Result(outcome, "", "store", Counts(9, 9, 0, 0), verdicts, plan=plan, duration_ns=20_000_000_000)  # type: ignore[arg-type]  # any string will do
-    row = NodeRow(
-        "n1", roles=(RoleSpan("leader", 0, 9_000_000_000, 1), RoleSpan("replaced", 9_000_000_000, 12_000_000_000, 1))
+    result = Result(
+        outcome=outcome,
+        headline="",
+        title="store",
+        counts=Counts(operations=9, ok=9, fail=0, info=0),
+        verdicts=verdicts,
+        plan=plan,
+        duration_ns=20 * SECOND,
     )
+    as_leader = RoleSpan("leader", 0, 9 * SECOND, generation=1)
+    as_replaced = RoleSpan("replaced", 9 * SECOND, 12 * SECOND, generation=1)
+    row = NodeRow(node="n1", roles=(as_leader, as_replaced))
     return Side(result, Story(headline="Something", groups=groups, nodes=(row,)), {"splitbrain": "1"}, name="store/<a>")
 
 
@@ -81,7 +90,9 @@ def test_a_run_that_could_not_have_shown_a_finding_does_not_resolve_it(
     comparison = compare(side("lost-write"), Side(replace(side().result, **changed), side().story))
     print_comparison(comparison)
     for output in (capsys.readouterr().out, render_comparison(comparison).decode()):
-        assert "untested in B" in output and "resolved in B" not in output and "No longer" not in output
+        assert "untested in B" in output
+        assert "resolved in B" not in output
+        assert "No longer" not in output
 
 
 def test_settings_that_differ_are_named_and_a_seed_is_no_explanation() -> None:
@@ -104,7 +115,8 @@ def test_figures_say_how_much_better_or_worse_the_second_run_is() -> None:
 def test_page_and_terminal_show_it_and_escape_names(capsys: pytest.CaptureFixture[str]) -> None:
     comparison = compare(side(), side("lost-write"))
     page = render_comparison(comparison).decode()
-    assert "<h1>New in B: acknowledged writes were lost</h1>" in page and "store/&lt;a&gt;" in page
+    assert "<h1>New in B: acknowledged writes were lost</h1>" in page
+    assert "store/&lt;a&gt;" in page
     assert "A leader went on for up to 3.0 s beside its successor." in page
     print_comparison(comparison)
     assert " new in B      2 of lost-write\n" in capsys.readouterr().out
@@ -114,8 +126,11 @@ def test_page_and_terminal_show_it_and_escape_names(capsys: pytest.CaptureFixtur
     ("kind", "proven", "change"), [("kill", True, "resolved"), ("kill", False, "untested"), ("pause", True, "untested")]
 )
 def test_only_a_run_with_the_same_kinds_of_faults_resolves_a_finding(kind: str, proven: bool, change: str) -> None:
-    def under(run: Side, kind: str, proven: bool) -> Side:
-        return Side(replace(run.result, faults=(FaultProof("f1", kind, ("n1",), "", 0, 1, proven, ()),)), run.story)
+    def with_fault(run: Side, kind: str, proven: bool) -> Side:
+        fault = FaultProof(fault="f1", kind=kind, nodes=("n1",), start_ns=0, stop_ns=1, proven=proven)
+        return Side(replace(run.result, faults=(fault,)), run.story)
 
-    [finding] = compare(under(side("lost-write"), "kill", True), under(side(), kind, proven)).findings
+    before = with_fault(side("lost-write"), "kill", proven=True)
+    after = with_fault(side(), kind, proven=proven)
+    [finding] = compare(before, after).findings
     assert finding.change == change

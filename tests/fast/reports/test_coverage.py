@@ -24,20 +24,42 @@ from splitbrain.reports.terminal.report import print_verdict
 
 HITS = {("kill", "leader", "steady"): 3, ("kill", "follower", "recovering"): 1}
 FAULT = FaultProof(
-    "kill-1", "kill", ("n1",), "n1", 0, 10**9, True, ("n1 stopped",), ("leader",), "steady", 0.5, 1.25, 2.0, 0.4
+    fault="kill-1",
+    kind="kill",
+    nodes=("n1",),
+    detail="n1",
+    start_ns=0,
+    stop_ns=10**9,
+    proven=True,
+    evidence=("n1 stopped",),
+    roles=("leader",),
+    phase="steady",
+    first_success_s=0.5,
+    recovery_s=1.25,
+    unavailable_s=2.0,
+    dip=0.4,
 )
 RESULT = Result(
-    "valid",
-    "It held.",
-    "a / b",
-    Counts(1, 1, 0, 0),
-    (),
+    outcome="valid",
+    headline="It held.",
+    title="a / b",
+    counts=Counts(operations=1, ok=1, fail=0, info=0),
+    verdicts=(),
     faults=(FAULT,),
     coverage=tuple(
         FaultHits(*circumstance, HITS.get(circumstance, 0)) for circumstance in list_circumstances(["kill"])
     ),
 )
 GAPS = "leader catching up, recovering; old-leader; follower steady, electing, catching up"
+
+
+def render_terminal(result: Result, width: int, details: bool = False) -> str:
+    """Return the printed verdict as one line, so that it does not matter where it wraps."""
+    output = io.StringIO()
+    print_verdict(
+        result, build_story(result, StorySources()), console=Console(file=output, width=width), details=details
+    )
+    return " ".join(output.getvalue().split())
 
 
 def test_gaps_are_named_by_role_and_a_role_that_was_never_hit_stands_alone() -> None:
@@ -49,13 +71,11 @@ def test_gaps_are_named_by_role_and_a_role_that_was_never_hit_stands_alone() -> 
 
 def test_figures_that_are_not_known_are_dashes() -> None:
     assert format_figures(FAULT) == ("0.50 s", "1.25 s", "2.00 s", "40 %")
-    assert format_figures(FaultProof("kill-2", "kill")) == ("–", "–", "–", "–")
+    assert format_figures(FaultProof(fault="kill-2", kind="kill")) == ("–", "–", "–", "–")
 
 
 def test_every_report_shows_coverage_gaps_and_figures() -> None:
-    out = io.StringIO()
-    print_verdict(RESULT, build_story(RESULT, StorySources()), console=Console(file=out, width=200), details=True)
-    terminal = " ".join(out.getvalue().split())
+    terminal = render_terminal(RESULT, width=200, details=True)
     assert f"kill leader 3 steady; follower 1 recovering · never: {GAPS}" in terminal
     markdown = render_markdown(RESULT)
     junit = render_junit(RESULT).decode()
@@ -70,10 +90,14 @@ def test_every_report_shows_coverage_gaps_and_figures() -> None:
 
 
 def test_a_run_without_faults_says_nothing_of_coverage() -> None:
-    bare = Result("valid", "It held.", "a / b", Counts(1, 1, 0, 0), ())
-    out = io.StringIO()
-    print_verdict(bare, build_story(bare, StorySources()), console=Console(file=out, width=200), details=True)
-    assert "coverage" not in out.getvalue()
+    bare = Result(
+        outcome="valid",
+        headline="It held.",
+        title="a / b",
+        counts=Counts(operations=1, ok=1, fail=0, info=0),
+        verdicts=(),
+    )
+    assert "coverage" not in render_terminal(bare, width=200, details=True)
     assert "Coverage" not in render_markdown(bare)
     assert 'id="coverage"' not in render_html(Content(bare, build_story(bare, StorySources())))
 
@@ -94,12 +118,10 @@ def test_nothing_is_said_about_the_roles_that_a_crash_point_spared() -> None:
     assert list_untested(replace(RESULT, faults=(fault,), coverage=coverage)) == []
 
 
-def test_the_terminal_cuts_neither_what_was_shown_nor_the_limits() -> None:
+def test_the_terminal_truncates_neither_claims_nor_gaps() -> None:
     shown = "Something was shown. " * 20 + "This is the last claim."
     gap = Gap("Something never happened. " * 20 + "This is the last limit.", is_tolerated=True)
     result = replace(RESULT, claims=(Claim("faults", shown=shown), Claim("plan", gaps=(gap,))))
-    out = io.StringIO()
-    print_verdict(result, build_story(result, StorySources()), console=Console(file=out, width=60))
-    terminal = " ".join(out.getvalue().split())
+    terminal = render_terminal(result, width=60)
     assert shown in terminal
     assert gap.detail in terminal

@@ -21,7 +21,7 @@ from splitbrain.reports.levels import (
 from tests.support.made_runs import about
 
 
-def test_isolation_levels_imply_each_other_as_the_checkers_have_it() -> None:
+def test_isolation_levels_imply_each_other_as_they_do_in_the_checkers() -> None:
     known = {level.name: level for level in ISOLATION}
 
     def implied(level: LatticeLevel) -> set[str]:
@@ -57,11 +57,14 @@ def test_a_broken_level_breaks_stronger_ones_and_a_held_level_implies_weaker_one
 
 
 def test_transactions_are_judged_by_the_level_that_was_asked_for() -> None:
-    steps = [["r", "x", None], ["w", "x", 1]], [["r", "x", None], ["w", "x", 2]]  # a lost update
+    # A lost update: both transactions read nothing, and both write.
+    first = [["r", "x", None], ["w", "x", 1]]
+    second = [["r", "x", None], ["w", "x", 2]]
     events = [
-        Op(index=2 * place + process, process=process, type=kind, f="txn", value=steps[process])
-        for place, kind in enumerate(("invoke", "ok"))
-        for process in (0, 1)
+        Op(index=0, process=0, type="invoke", f="txn", value=first),
+        Op(index=1, process=1, type="invoke", f="txn", value=second),
+        Op(index=2, process=0, type="ok", f="txn", value=first),
+        Op(index=3, process=1, type="ok", f="txn", value=second),
     ]
     verdict = run_checker(History(Header(model="rw-register"), events), Transactions("snapshot-isolation"), Budget(60))
     states = find_level_states([verdict])
@@ -73,7 +76,8 @@ def test_transactions_are_judged_by_the_level_that_was_asked_for() -> None:
 @pytest.mark.parametrize("levels", [OBJECTS, ISOLATION])
 def test_boxes_of_the_picture_do_not_overlap(levels: tuple[LatticeLevel, ...]) -> None:
     assert len({(level.column, level.row) for level in levels}) == len(levels)
-    verdicts = [about("transactions" if levels is ISOLATION else "linearizability", "valid")]
+    checker = "transactions" if levels is ISOLATION else "linearizability"
+    verdicts = [about(checker, "valid")]
     assert choose_lattice(verdicts) is levels
     assert draw_levels(levels, find_level_states(verdicts)).count("<rect") == len(levels)
 

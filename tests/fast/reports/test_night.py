@@ -16,8 +16,13 @@ from splitbrain.reports.story import Story
 from splitbrain.reports.story.structure import Moment
 
 
-def run(day: int, fault: str, *anomalies: str, promised: bool = True, decided: int = 1) -> Record:
-    outcome = "violation" if anomalies else "valid" if decided else "untested"
+def make_record(day: int, fault: str, *anomalies: str, promised: bool = True, decided: int = 1) -> Record:
+    if anomalies:
+        outcome = "violation"
+    elif decided:
+        outcome = "valid"
+    else:
+        outcome = "untested"
     findings = tuple(RecordedAnomaly(name, f"{name} <happened>", promised=promised) for name in anomalies)
     return Record(
         run=f"s/{day}-{fault}",
@@ -27,55 +32,75 @@ def run(day: int, fault: str, *anomalies: str, promised: bool = True, decided: i
         outcome=outcome,  # type: ignore[arg-type]  # any string will do
         findings=findings,
         decided=decided,
-        headline="Proves nothing" if not decided else "",
+        headline="" if decided else "Proves nothing",
     )
 
 
 def summary(*records: Record) -> NightSummary:
     story = Story(headline="", moments=(Moment(number=1, time_ns=5, form="fault", text="The power <fails>."),))
-    return NightSummary("2026-12-02", triage(records), (), {"s/2-kill": story})
+    return NightSummary(night="2026-12-02", triage=triage(records), gaps=(), stories={"s/2-kill": story})
 
 
-NEW = summary(run(1, "kill"), run(1, "clock"), run(2, "kill", "lost-write"), run(2, "pause", "old", promised=False))
+NEW = summary(
+    make_record(1, "kill"),
+    make_record(1, "clock"),
+    make_record(2, "kill", "lost-write"),
+    make_record(2, "pause", "old", promised=False),
+)
 
 
 def test_page_markdown_and_junit_begin_with_what_is_new() -> None:
     page = render_night(NEW).decode()
     markdown = render_night_markdown(NEW)
-    assert "<h1>New: lost-write &lt;happened&gt;</h1>" in page and "The power &lt;fails&gt;." in page
+    assert "<h1>New: lost-write &lt;happened&gt;</h1>" in page
+    assert "The power &lt;fails&gt;." in page
     assert markdown.startswith("## New: lost-write &#60;happened&#62;\n")
     assert "1 combination of the night before did not run." in markdown
     suite = ElementTree.fromstring(render_night_junit(NEW))[0]
-    assert (suite.get("tests"), suite.get("failures"), suite.get("skipped")) == ("2", "1", "1")
+    assert suite.get("tests") == "2"
+    assert suite.get("failures") == "1"
+    assert suite.get("skipped") == "1"
 
 
 @pytest.mark.parametrize(
     ("night", "headline", "on_any", "on_new"),
     [
         (NEW, "New: lost-write <happened>", 1, 1),
-        (summary(run(1, "kill", "lost-write"), run(2, "kill", "lost-write")), "Nothing new, 1 open finding", 1, 0),
-        (summary(run(1, "kill"), run(2, "kill")), "Nothing new", 0, 0),
-        (summary(run(2, "kill", "old", promised=False)), "Nothing new", 0, 0),
-        (summary(run(2, "kill", decided=0)), "Nothing new, 1 untested combination", 2, 2),
-        (summary(run(2, "kill"), replace(run(2, "kill", decided=0), outcome="harness")), "Nothing new", 2, 2),
+        (
+            summary(make_record(1, "kill", "lost-write"), make_record(2, "kill", "lost-write")),
+            "Nothing new, 1 open finding",
+            1,
+            0,
+        ),
+        (summary(make_record(1, "kill"), make_record(2, "kill")), "Nothing new", 0, 0),
+        (summary(make_record(2, "kill", "old", promised=False)), "Nothing new", 0, 0),
+        (summary(make_record(2, "kill", decided=0)), "Nothing new, 1 untested combination", 2, 2),
+        (
+            summary(make_record(2, "kill"), replace(make_record(2, "kill", decided=0), outcome="harness")),
+            "Nothing new",
+            2,
+            2,
+        ),
     ],
 )
 def test_the_exit_code_follows_what_should_fail(night: NightSummary, headline: str, on_any: int, on_new: int) -> None:
     assert night.headline == headline
-    assert (night.exit_code("any"), night.exit_code("new")) == (on_any, on_new)
+    assert night.exit_code("any") == on_any
+    assert night.exit_code("new") == on_new
     assert (b"<error " in render_night_junit(night)) == (on_any == 2)
 
 
 def test_the_page_names_what_changed_and_what_did_not_run() -> None:
-    good = replace(run(1, "kill"), versions={"etcd": "3.5"})
-    bad = replace(run(2, "kill", "lost"), versions={"etcd": "3.6"})
-    page = render_night(summary(good, run(1, "clock"), bad)).decode()
-    assert "etcd from 3.5 to 3.6" in page and "<td>clock</td>" in page
+    good = replace(make_record(1, "kill"), versions={"etcd": "3.5"})
+    bad = replace(make_record(2, "kill", "lost"), versions={"etcd": "3.6"})
+    page = render_night(summary(good, make_record(1, "clock"), bad)).decode()
+    assert "etcd from 3.5 to 3.6" in page
+    assert "<td>clock</td>" in page
 
 
 def test_a_run_with_a_violation_proved_nothing_only_if_that_fails_the_night() -> None:
-    tonight = run(2, "kill", "lost-write", decided=0)
+    tonight = make_record(2, "kill", "lost-write", decided=0)
     assert summary(tonight).lead == "1 run of 1 combination. 1 combination had a violation."
-    again = summary(run(1, "kill", "lost-write"), tonight)
+    again = summary(make_record(1, "kill", "lost-write"), tonight)
     assert again.exit_code("new") == 2
     assert again.lead.endswith("1 run proved nothing.")

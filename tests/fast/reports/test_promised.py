@@ -25,13 +25,16 @@ from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 def test_a_level_is_not_promised_if_a_guarantee_that_it_implies_is_not(
     system, workload, changed, option, level
 ) -> None:
-    options = {option.name: option.default for option in system.options} | changed
+    """`option` is the one that gives the promise up, or None if the level is promised."""
+    defaults = {setting.name: setting.default for setting in system.options}
+    options = defaults | changed
     reason = explain_promise(promises_of(Plan(workload=workload), system), options, frozenset(), level)
     assert reason is not None
-    assert (reason.promised, reason.option) == (option is None, option or "")
+    assert reason.promised == (option is None)
+    assert reason.option == (option or "")
 
 
 def test_a_guarantee_that_no_level_implies_stays_as_the_system_says() -> None:
     promises = promises_of(Plan(workload="txn"), POSTGRES)
-    assert {*POSTGRES.promises.guarantees} < {*promises.guarantees}
+    assert set(POSTGRES.promises.guarantees) < set(promises.guarantees)
     assert "unique-ids" not in promises.guarantees

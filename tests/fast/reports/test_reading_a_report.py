@@ -1,4 +1,4 @@
-"""What the documents and the page's own help say of pictures, keys and filters is true and complete."""
+"""The documents and the page's help describe the picture, the keys and the filters correctly and completely."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ def test_the_picture_is_what_the_command_prints(
     monkeypatch.setenv("COLUMNS", "80")
     main(["check", "examples/histories/stale-read.jsonl"])
     printed = capsys.readouterr().out.splitlines()
-    shown = PAGE.partition("    VIOLATION ✗  A finished write was missed")[2].partition("\n\nFrom the top")[0]
+    from_headline = PAGE.partition("    VIOLATION ✗  A finished write was missed")[2]
+    shown = from_headline.partition("\n\nFrom the top")[0]
     lines = [line.removeprefix("    ") for line in shown.splitlines()[1:]]
     assert len(lines) > 8
     assert lines == printed[1:]

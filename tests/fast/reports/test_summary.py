@@ -26,8 +26,8 @@ def anomaly(sentence: str) -> Anomaly:
     return Anomaly("n", "g", sentence)
 
 
-def test_failing_checkers_come_first_and_the_rest_as_asked() -> None:
-    verdicts = tuple(verdict(*pair) for pair in (("a", "valid"), ("b", "invalid"), ("c", "unknown"), ("d", "invalid")))
+def test_failing_checkers_come_first_and_equal_answers_keep_their_order() -> None:
+    verdicts = (verdict("a", "valid"), verdict("b", "invalid"), verdict("c", "unknown"), verdict("d", "invalid"))
     assert [entry.checker for entry in sort_worst_first(verdicts)] == ["b", "d", "c", "a"]
 
 
@@ -36,12 +36,10 @@ def test_anomalies_are_numbered_over_the_whole_run_parts_included() -> None:
     outer = msgspec.structs.replace(verdict("outer", "invalid"), parts=(verdict("fine", "valid"), inner))
     history = stale_history()
     result = result_of(history, verdicts=(verdict("first", "invalid", anomaly("first")), outer))
-    assert [
+    numbered = [
         (finding.number, finding.verdict.checker, finding.anomaly.sentence) for finding in list_findings(result)
-    ] == [
-        (1, "first", "first"),
-        (2, "inner", "second"),
     ]
+    assert numbered == [(1, "first", "first"), (2, "inner", "second")]
 
 
 def test_the_true_number_of_anomalies_may_exceed_what_is_stored() -> None:
@@ -56,11 +54,10 @@ def test_unknown_facts_are_omitted() -> None:
 
 
 def test_operations_that_never_returned_are_counted_separately() -> None:
-    assert (
-        describe_outcomes(result_of(stale_history(), counts=Counts(10, 5, 2, 1, 2)))
-        == "5 ok, 2 fail, 1 info, 2 never returned"
-    )
-    assert describe_outcomes(result_of(stale_history(), counts=Counts(8, 5, 2, 1))) == "5 ok, 2 fail, 1 info"
+    some_pending = result_of(stale_history(), counts=Counts(operations=10, ok=5, fail=2, info=1, running=2))
+    assert describe_outcomes(some_pending) == "5 ok, 2 fail, 1 info, 2 never returned"
+    none_pending = result_of(stale_history(), counts=Counts(operations=8, ok=5, fail=2, info=1))
+    assert describe_outcomes(none_pending) == "5 ok, 2 fail, 1 info"
 
 
 @pytest.mark.parametrize(
@@ -83,8 +80,6 @@ def test_a_fault_is_called_by_its_shape_or_else_by_its_nodes() -> None:
 
 
 def test_an_undecided_checker_says_why() -> None:
-    assert (
-        summarize_verdict(verdict("c", "unknown", summary="Of 50 keys.", reason="the budget is spent"))
-        == "the budget is spent"
-    )
+    undecided = verdict("c", "unknown", summary="Of 50 keys.", reason="the budget is spent")
+    assert summarize_verdict(undecided) == "the budget is spent"
     assert summarize_verdict(verdict("c", "valid", summary="All well.", reason="ignored")) == "All well."

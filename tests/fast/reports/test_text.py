@@ -29,7 +29,7 @@ JSON = st.recursive(
 
 
 @given(ANY_TEXT)
-def test_inert_text_has_no_control_characters(text: str) -> None:
+def test_sanitized_text_has_no_control_characters(text: str) -> None:
     assert UNSAFE_CHARACTERS.search(sanitize(text, 1000)) is None
 
 
@@ -52,7 +52,7 @@ def test_truncated_text_states_its_full_length() -> None:
 
 
 @given(JSON)
-def test_json_text_is_one_inert_line_of_equal_json(value: object) -> None:
+def test_json_text_is_one_safe_line_that_decodes_to_the_same_value(value: object) -> None:
     text = format_json(value)
     assert UNSAFE_CHARACTERS.search(text) is None
     assert json.loads(text) == value
@@ -103,10 +103,10 @@ def test_a_moment_has_as_many_digits_as_its_neighbours_need() -> None:
     assert format_moment(41_210_500_000, 1) == "41.210500000 s"
 
 
-def test_names_and_numbers() -> None:
-    assert (format_name("a b"), format_name(7), format_name(["x"])) == ("a b", "7", '["x"]')
-    assert (format_number(48211), format_count(1, "fault"), format_count(2, "anomaly", "anomalies")) == (
-        "48,211",
-        "1 fault",
-        "2 anomalies",
-    )
+def test_names_numbers_and_counts_are_formatted() -> None:
+    assert format_name("a b") == "a b"
+    assert format_name(7) == "7"
+    assert format_name(["x"]) == '["x"]'
+    assert format_number(48211) == "48,211"
+    assert format_count(1, "fault") == "1 fault"
+    assert format_count(2, "anomaly", "anomalies") == "2 anomalies"

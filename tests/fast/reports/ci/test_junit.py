@@ -18,14 +18,13 @@ def render_suite(result: Result, history: History | None = None) -> Element:
     suites = ElementTree.fromstring(render_junit(result, story))
     assert suites.tag == "testsuites"
     (suite,) = suites
-    assert {name: suites.get(name) for name in ("tests", "failures", "errors", "skipped")} == {
-        name: suite.get(name) for name in ("tests", "failures", "errors", "skipped")
-    }
+    for name in ("tests", "failures", "errors", "skipped"):
+        assert suites.get(name) == suite.get(name)
     return suite
 
 
 def statuses(suite: Element) -> dict[str, str]:
-    """How each case ended, by its name."""
+    """Return the status of each test case by its name."""
     by_name = {}
     for case in suite.iter("testcase"):
         ends = [child.tag for child in case if child.tag in ("failure", "error", "skipped")]
@@ -56,7 +55,8 @@ def test_a_broken_promise_is_a_failure_with_the_sentence() -> None:
 def test_with_the_history_the_failure_tells_the_story() -> None:
     history = stale_history()
     failure = render_suite(result_of(history, [stale_anomaly(history)]), history).find(".//failure")
-    assert failure is not None and failure.text
+    assert failure is not None
+    assert failure.text
     assert (failure.get("message") or "").startswith("Answers contradict each other. p2 read 3 after p7 had read 5")
     assert "p4 writes 5 to k17" in failure.text or "p7 reads k17" in failure.text
     assert "├──" in failure.text
@@ -77,7 +77,7 @@ def test_an_undecided_checker_is_an_error_with_its_reason() -> None:
     error = suite.find(".//testcase[@name='c']/error")
     assert error is not None
     assert error.get("message") == "the budget of 120 s is spent"
-    assert statuses(suite)["run"] == "passed", "the run itself came to its end"
+    assert statuses(suite)["run"] == "passed", "the run itself finished"
 
 
 def test_an_undecided_extra_checker_is_skipped() -> None:
@@ -124,17 +124,33 @@ def test_the_list_of_anomalies_is_limited() -> None:
     many = tuple(Anomaly("n", "g", f"sentence {number}") for number in range(100))
     verdict = Verdict("c", "invalid", anomalies=many, counts={"anomalies": 5000})
     failure = render_suite(result_of(stale_history(), outcome="violation", verdicts=(verdict,))).find(".//failure")
-    assert failure is not None and failure.text
+    assert failure is not None
+    assert failure.text
     assert failure.text.splitlines()[-1] == "and 4,990 more"
     assert len(failure.text.splitlines()) == 11
 
 
 def test_no_value_breaks_the_file() -> None:
-    evil = "]]> <b> & \" ' \x00 \x1b[31m \ufffe \ud800 \u202e"
-    history = stale_history(value_of=lambda value: f"{evil}{value}", key=evil)
-    fields = {"title": evil, "headline": evil, "reason": evil, "repeat": evil, "plan": {evil: evil}, "truncated": evil}
-    anomaly = Anomaly(evil, evil, evil * 50, evil, stale_anomaly(history).ops, stale_anomaly(history).culprit, evil)
-    verdicts = (Verdict(evil, "invalid", evil, (anomaly,)), Verdict(evil, "unknown", evil, reason=evil))
+    hostile = "]]> <b> & \" ' \x00 \x1b[31m \ufffe \ud800 \u202e"
+    history = stale_history(value_of=lambda value: f"{hostile}{value}", key=hostile)
+    fields = {
+        "title": hostile,
+        "headline": hostile,
+        "reason": hostile,
+        "repeat": hostile,
+        "plan": {hostile: hostile},
+        "truncated": hostile,
+    }
+    anomaly = Anomaly(
+        name=hostile,
+        guarantee=hostile,
+        sentence=hostile * 50,
+        key=hostile,
+        ops=stale_anomaly(history).ops,
+        culprit=stale_anomaly(history).culprit,
+        before=hostile,
+    )
+    verdicts = (Verdict(hostile, "invalid", hostile, (anomaly,)), Verdict(hostile, "unknown", hostile, reason=hostile))
     suite = render_suite(result_of(history, outcome="violation", verdicts=verdicts, **fields), history)
     assert "\\u0000" in (suite.get("name") or "")
     assert "]]> <b> & \" '" in (suite.get("name") or "")

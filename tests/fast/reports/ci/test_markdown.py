@@ -11,7 +11,7 @@ from splitbrain.reports.ci.markdown import escape_markdown, render_markdown
 from splitbrain.reports.story import StorySources, build_story
 from tests.support.made_runs import FAULTS, Anomaly, Verdict, result_of, stale_anomaly, stale_history
 
-LARGEST = 200_000  # GitHub drops a summary above 1 MiB; a job may have several
+SUMMARY_BYTES_MAX = 200_000  # GitHub drops a summary above 1 MiB; a job may have several
 
 
 def test_a_violation_says_what_broke_and_how_to_repeat_it() -> None:
@@ -26,7 +26,7 @@ def test_a_violation_says_what_broke_and_how_to_repeat_it() -> None:
     assert '"seed":8842' in text
 
 
-def test_with_a_story_it_comes_first() -> None:
+def test_the_story_comes_first_if_there_is_one() -> None:
     history = stale_history()
     result = result_of(history, [stale_anomaly(history)])
     text = render_markdown(result, build_story(result, StorySources(history)))
@@ -48,11 +48,11 @@ def test_an_outcome_that_is_no_verdict_says_why() -> None:
 
 def test_the_worst_run_stays_small() -> None:
     many = tuple(Anomaly("n", "g", "<" * 5000) for _ in range(100))
-    verdicts = tuple(Verdict(f"c{at}", "invalid", "|" * 5000, many, {"anomalies": 9999}) for at in range(9))
+    verdicts = tuple(Verdict(f"c{number}", "invalid", "|" * 5000, many, {"anomalies": 9999}) for number in range(9))
     fields = {"reason": "[" * 99_999, "headline": "*" * 99_999, "repeat": "`" * 99_999, "plan": {"x": "y" * 999_999}}
     result = result_of(stale_history(), outcome="violation", verdicts=verdicts, faults=FAULTS * 200, **fields)
     text = render_markdown(result)
-    assert len(text.encode()) < LARGEST
+    assert len(text.encode()) < SUMMARY_BYTES_MAX
     assert "and 89,981 more anomalies" in text
     assert "and 550 more faults" in text
 

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from splitbrain.harness.cli import main
 from splitbrain.harness.history.result import FaultProof, Result
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from tests.support import ROOT, json_schema
@@ -22,7 +23,6 @@ def schema() -> dict[str, Any]:
 
 
 def run_json(words: list[str], capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
-    from splitbrain.harness.cli import main
 
     main([*words, "--json"])
     return json.loads(capsys.readouterr().out)
@@ -39,7 +39,7 @@ def test_the_verdict_of_a_history_fits_the_schema(
 
 
 def test_the_schema_names_every_field(schema: dict[str, Any]) -> None:
-    """A field that is added to the code and not to the schema would be found by its users first."""
+    """Otherwise users would be the first to notice a field that the schema lacks."""
     named = json.dumps(schema)
     for kind in (Result, FaultProof, Verdict, Anomaly):
         missing = [field for field in kind.__struct_fields__ if f'"{field}"' not in named]

@@ -16,21 +16,39 @@ from tests.support.made_runs import Anomaly, Header, History, Op
 def test_arrows_end_at_the_steps_that_cause_them() -> None:
     first = [["r", "q", []], ["append", "x", 1], ["r", "y", []]]
     second = [["append", "y", 1], ["r", "x", [1]]]
-    invocations = [
-        Op(number, None, number, "invoke", "txn", None, value) for number, value in enumerate((first, second))
+    events = [
+        Op(index=0, process=0, type="invoke", f="txn", value=first),
+        Op(index=1, process=1, type="invoke", f="txn", value=second),
+        Op(index=2, process=0, type="ok", f="txn", value=first),
+        Op(index=3, process=1, type="ok", f="txn", value=second),
     ]
-    completions = [Op(2 + number, None, number, "ok", "txn", None, op.value) for number, op in enumerate(invocations)]
-    edges = [[0, 1, "wr", "x"], [1, 0, "rw", "x"]]
-    for edge, ends in (([1, 0, "so", None], ("T2", "T1")), ([1, 0, "rw", "x"], ("reads x: [1]", "appends 1 to x"))):
-        edges[1] = edge
-        anomaly = Anomaly("G", "serializability", "", "x", (0, 1), 1, certificate={"edges": edges})
-        cycle = draw_cycle(anomaly, History(Header(splitbrain=1), [*invocations, *completions]).operations)
+    operations = History(Header(splitbrain=1), events).operations
+    # An edge is [source, target, kind, key]. Each edge comes with the texts at which its arrow starts and ends.
+    forward_edge = [0, 1, "wr", "x"]
+    forward_ends = ("appends 1 to x", "reads x: [1]")
+    backward_cases = [
+        ([1, 0, "so", None], ("T2", "T1")),
+        ([1, 0, "rw", "x"], ("reads x: [1]", "appends 1 to x")),
+    ]
+    for backward_edge, backward_ends in backward_cases:
+        anomaly = Anomaly(
+            name="G",
+            guarantee="serializability",
+            sentence="",
+            key="x",
+            ops=(0, 1),
+            culprit=1,
+            certificate={"edges": [forward_edge, backward_edge]},
+        )
+        cycle = draw_cycle(anomaly, operations)
         assert cycle is not None
+
         svg = str(cycle.wide)
-        lines = {text: int(y) for y, text in re.findall(r'y="(\d+)"[^>]*>([^<]+)</text>', svg)}
-        arrows = [tuple(map(int, match)) for match in re.findall(r'd="M\d+ (\d+)L\d+ (\d+)"', svg)]
-        for arrow, texts in zip(arrows, (("appends 1 to x", "reads x: [1]"), ends), strict=True):
-            assert [abs(y - lines[text]) <= 6 for y, text in zip(arrow, texts, strict=True)] == [True, True]
+        y_of_text = {text: int(y) for y, text in re.findall(r'y="(\d+)"[^>]*>([^<]+)</text>', svg)}
+        arrows = re.findall(r'd="M\d+ (\d+)L\d+ (\d+)"', svg)  # the y of each start and end
+        for (start_y, end_y), (start_text, end_text) in zip(arrows, (forward_ends, backward_ends), strict=True):
+            assert abs(int(start_y) - y_of_text[start_text]) <= 6
+            assert abs(int(end_y) - y_of_text[end_text]) <= 6
 
 
 @pytest.mark.parametrize("level", ["read-committed", "strict-serializable"])
@@ -46,4 +64,5 @@ def test_cycles_are_listed_under_their_components_which_may_be_larger(level: str
     history.write_text("\n".join(map(json.dumps, lines)), encoding="utf-8")
     assert main(["check", str(history), "--html", str(page)]) == 1
     listed = re.findall(r"Component of (\d) transactions, from event (\d).*?: (\d) trans", page.read_text("utf-8"))
+    # Each is (size of the component, its first event, length of the cycle).
     assert sorted(listed) == [("2", "6", "2"), ("3", "0", "2")]

@@ -6,7 +6,9 @@ import base64
 import hashlib
 import itertools
 import json
+import math
 import re
+from collections.abc import Sequence
 from html.parser import HTMLParser
 from pathlib import Path
 from typing import Any
@@ -59,14 +61,14 @@ class ParsedPage(HTMLParser):
         self.inside[name] = self.inside.get(name, "") + data
 
 
-def page_of(result: Result, history: History | None, **more: Any) -> str:
+def render_page(result: Result, history: History | None, **more: Any) -> str:
     return render_html(Content(result, build_story(result, StorySources(history)), history, **more))
 
 
 @pytest.fixture(scope="module")
 def page() -> str:
     history = stale_history()
-    return page_of(result_of(history, [stale_anomaly(history)]), history)
+    return render_page(result_of(history, [stale_anomaly(history)]), history)
 
 
 def test_the_page_refers_to_nothing_outside_of_it(page: str) -> None:
@@ -79,7 +81,7 @@ def test_the_page_refers_to_nothing_outside_of_it(page: str) -> None:
     assert not re.search(r"https?://|@import|fetch\(|XMLHttpRequest|WebSocket|EventSource|sendBeacon|import\(", code)
 
 
-def test_the_script_never_makes_markup_of_text(page: str) -> None:
+def test_the_script_never_turns_text_into_markup(page: str) -> None:
     code = "".join(path.read_text(encoding="utf-8") for path in ASSETS.glob("*.js"))
     assert not re.search(r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(|new Function|DOMParser", code)
 
@@ -107,24 +109,32 @@ def test_code_and_style_are_small() -> None:
     assert len(style) + len(bundle_scripts(*SCRIPTS).encode()) <= CODE_BYTES_MAX
 
 
-EVIL = "</script><script>alert(1)</script><!-- <style> ]]> \u2028 {{ 7*7 }}"
+HOSTILE = "</script><script>alert(1)</script><!-- <style> ]]> \u2028 {{ 7*7 }}"
 
 
 def test_hostile_values_are_escaped() -> None:
-    history = stale_history(value_of=lambda value: f"{EVIL}{value}", key=EVIL)
-    anomaly = msgspec.structs.replace(stale_anomaly(history, key=EVIL, sentence=EVIL), name=EVIL, before=EVIL)
-    verdicts = (Verdict(EVIL, "invalid", EVIL, (anomaly,), {EVIL: 1}, {EVIL: 1.5}, EVIL),)
-    fields = {"title": EVIL, "headline": EVIL, "reason": EVIL, "plan": {EVIL: {EVIL: [EVIL]}}, "repeat": EVIL}
-    hostile = page_of(
-        result_of(history, verdicts=verdicts, outcome="violation", **fields), history, commands=[(EVIL, EVIL)]
+    history = stale_history(value_of=lambda value: f"{HOSTILE}{value}", key=HOSTILE)
+    anomaly = msgspec.structs.replace(
+        stale_anomaly(history, key=HOSTILE, sentence=HOSTILE), name=HOSTILE, before=HOSTILE
     )
-    clean = page_of(result_of(history, [stale_anomaly(history)]), history)
-    scripts = [[tag for tag, _ in ParsedPage(text).elements].count("script") for text in (hostile, clean)]
-    assert scripts == [2, 2]
+    verdicts = (Verdict(HOSTILE, "invalid", HOSTILE, (anomaly,), {HOSTILE: 1}, {HOSTILE: 1.5}, HOSTILE),)
+    fields = {
+        "title": HOSTILE,
+        "headline": HOSTILE,
+        "reason": HOSTILE,
+        "plan": {HOSTILE: {HOSTILE: [HOSTILE]}},
+        "repeat": HOSTILE,
+    }
+    result = result_of(history, verdicts=verdicts, outcome="violation", **fields)
+    hostile = render_page(result, history, commands=[(HOSTILE, HOSTILE)])
+    clean = render_page(result_of(history, [stale_anomaly(history)]), history)
+    for text in (hostile, clean):
+        tags = [tag for tag, _ in ParsedPage(text).elements]
+        assert tags.count("script") == 2  # the data and the code
     assert "alert(1)</script>" not in hostile
     title = ParsedPage(hostile).inside["title"]
     assert "{{ 7*7 }}" in title
-    assert "49" not in title
+    assert "49" not in title, "the value was evaluated as a template"
 
 
 def test_the_embedded_data_matches_the_result(page: str) -> None:
@@ -140,7 +150,7 @@ def test_the_embedded_data_matches_the_result(page: str) -> None:
 @pytest.mark.parametrize("outcome", sorted(EXIT_CODES))
 def test_every_outcome_has_a_page(outcome: str) -> None:
     result = msgspec.structs.replace(result_of(stale_history()), outcome=outcome, reason="It rained.")
-    page = page_of(result, None, trouble="The run recorded no history.")
+    page = render_page(result, None, trouble="The run recorded no history.")
     assert f'class="verdict {outcome}"' in page
     assert "It rained." in page
     assert "The run recorded no history." in page
@@ -162,21 +172,21 @@ def test_many_anomalies_of_one_kind_are_one_group_with_five_examples() -> None:
         Verdict("c", "invalid", anomalies=tuple(many), counts={"anomalies": 4000}),
         with_facts(Verdict("d", "invalid", anomalies=(other,)), CheckerInfo("d")),
     )
-    page = page_of(result_of(history, verdicts=verdicts, outcome="violation"), history)
+    page = render_page(result_of(history, verdicts=verdicts, outcome="violation"), history)
     assert page.count('class="group"') == 2
-    assert page.count("sentence ") == 5 + 40, "five are on the page, and the timeline knows them all"
+    assert page.count("sentence ") == 5 + 40, "five are on the page, and the data of the timeline has all forty"
     assert '<b class="count">40+' in page
     assert "35 more like these" in page
 
 
 def test_settings_of_the_plan_stand_beside_each_other() -> None:
     plan = {"nodes": 5, "nemesis": ["partition", "kill"], "options": {"replication": "async"}, "target": "leader"}
-    page = page_of(result_of(stale_history(), plan=plan), None)
+    page = render_page(result_of(stale_history(), plan=plan), None)
     settings = re.findall(r"<div><dt>([^<]*)</dt><dd>([^<]*)</dd></div>", page.partition('<section id="plan"')[2])
     assert settings == [("nemesis", "partition, kill"), ("nodes", "5"), ("replication", "async"), ("target", "leader")]
 
 
-def test_a_broken_history_costs_the_timeline_and_not_the_page(tmp_path: Path) -> None:
+def test_a_broken_history_still_gives_a_page_that_names_the_problem(tmp_path: Path) -> None:
     history = stale_history()
     run = write_run(tmp_path, history, result_of(history, [stale_anomaly(history)]))
     run.history_path.write_bytes(b"{]\n")
@@ -187,13 +197,13 @@ def test_a_broken_history_costs_the_timeline_and_not_the_page(tmp_path: Path) ->
 
 
 def test_equal_runs_give_equal_pages() -> None:
-    pages = {page_of(result_of(busy_history(300)), busy_history(300)) for _ in range(2)}
+    pages = {render_page(result_of(busy_history(300)), busy_history(300)) for _ in range(2)}
     assert len(pages) == 1
 
 
 def test_an_anomaly_that_names_no_operation_has_no_picture() -> None:
     anomaly = Anomaly("n", "g", "Something is off.")
-    page = page_of(result_of(History(stale_history().header, []), [anomaly]), None)
+    page = render_page(result_of(History(stale_history().header, []), [anomaly]), None)
     assert "Something is off." in page
     assert 'class="picture"' not in page
 
@@ -201,27 +211,45 @@ def test_an_anomaly_that_names_no_operation_has_no_picture() -> None:
 # ── colours ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def themes() -> dict[str, dict[str, str]]:
-    """Colours by name of the light and the dark theme; the dark one is written twice and must be the same twice."""
+def read_themes() -> dict[str, dict[str, str]]:
+    """Return the colours of the light and the dark theme by name. The two copies of the dark theme must be equal."""
     style = (ASSETS / "page.css").read_text(encoding="utf-8")
     blocks = re.findall(r":root(?:\[data-theme=(\w+)\])? \{([^}]*--ground[^}]*)\}", style.replace("#fff;", "#ffffff;"))
-    palettes = [(name or "light", dict(re.findall(r"--([\w-]+):(#[0-9a-f]{6})", body))) for name, body in blocks]
-    (light,), dark = [f for n, f in palettes if n == "light"], [f for n, f in palettes if n != "light"]
+    light = []
+    dark = []
+    for theme, body in blocks:
+        palette = dict(re.findall(r"--([\w-]+):(#[0-9a-f]{6})", body))
+        if theme in ("", "light"):
+            light.append(palette)
+        else:
+            dark.append(palette)
+    assert len(light) == 1
     assert len(dark) == 2
     assert dark[0] == dark[1]
-    return {"light": light, "dark": dark[0]}
+    return {"light": light[0], "dark": dark[0]}
 
 
-def channels(colour: str) -> list[float]:
-    parts = [int(colour[at : at + 2], 16) / 255 for at in (1, 3, 5)]
-    return [part / 12.92 if part <= 0.04045 else ((part + 0.055) / 1.055) ** 2.4 for part in parts]
+def to_linear_rgb(colour: str) -> list[float]:
+    """Convert "#rrggbb" in sRGB to three linear channels between 0 and 1."""
+    channels = []
+    for byte in bytes.fromhex(colour.removeprefix("#")):
+        encoded = byte / 255
+        if encoded <= 0.04045:
+            channels.append(encoded / 12.92)
+        else:
+            channels.append(((encoded + 0.055) / 1.055) ** 2.4)
+    return channels
+
+
+def dot(weights: Sequence[float], channels: Sequence[float]) -> float:
+    return sum(weight * channel for weight, channel in zip(weights, channels, strict=True))
 
 
 def contrast(first: str, second: str) -> float:
-    """As WCAG 2.1 defines it."""
-    weights = (0.2126, 0.7152, 0.0722)
-    light = sorted(sum(a * b for a, b in zip(weights, channels(c), strict=True)) for c in (first, second))
-    return (light[1] + 0.05) / (light[0] + 0.05)
+    """Return the contrast ratio as WCAG 2.1 defines it. Text needs 4.5, and graphics need 3."""
+    luminance_weights = (0.2126, 0.7152, 0.0722)
+    darker, lighter = sorted(dot(luminance_weights, to_linear_rgb(colour)) for colour in (first, second))
+    return (lighter + 0.05) / (darker + 0.05)
 
 
 TEXT_COLOURS = (
@@ -239,29 +267,29 @@ TEXT_COLOURS = (
 
 @pytest.mark.parametrize("theme", ["light", "dark"])
 def test_text_is_readable(theme: str) -> None:
-    colours = themes()[theme]
+    colours = read_themes()[theme]
     for name in TEXT_COLOURS:
-        for ground in ("ground", "surface"):
-            assert contrast(colours[name], colours[ground]) >= 4.5, f"{name} on {ground}"
-    for name, ground in (
+        for background in ("ground", "surface"):
+            assert contrast(colours[name], colours[background]) >= 4.5, f"{name} on {background}"
+    for name, background in (
         ("bad", "bad-ground"),
         ("good", "good-ground"),
         ("lead-ink", "lead"),
         ("ink", "sunken"),
         ("surface", "bad"),
     ):
-        assert contrast(colours[name], colours[ground]) >= 4.5, f"{name} on {ground}"
+        assert contrast(colours[name], colours[background]) >= 4.5, f"{name} on {background}"
 
 
 @pytest.mark.parametrize("theme", ["light", "dark"])
 def test_marks_stand_out_from_the_background(theme: str) -> None:
-    colours = themes()[theme]
+    colours = read_themes()[theme]
     for name in ("ok", "fail", "info", "bad", "fault"):
         assert contrast(colours[name], colours["surface"]) >= 3.0, name
     assert contrast("#ffffff", colours["ok-box"]) >= 4.5, "words inside a box"
 
 
-SIGHTS = {  # Machado, Oliveira and Fernandes 2009, severity 1.0, on linear RGB
+VISION_MATRICES = {  # Machado, Oliveira and Fernandes 2009, severity 1.0, on linear RGB
     "normal": ((1, 0, 0), (0, 1, 0), (0, 0, 1)),
     "protan": ((0.152286, 1.052583, -0.204868), (0.114503, 0.786281, 0.099216), (-0.003882, -0.048116, 1.051998)),
     "deutan": ((0.367322, 0.860646, -0.227968), (0.280085, 0.672501, 0.047413), (-0.011820, 0.042940, 0.968881)),
@@ -269,25 +297,31 @@ SIGHTS = {  # Machado, Oliveira and Fernandes 2009, severity 1.0, on linear RGB
 }
 
 
-def lab(linear: list[float]) -> list[float]:
-    """CIE L*a*b* under D65."""
-    rows = ((0.4124, 0.3576, 0.1805), (0.2126, 0.7152, 0.0722), (0.0193, 0.1192, 0.9505))
-    white = (0.9505, 1.0, 1.089)
-    xyz = [sum(a * b for a, b in zip(row, linear, strict=True)) / w for row, w in zip(rows, white, strict=True)]
-    x, y, z = (part ** (1 / 3) if part > 0.008856 else 7.787 * part + 16 / 116 for part in xyz)
+def to_lab(linear_rgb: list[float]) -> list[float]:
+    """Convert to CIE L*a*b* under D65, in which distance approximates the perceived difference."""
+    rgb_to_xyz = ((0.4124, 0.3576, 0.1805), (0.2126, 0.7152, 0.0722), (0.0193, 0.1192, 0.9505))
+    white_point = (0.9505, 1.0, 1.089)
+    compressed = []
+    for row, white in zip(rgb_to_xyz, white_point, strict=True):
+        relative = dot(row, linear_rgb) / white
+        if relative > 0.008856:
+            compressed.append(relative ** (1 / 3))
+        else:
+            compressed.append(7.787 * relative + 16 / 116)
+    x, y, z = compressed
     return [116 * y - 16, 500 * (x - y), 200 * (y - z)]
 
 
-def perceived(colour: str, sight: str) -> list[float]:
-    mixed = [sum(a * b for a, b in zip(row, channels(colour), strict=True)) for row in SIGHTS[sight]]
-    return lab([min(1.0, max(0.0, part)) for part in mixed])
+def perceive(colour: str, vision: str) -> list[float]:
+    """Return the L*a*b* of the colour that a person with this kind of vision sees."""
+    mixed = [dot(row, to_linear_rgb(colour)) for row in VISION_MATRICES[vision]]
+    return to_lab([min(1.0, max(0.0, channel)) for channel in mixed])
 
 
-@pytest.mark.parametrize("sight", sorted(SIGHTS))
+@pytest.mark.parametrize("vision", sorted(VISION_MATRICES))
 @pytest.mark.parametrize("theme", ["light", "dark"])
-def test_outcome_colours_are_distinct_under_colour_blindness(theme: str, sight: str) -> None:
-    colours = themes()[theme]
+def test_outcome_colours_are_distinct_under_colour_blindness(theme: str, vision: str) -> None:
+    colours = read_themes()[theme]
     for first, other in itertools.combinations(("ok", "fail", "info"), 2):
-        a = perceived(colours[first], sight)
-        b = perceived(colours[other], sight)
-        assert sum((p - q) ** 2 for p, q in zip(a, b, strict=True)) ** 0.5 >= 40, f"{first} and {other}"
+        distance = math.dist(perceive(colours[first], vision), perceive(colours[other], vision))
+        assert distance >= 40, f"{first} and {other}"

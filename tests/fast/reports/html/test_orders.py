@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from hypothesis import given, settings
@@ -12,14 +12,20 @@ from hypothesis import strategies as st
 from splitbrain.reports.html.orders import find_orders
 from tests.support.made_runs import MS, Header, History, Op, in_order, stale_history
 
-Call = tuple[str, Any, int, int]
+
+class TimedCall(NamedTuple):
+    f: str
+    value: Any
+    start_ms: int
+    stop_ms: int
 
 
-def history_of(calls: Sequence[Call]) -> History:
-    """One client for each call: (function, value, from and to in milliseconds)."""
+def history_of(calls: Sequence[TimedCall]) -> History:
+    """Build a history in which each call has its own client."""
     events = []
     for process, (f, value, start, stop) in enumerate(calls):
-        invocation = Op(0, start * MS, process, "invoke", f, "k", None if f == "read" else value)
+        argument = None if f == "read" else value
+        invocation = Op(index=0, time=start * MS, process=process, type="invoke", f=f, key="k", value=argument)
         completion = msgspec.structs.replace(invocation.ok(value), time=stop * MS)
         events += [(start * MS, 2 * process, invocation), (stop * MS, 2 * process + 1, completion)]
     return History(Header(splitbrain=1, model="register"), in_order(events))
@@ -27,7 +33,13 @@ def history_of(calls: Sequence[Call]) -> History:
 
 def test_an_answer_that_no_order_allows_is_named_with_what_was_possible() -> None:
     history = history_of(
-        [("write", 3, 0, 1), ("write", 5, 2, 9), ("read", 5, 3, 4), ("read", 3, 5, 6), ("read", 5, 10, 11)]
+        [
+            TimedCall("write", 3, start_ms=0, stop_ms=1),
+            TimedCall("write", 5, start_ms=2, stop_ms=9),
+            TimedCall("read", 5, start_ms=3, stop_ms=4),
+            TimedCall("read", 3, start_ms=5, stop_ms=6),  # impossible after the read of 5
+            TimedCall("read", 5, start_ms=10, stop_ms=11),
+        ]
     )
     [(order, _)] = find_orders(history, ["k"])
     assert [(placed.invoke, placed.state, placed.possible) for placed in order] == [
@@ -40,7 +52,7 @@ def test_an_answer_that_no_order_allows_is_named_with_what_was_possible() -> Non
 
 
 def test_the_page_never_contradicts_the_checkers() -> None:
-    assert find_orders(stale_history(), []) == [], "they say that this object is fine, so no order is shown"
+    assert find_orders(stale_history(), []) == [], "the checkers call this key linearizable, so no order is shown"
 
 
 @settings(max_examples=80, deadline=None)
@@ -52,38 +64,45 @@ def test_the_page_never_contradicts_the_checkers() -> None:
     )
 )
 def test_an_order_of_a_linearizable_history_respects_time_and_answers(drawn: list[tuple[str, int, int, int]]) -> None:
-    """The history is made from an order, so that it has one: each call around the moment at which it took effect."""
+    """The history is linearizable by construction: each call spans the moment at which it takes effect."""
     calls = []
     state = None
-    for at, (f, value, before, after) in enumerate(drawn):
-        state = value if f == "write" else state
-        calls.append((f, state, 10 * at + 50 - 10 * before, 10 * at + 51 + 10 * after))
+    for position, (f, value, before, after) in enumerate(drawn):
+        if f == "write":
+            state = value
+        effect_ms = 50 + 10 * position
+        calls.append(TimedCall(f, state, start_ms=effect_ms - 10 * before, stop_ms=effect_ms + 1 + 10 * after))
     history = history_of(calls)
     [(order, _)] = find_orders(history, [])
     operations = history.operations
     assert not any(placed.possible for placed in order)
     rows = [int(operations.invoke.searchsorted(placed.invoke)) for placed in order]
     assert sorted(rows) == list(range(len(calls)))
+
+    # The order respects real time.
     for place, row in enumerate(rows):
         assert all(operations.completion[row] > operations.invoke[earlier] for earlier in rows[:place])
+
+    # Each read returns the latest write.
     current: Any = None
     for row in rows:
         value = operations.values[operations.result[row]]
-        current = value if operations.fs[operations.f[row]] == "write" else current
+        if operations.fs[operations.f[row]] == "write":
+            current = value
         assert value == current
 
 
-def longest_by_brute_force(calls: Sequence[Call], history: History) -> dict[int, int]:
-    """Invocation → operations in the longest partial linearization that contains it, by trying every order."""
+def longest_by_brute_force(history: History) -> dict[int, int]:
+    """Try every order. Return, by invocation, the length of the longest partial linearization that contains it."""
     operations = history.operations
     longest: dict[int, int] = {}
 
     def extend(taken: tuple[int, ...], state: Any) -> None:
         for row in taken:
             longest[row] = max(longest.get(row, 0), len(taken))
-        left = [row for row in range(len(operations)) if row not in taken]
-        for row in left:
-            if any(operations.completion[other] < operations.invoke[row] for other in left):
+        remaining = [row for row in range(len(operations)) if row not in taken]
+        for row in remaining:
+            if any(operations.completion[other] < operations.invoke[row] for other in remaining):
                 continue
             value = operations.values[operations.result[row]]
             if operations.fs[operations.f[row]] == "write" or value == state:
@@ -102,7 +121,7 @@ def longest_by_brute_force(calls: Sequence[Call], history: History) -> dict[int,
     )
 )
 def test_the_longest_partial_linearization_of_each_operation_is_kept(drawn: list[tuple[str, int, int, int]]) -> None:
-    calls = [(f, value, start, start + length) for f, value, start, length in drawn]
+    calls = [TimedCall(f, value, start, start + length) for f, value, start, length in drawn]
     history = history_of(calls)
     [(order, partials)] = find_orders(history, ["k"])
     impossible = [place for place, placed in enumerate(order) if placed.possible]
@@ -117,4 +136,4 @@ def test_the_longest_partial_linearization_of_each_operation_is_kept(drawn: list
         assert order[partial.next].invoke not in [step.invoke for step in steps]
         for step in steps:
             longest[step.invoke] = max(longest.get(step.invoke, 0), len(steps))
-    assert longest == longest_by_brute_force(calls, history)
+    assert longest == longest_by_brute_force(history)

@@ -5,7 +5,9 @@ from splitbrain.reports.story.structure import FaultSpan, NodeRow, RoleSpan
 
 
 def test_a_node_keeps_its_role_until_the_step_at_which_it_is_killed():
-    row = NodeRow("n1", (RoleSpan("leader", 0, 100, 1),), (FaultSpan("off", 100, 300, "kill-1"),), ())
+    row = NodeRow(
+        node="n1", roles=(RoleSpan("leader", 0, 100, 1),), troubles=(FaultSpan("off", 100, 300, "kill-1"),), marks=()
+    )
     moved = with_fault_starts(row, {"kill-1": 120})
     assert role_at(moved, 110).state == "leader"
     assert fault_at(moved, 110) is None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 import pytest
@@ -21,24 +21,37 @@ from splitbrain.reports.story.logs import COMMON_EVENTS, LogEvent, Origin, find_
 from splitbrain.reports.story.structure import LogLine
 from tests.support.made_runs import MS, SECOND
 
-Operation = tuple[int, int, str, Any, Any, str]
-"""Start and end in milliseconds, function, argument, result, node. Each has its own client, and succeeds."""
-MISSED: list[Operation] = [(100, 110, "write", 1, 1, "n1"), (900, 910, "read", None, None, "n2")]
+
+class Succeeded(NamedTuple):
+    """An operation on the key x that succeeds. Each has its own client."""
+
+    start_ms: int
+    stop_ms: int
+    f: str
+    argument: Any = None
+    result: Any = None
+    node: str = "n1"
+
+
+MISSED = [Succeeded(100, 110, "write", argument=1, result=1), Succeeded(900, 910, "read", node="n2")]
 WRITE = 'p0 writes 1 to x. n1 says "done".'
 READ = "p1 reads x from n2: nothing there."
 
 
-def record(operations: Sequence[Operation], model: str = "register") -> History:
+def record(operations: Sequence[Succeeded], model: str = "register") -> History:
     events = []
     for process, (start_ms, stop_ms, f, argument, result, node) in enumerate(operations):
-        events.append(Op(0, start_ms * MS, process, "invoke", f, "x", argument))
-        done = Op(0, stop_ms * MS, process, "ok", f, "x", result, node)
-        events.append(done if f == "read" else msgspec.structs.replace(done, version=(1, 5 + process)))
+        events.append(Op(index=0, time=start_ms * MS, process=process, type="invoke", f=f, key="x", value=argument))
+        completion = Op(index=0, time=stop_ms * MS, process=process, type="ok", f=f, key="x", value=result, node=node)
+        if f != "read":
+            # Versions start at (1, 5), so a log that ends at (1, 4) lacks the first write.
+            completion = msgspec.structs.replace(completion, version=(1, 5 + process))
+        events.append(completion)
     events.sort(key=lambda op: op.time or 0)
     return History(Header(model=model), [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)])
 
 
-def steps(
+def story_steps(
     history: History, faults: Sequence[FaultProof] = (), events: Sequence[LogEvent] = (), **known: Any
 ) -> list[str]:
     result = judge_history(history, suite_of(history.header), Budget(30.0), "made")
@@ -47,24 +60,36 @@ def steps(
 
 
 def kill(node: str, start_ms: int, stop_ms: int) -> FaultProof:
-    return FaultProof(f"kill-{start_ms}", "kill", (node,), node, start_ms * MS, stop_ms * MS, proven=True)
+    return FaultProof(
+        fault=f"kill-{start_ms}",
+        kind="kill",
+        nodes=(node,),
+        detail=node,
+        start_ns=start_ms * MS,
+        stop_ns=stop_ms * MS,
+        proven=True,
+    )
 
 
 def logged(time_ms: int, node: str, kind: str = "elected", **groups: Any) -> LogEvent:
-    return LogEvent(time_ms * MS, node, kind, LogLine(node, "server.log", 1, kind), **groups)
+    return LogEvent(time_ms * MS, node, kind, LogLine(node=node, file="server.log", line=1, text=kind), **groups)
 
 
-FIRST = logged(-1, "n1", generation=1, log_end=(0, 0))
+FIRST_ELECTION = logged(-1, "n1", generation=1, log_end=(0, 0))
 
 
-def test_a_kill_of_a_node_that_has_no_part_in_it_is_left_out() -> None:
-    assert steps(record(MISSED), [kill("n3", 50, 950)], [FIRST]) == [WRITE, READ]
+def test_a_kill_of_an_uninvolved_node_is_left_out() -> None:
+    assert story_steps(record(MISSED), [kill("n3", 50, 950)], [FIRST_ELECTION]) == [WRITE, READ]
 
 
 def test_the_election_of_the_first_leader_without_the_write_is_shown_with_its_cause() -> None:
-    events = [FIRST, logged(300, "n3", generation=2, log_end=(1, 9)), logged(600, "n2", generation=3, log_end=(1, 4))]
+    events = [
+        FIRST_ELECTION,
+        logged(300, "n3", generation=2, log_end=(1, 9)),
+        logged(600, "n2", generation=3, log_end=(1, 4)),
+    ]
     later = logged(950, "n3", generation=4, log_end=(3, 1))
-    assert steps(record(MISSED), [kill("n1", 200, 250), kill("n3", 500, 990)], [*events, later]) == [
+    assert story_steps(record(MISSED), [kill("n1", 200, 250), kill("n3", 500, 990)], [*events, later]) == [
         WRITE,
         "n3 is killed.",
         "The others elect n2, whose log lacks 1.",
@@ -73,73 +98,114 @@ def test_the_election_of_the_first_leader_without_the_write_is_shown_with_its_ca
 
 
 def test_an_election_is_left_out_if_its_winner_had_the_write_and_a_follower_answered() -> None:
-    events = [FIRST, logged(300, "n3", generation=2, log_end=(1, 9)), logged(310, "n2", "following", leader="n3")]
-    assert steps(record(MISSED), [kill("n1", 200, 250)], events) == [WRITE, READ]
+    events = [
+        FIRST_ELECTION,
+        logged(300, "n3", generation=2, log_end=(1, 9)),
+        logged(310, "n2", "following", leader="n3"),
+    ]
+    assert story_steps(record(MISSED), [kill("n1", 200, 250)], events) == [WRITE, READ]
 
 
 def test_the_election_that_replaced_the_node_without_the_write_is_shown() -> None:
     cut = msgspec.structs.replace(kill("n2", 10, 500), roles=("leader",))
     events = [logged(-1, "n2", generation=1), logged(50, "n1", generation=2)]
-    assert steps(record(MISSED), [cut], events)[:3] == ["n2, the leader, is killed.", "n1 is elected.", WRITE]
+    assert story_steps(record(MISSED), [cut], events)[:3] == ["n2, the leader, is killed.", "n1 is elected.", WRITE]
 
 
-def test_a_power_failure_that_waited_for_a_write_stands_after_it() -> None:
-    power = FaultProof("power-1", "power", ("n2",), "n2", 50 * MS, 500 * MS, proven=True)
+def test_a_power_failure_that_waited_for_a_write_comes_after_it() -> None:
+    power = FaultProof(
+        fault="power-1", kind="power", nodes=("n2",), detail="n2", start_ns=50 * MS, stop_ns=500 * MS, proven=True
+    )
     events = list(record(MISSED).events)
-    events.insert(1, Op(0, 105 * MS, NEMESIS, "info", "start-power", value={"fault": "power-1"}))
+    events.insert(
+        1, Op(index=0, time=105 * MS, process=NEMESIS, type="info", f="start-power", value={"fault": "power-1"})
+    )
     numbered = [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
-    assert steps(History(Header(model="register"), numbered), [power], [FIRST])[:2] == [WRITE, "n2 loses power."]
+    assert story_steps(History(Header(model="register"), numbered), [power], [FIRST_ELECTION])[:2] == [
+        WRITE,
+        "n2 loses power.",
+    ]
 
 
 def test_of_several_restarts_only_the_one_that_built_the_answering_state_is_shown() -> None:
-    events = [FIRST, logged(700, "n2", generation=2, log_end=(1, 9))]
-    shown = steps(record(MISSED), [kill("n2", 200, 250), kill("n2", 400, 450), kill("n1", 600, 650)], events)
+    events = [FIRST_ELECTION, logged(700, "n2", generation=2, log_end=(1, 9))]
+    shown = story_steps(record(MISSED), [kill("n2", 200, 250), kill("n2", 400, 450), kill("n1", 600, 650)], events)
     assert shown == [WRITE, "n2 is killed.", "n2 starts again.", "n2 is elected.", READ]
 
 
 def test_a_cut_of_a_follower_long_after_the_write_is_left_out() -> None:
-    events = [FIRST, logged(0, "n2", "following", leader="n1")]
+    events = [FIRST_ELECTION, logged(0, "n2", "following", leader="n1")]
 
     def count_steps(start_ms: int) -> int:
-        cut = FaultProof("cut", "partition", ("n2",), "n2 | n1 n3", start_ms * MS, 950 * MS, proven=True)
-        return len(steps(record(MISSED), [cut], events))
+        cut = FaultProof(
+            fault="cut",
+            kind="partition",
+            nodes=("n2",),
+            detail="n2 | n1 n3",
+            start_ns=start_ms * MS,
+            stop_ns=950 * MS,
+            proven=True,
+        )
+        return len(story_steps(record(MISSED), [cut], events))
 
-    assert (count_steps(120), count_steps(800)) == (3, 2)
+    assert count_steps(120) == 3
+    assert count_steps(800) == 2
 
 
-def test_a_read_that_waited_for_its_node_stands_after_the_restart() -> None:
-    waiting = [MISSED[0], (400, 910, "read", None, None, "n2")]
-    assert steps(record(waiting), [kill("n2", 300, 800)], [FIRST]) == [WRITE, "n2 is killed.", "n2 starts again.", READ]
+def test_a_read_that_waited_for_its_node_comes_after_the_restart() -> None:
+    waiting = [MISSED[0], Succeeded(400, 910, "read", node="n2")]
+    assert story_steps(record(waiting), [kill("n2", 300, 800)], [FIRST_ELECTION]) == [
+        WRITE,
+        "n2 is killed.",
+        "n2 starts again.",
+        READ,
+    ]
 
 
 def test_a_fault_whose_end_does_not_fit_says_how_long_it_lasts() -> None:
     kills = [kill("n2", start_ms, start_ms + 50) for start_ms in (200, 400, 600)]
-    shown = steps(record(MISSED), kills, [FIRST], needed_faults=[fault.fault for fault in kills])
+    shown = story_steps(record(MISSED), kills, [FIRST_ELECTION], needed_faults=[fault.fault for fault in kills])
     assert shown == [WRITE, *["n2 is killed.", "n2 starts again."] * 2, "n2 is killed, for 50 ms.", READ]
 
 
 def test_experiments_overrule_relations() -> None:
     faults = [kill("n2", 200, 250), kill("n3", 400, 950)]
-    assert "n2 is killed." in steps(record(MISSED), faults, [FIRST])
-    assert steps(record(MISSED), faults, [FIRST], needed_faults=["kill-400"]) == [WRITE, "n3 is killed.", READ]
+    assert "n2 is killed." in story_steps(record(MISSED), faults, [FIRST_ELECTION])
+    assert story_steps(record(MISSED), faults, [FIRST_ELECTION], needed_faults=["kill-400"]) == [
+        WRITE,
+        "n3 is killed.",
+        READ,
+    ]
 
 
 def test_two_leaders_of_one_generation_are_named() -> None:
     events = [logged(10, "n1", generation=2), logged(11, "n2", generation=2)]
-    assert steps(record(MISSED), events=events)[:2] == [
+    assert story_steps(record(MISSED), events=events)[:2] == [
         "n1 is elected.",
         "n2 is elected for the same generation as n1.",
     ]
 
 
-def test_the_release_by_another_client_stands_between_two_holders() -> None:
-    operations = [(0, 1, "acquire", "a", 7, "n1"), (2, 3, "release", 4, 4, "n1"), (4, 5, "acquire", "b", 9, "n1")]
-    assert "p1 releases lock x with token 4, although p0 holds it, and succeeds." in steps(record(operations, "lock"))
+def test_the_release_by_another_client_comes_between_two_holders() -> None:
+    operations = [
+        Succeeded(0, 1, "acquire", argument="a", result=7),
+        Succeeded(2, 3, "release", argument=4, result=4),
+        Succeeded(4, 5, "acquire", argument="b", result=9),
+    ]
+    assert "p1 releases lock x with token 4, although p0 holds it, and succeeds." in story_steps(
+        record(operations, "lock")
+    )
 
 
-def test_a_restart_before_the_last_sight_of_an_element_is_left_out() -> None:
-    operations = [(0, 1, "add", 5, 5, "n1"), (400, 401, "read", None, [5], "n1"), (900, 901, "read", None, [], "n1")]
-    assert steps(record(operations, "set-full"), [kill("n1", 100, 200), kill("n1", 500, 600)], [FIRST])[1:] == [
+def test_a_restart_before_the_last_read_that_saw_an_element_is_left_out() -> None:
+    operations = [
+        Succeeded(0, 1, "add", argument=5, result=5),
+        Succeeded(400, 401, "read", result=[5]),
+        Succeeded(900, 901, "read", result=[]),
+    ]
+    assert story_steps(record(operations, "set-full"), [kill("n1", 100, 200), kill("n1", 500, 600)], [FIRST_ELECTION])[
+        1:
+    ] == [
         "p1 reads x from n1: 5 is there.",
         "n1 is killed.",
         "n1 starts again.",
@@ -148,8 +214,14 @@ def test_a_restart_before_the_last_sight_of_an_element_is_left_out() -> None:
 
 
 def test_a_later_read_of_the_newer_value_is_not_blamed_for_a_stale_one() -> None:
-    writes = [(0, 1, "write", 1, 1, "n1"), (2, 3, "write", 2, 2, "n2")]
-    history = record([*writes, (4, 5, "read", None, 1, "n1"), (6, 7, "read", None, 2, "n2")])
+    history = record(
+        [
+            Succeeded(0, 1, "write", argument=1, result=1),
+            Succeeded(2, 3, "write", argument=2, result=2, node="n2"),
+            Succeeded(4, 5, "read", result=1),
+            Succeeded(6, 7, "read", result=2, node="n2"),
+        ]
+    )
     result = judge_history(history, suite_of(history.header), Budget(30.0), "made")
     assert result.verdicts[0].anomalies[0].sentence.startswith("p2 read 1 ")
 
@@ -159,16 +231,23 @@ def test_a_later_read_of_the_newer_value_is_not_blamed_for_a_stale_one() -> None
 
 def test_a_foreign_server_shows_its_election_its_rollback_and_its_restart() -> None:
     events = [logged(-1, "n1"), logged(300, "n2"), logged(500, "n1", "dropped"), logged(600, "n2", "up")]
-    shown = steps(record(MISSED), events=events)
+    shown = story_steps(record(MISSED), events=events)
     assert shown == [WRITE, "n2 is elected.", "n1 rolls its log back.", "n2 starts again.", READ]
 
 
 def test_a_leader_that_was_only_inferred_is_called_probable() -> None:
     seen = [
-        Op(0, time_ms * MS, NEMESIS, "info", LEADER_SEEN, value={"node": node, "known_by": "traffic"})
+        Op(
+            index=0,
+            time=time_ms * MS,
+            process=NEMESIS,
+            type="info",
+            f=LEADER_SEEN,
+            value={"node": node, "known_by": "traffic"},
+        )
         for time_ms, node in ((20, "n1"), (300, "n2"))
     ]
-    assert steps(record(MISSED), events=find_seen_leaders(seen)) == [WRITE, "n2 probably leads now.", READ]
+    assert story_steps(record(MISSED), events=find_seen_leaders(seen)) == [WRITE, "n2 probably leads now.", READ]
 
 
 @pytest.mark.parametrize("stamp", [1_700_000_001.5, 1_700_000_001_500, "2023-11-14T22:13:21.500Z"])
@@ -178,4 +257,6 @@ def test_a_json_line_gives_its_time_and_its_message(stamp: object, tmp_path: Pat
     (tmp_path / "n1" / "server.log").write_text("".join(f"{json.dumps(line)}\n" for line in lines))
     [event] = read_events(tmp_path, COMMON_EVENTS, Origin(clock_ns=0, wall_ns=1_700_000_000 * SECOND))
     assert event.log is not None
-    assert (event.kind, round(event.time_ns / MS), event.log.text) == ("elected", 1500, "a1 became leader")
+    assert event.kind == "elected"
+    assert round(event.time_ns / MS) == 1500
+    assert event.log.text == "a1 became leader"

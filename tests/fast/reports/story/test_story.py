@@ -18,7 +18,7 @@ from splitbrain.harness.faults.catalogue import summarize_own_faults
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.result import FaultProof, Result
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
 from splitbrain.harness.runs.suites import suite_of
 from splitbrain.reports.story import Story, StorySources, build_story
@@ -35,26 +35,47 @@ from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 from tests.support.made_runs import MS, SECOND
 
 Operation = tuple[int, str, Any, Any, str]
-"""Process, function, argument, result, status; operations follow one another, 10 ms each, with 10 ms between."""
+"""Process, function, argument, result, outcome."""
 
 
-def history(model: str, operations: Sequence[Operation], key: str | None = "x", **header: Any) -> History:
+def make_history(model: str, operations: Sequence[Operation], key: str | None = "x", **header: Any) -> History:
+    """Build a history in which the operations follow one another, 10 ms each, with 10 ms between them.
+
+    A successful change whose result is None returns its argument.
+    """
     events: list[Op] = []
-    for number, (process, f, argument, result, status) in enumerate(operations):
-        invocation = Op(len(events), number * 20 * MS, process, "invoke", f, key, argument)
-        events.append(invocation)
-        value = argument if result is None and f != "read" and status == "ok" else result
-        completion = Op(len(events), (number * 20 + 10) * MS, process, status, f, key, value, "n1")  # type: ignore[arg-type]  # one of three
-        events.append(completion)
+    for number, (process, f, argument, result, outcome) in enumerate(operations):
+        start_ns = number * 20 * MS
+        events.append(
+            Op(index=len(events), time=start_ns, process=process, type="invoke", f=f, key=key, value=argument)
+        )
+        if result is None and f != "read" and outcome == "ok":
+            result = argument
+        events.append(
+            Op(
+                index=len(events),
+                time=start_ns + 10 * MS,
+                process=process,
+                type=outcome,
+                f=f,
+                key=key,
+                value=result,
+                node="n1",
+            )
+        )
     return History(Header(model=model, **header), events)
 
 
+def judge(recorded: History) -> Result:
+    return judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+
+
 def story_of(recorded: History) -> Story:
-    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    result = judge(recorded)
     return build_story(result, StorySources(recorded))
 
 
-def lines(story: Story) -> list[str]:
+def steps_of(story: Story) -> list[str]:
     return [moment.text for moment in story.moments]
 
 
@@ -63,7 +84,7 @@ def lines(story: Story) -> list[str]:
 
 def test_an_example_with_one_client_is_preferred_to_one_with_two_and_a_cas() -> None:
     story = story_of(
-        history(
+        make_history(
             "cas-register",
             [
                 (0, "write", 1, None, "ok"),
@@ -76,26 +97,26 @@ def test_an_example_with_one_client_is_preferred_to_one_with_two_and_a_cas() -> 
     )
     assert story.headline == "A finished write was missed"
     assert story.summary == "p3's write of 3 to x was acknowledged. 10 ms later p3 read x and found 2, an older value."
-    assert lines(story) == ['p3 writes 3 to x. n1 says "done".', "p3 reads x from n1: 2, an older value."]
+    assert steps_of(story) == ['p3 writes 3 to x. n1 says "done".', "p3 reads x from n1: 2, an older value."]
     assert [moment.decisive for moment in story.moments] == [False, True]
 
 
 @pytest.mark.parametrize("requested_ms", [19, 32])
 def test_a_kill_appears_between_the_write_that_it_lost_and_the_read(requested_ms: int) -> None:
-    recorded = history(
+    recorded = make_history(
         "register", [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (0, "read", None, 1, "ok")]
     )
     kill = FaultProof(
         fault="kill-1", kind="kill", nodes=("n1",), start_ns=requested_ms * MS, stop_ns=38 * MS, proven=True
     )
-    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    result = judge(recorded)
     story = build_story(msgspec.structs.replace(result, faults=(kill,)), StorySources(recorded))
-    assert lines(story)[:3] == ['p0 writes 2 to x. n1 says "done".', "n1 is killed.", "n1 starts again."]
+    assert steps_of(story)[:3] == ['p0 writes 2 to x. n1 says "done".', "n1 is killed.", "n1 starts again."]
 
 
 def test_a_value_that_was_written_twice_is_not_called_older() -> None:
     story = story_of(
-        history(
+        make_history(
             "register",
             [
                 (0, "write", 1, None, "ok"),
@@ -140,41 +161,50 @@ def test_a_value_that_was_written_twice_is_not_called_older() -> None:
     ],
 )
 def test_each_data_type_has_its_own_wording(model: str, operations: list[Operation], headline: str, last: str) -> None:
-    story = story_of(history(model, operations))
+    story = story_of(make_history(model, operations))
     assert story.headline == headline
     assert next(moment for moment in story.moments if moment.decisive).text == last
 
 
 def test_a_lock_that_was_given_out_in_turn_had_no_two_holders() -> None:
-    """Its tokens went back, which is wrong, but nobody held it beside another client."""
-    operations = [(0, "acquire", "a", 9, "ok"), (0, "release", 9, None, "ok"), (1, "acquire", "b", 4, "ok")]
-    story = story_of(history("lock", [*operations, (1, "release", 4, None, "ok")]))  # type: ignore[list-item]  # no client
-    assert story.groups and "two holders" not in story.headline
-    assert all("while" not in line for line in lines(story))
+    """The tokens decrease, which is an anomaly, but the two clients never held the lock at the same time."""
+    operations = [
+        (0, "acquire", "a", 9, "ok"),
+        (0, "release", 9, None, "ok"),
+        (1, "acquire", "b", 4, "ok"),
+        (1, "release", 4, None, "ok"),
+    ]
+    story = story_of(make_history("lock", operations))
+    assert story.groups
+    assert "two holders" not in story.headline
+    assert all("while" not in line for line in steps_of(story))
 
 
 def test_a_lost_append_is_shown_with_two_transactions() -> None:
-    steps = [
-        (0, [["append", "k", 1]], [["append", "k", 1]]),
-        (1, [["append", "k", 2]], [["append", "k", 2]]),
-        *([(0, [["r", "k", None]], [["r", "k", [2]]])] * 3),
-    ]
-    recorded = history(
-        "list-append", [(process, "txn", invocation, got, "ok") for process, invocation, got in steps], key=None
-    )
-    story = story_of(recorded)
+    first_append = (0, "txn", [["append", "k", 1]], [["append", "k", 1]], "ok")
+    second_append = (1, "txn", [["append", "k", 2]], [["append", "k", 2]], "ok")
+    read = (0, "txn", [["r", "k", None]], [["r", "k", [2]]], "ok")
+    story = story_of(make_history("list-append", [first_append, second_append, read, read, read], key=None))
     assert story.headline == "An appended value disappeared"
-    assert lines(story) == ['T1 appends 1 to k. n1 says "done".', "T2 reads k: [2]. 1 is gone."]
+    assert steps_of(story) == ['T1 appends 1 to k. n1 says "done".', "T2 reads k: [2]. 1 is gone."]
     assert [(shown.name, shown.client) for shown in story.operations] == [("T1", "p0"), ("T2", "p0")]
 
 
 def write_skew() -> History:
     """Two overlapping transactions, of which neither saw what the other one appended."""
     events = [
-        Op(0, 0, 0, "invoke", "txn", None, [["r", "a", None], ["append", "b", 1]]),
-        Op(1, 1 * MS, 1, "invoke", "txn", None, [["r", "b", None], ["append", "a", 1]]),
-        Op(2, 2 * MS, 0, "ok", "txn", None, [["r", "a", []], ["append", "b", 1]]),
-        Op(3, 3 * MS, 1, "ok", "txn", None, [["r", "b", []], ["append", "a", 1]]),
+        Op(index=0, time=0, process=0, type="invoke", f="txn", key=None, value=[["r", "a", None], ["append", "b", 1]]),
+        Op(
+            index=1,
+            time=1 * MS,
+            process=1,
+            type="invoke",
+            f="txn",
+            key=None,
+            value=[["r", "b", None], ["append", "a", 1]],
+        ),
+        Op(index=2, time=2 * MS, process=0, type="ok", f="txn", key=None, value=[["r", "a", []], ["append", "b", 1]]),
+        Op(index=3, time=3 * MS, process=1, type="ok", f="txn", key=None, value=[["r", "b", []], ["append", "a", 1]]),
     ]
     return History(Header(model="list-append"), events)
 
@@ -191,14 +221,14 @@ def test_a_cycle_says_why_each_transaction_comes_before_the_next() -> None:
 
 def test_a_history_without_times_has_a_story_without_times() -> None:
     events = [
-        Op(0, None, 0, "invoke", "write", "x", 1),
-        Op(1, None, 0, "ok", "write", "x", 1),
-        Op(2, None, 1, "invoke", "read", "x"),
-        Op(3, None, 1, "ok", "read", "x"),
+        Op(index=0, time=None, process=0, type="invoke", f="write", key="x", value=1),
+        Op(index=1, time=None, process=0, type="ok", f="write", key="x", value=1),
+        Op(index=2, time=None, process=1, type="invoke", f="read", key="x"),
+        Op(index=3, time=None, process=1, type="ok", f="read", key="x"),
     ]
     story = story_of(History(Header(model="register"), events))
     assert [moment.time_ns for moment in story.moments] == [None, None]
-    assert lines(story) == ['p0 writes 1 to x. The system says "done".', "p1 reads x: nothing there."]
+    assert steps_of(story) == ['p0 writes 1 to x. The system says "done".', "p1 reads x: nothing there."]
     assert "Later p1 read x and found nothing" in story.summary
 
 
@@ -214,12 +244,16 @@ ORIGIN = Origin(clock_ns=2 * SECOND, wall_ns=1_700_000_000 * SECOND)
         "1700000001.500 n1 leader of generation 4, log ends at (3, 17)",
     ],
 )
-def test_a_line_of_a_log_is_placed_beside_the_history(line: str, tmp_path: Path) -> None:
+def test_the_time_of_a_log_line_is_converted_to_the_clock_of_the_history(line: str, tmp_path: Path) -> None:
     (tmp_path / "n1").mkdir()
     (tmp_path / "n1" / "server.log").write_text(f"3.0 started\nno time\n{line}\n")
     [event] = read_events(tmp_path, EVENTS, ORIGIN)
-    assert (event.time_ns, event.node, event.kind) == (1_500_000_000, "n1", "elected")
-    assert (event.generation, event.log_end, event.log.line) == (4, (3, 17), 3)
+    assert event.time_ns == 1_500_000_000
+    assert event.node == "n1"
+    assert event.kind == "elected"
+    assert event.generation == 4
+    assert event.log_end == (3, 17)
+    assert event.log.line == 3
 
 
 @pytest.mark.parametrize(
@@ -246,7 +280,7 @@ def test_a_line_with_a_date_keeps_its_decimal_numbers(tmp_path: Path) -> None:
     assert event.log.text == line
 
 
-def test_links_and_nodes_whose_clock_was_changed_are_not_read(tmp_path: Path) -> None:
+def test_symbolic_links_and_logs_of_nodes_with_a_changed_clock_are_not_read(tmp_path: Path) -> None:
     line = "3.5 leader of generation 4, log ends at (3, 17)\n"
     (tmp_path / "secret").write_text(line)
     for node in ("n1", "n2"):
@@ -271,14 +305,15 @@ def test_the_origin_is_what_the_run_logged_when_its_history_began(tmp_path: Path
 
 
 def logged(seconds: float, node: str, kind: str, **more: Any) -> LogEvent:
-    return LogEvent(round(seconds * SECOND), node, kind, LogLine(node, "server.log", 1, ""), **more)
+    return LogEvent(round(seconds * SECOND), node, kind, LogLine(node=node, file="server.log", line=1, text=""), **more)
 
 
 def roles(events: Sequence[LogEvent], faults: Sequence[FaultProof] = ()) -> Mapping[str, list[tuple[str, int, int]]]:
-    def short(span: RoleSpan) -> tuple[str, int, int]:
+    def in_seconds(span: RoleSpan) -> tuple[str, int, int]:
         return span.state, span.start_ns // SECOND, span.stop_ns // SECOND
 
-    return {row.node: [*map(short, row.roles)] for row in build_node_rows(("n1", "n2"), events, faults, 20 * SECOND)}
+    rows = build_node_rows(("n1", "n2"), events, faults, 20 * SECOND)
+    return {row.node: [in_seconds(span) for span in row.roles] for row in rows}
 
 
 def test_a_leader_is_replaced_from_the_election_of_the_next_one_until_it_knows() -> None:
@@ -294,7 +329,9 @@ def test_a_leader_is_replaced_from_the_election_of_the_next_one_until_it_knows()
 
 
 def test_the_role_of_a_killed_leader_ends_with_its_process() -> None:
-    kill = FaultProof("kill-1", "kill", ("n1",), "n1", 4 * SECOND, 9 * SECOND, True)
+    kill = FaultProof(
+        fault="kill-1", kind="kill", nodes=("n1",), detail="n1", start_ns=4 * SECOND, stop_ns=9 * SECOND, proven=True
+    )
     events = [logged(1, "n1", "elected", generation=1), logged(6, "n2", "elected", generation=2), logged(9, "n1", "up")]
     assert roles(events, [kill]) == {"n1": [("leader", 1, 4), ("follower", 9, 20)], "n2": [("leader", 6, 20)]}
 
@@ -312,17 +349,26 @@ def test_a_node_is_cut_off_only_when_it_reaches_nobody_else(
     nodes: tuple[str, ...], detail: str, condition: str
 ) -> None:
     value = {"fault": "partition-1", "kind": "partition", "nodes": list(nodes), "detail": detail, "proven": True}
-    start = Op(0, 4 * SECOND, NEMESIS, "invoke", "start-partition")
+    start = Op(index=0, time=4 * SECOND, process=NEMESIS, type="invoke", f="start-partition")
     [window] = fault_windows([start, msgspec.structs.replace(start.ok(value), index=1)])
-    cut = FaultProof("partition-1", "partition", nodes, detail, 4 * SECOND, 9 * SECOND, True, sides=window.sides)
+    cut = FaultProof(
+        fault="partition-1",
+        kind="partition",
+        nodes=nodes,
+        detail=detail,
+        start_ns=4 * SECOND,
+        stop_ns=9 * SECOND,
+        proven=True,
+        sides=window.sides,
+    )
     [row] = build_node_rows(("n1",), [], [cut], 20 * SECOND)
     assert [trouble.condition for trouble in row.troubles] == [condition]
 
 
 def test_clients_are_not_ordered_without_real_time() -> None:
     operations: list[Operation] = [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (1, "read", None, 1, "ok")]
-    assert story_of(history("register", operations)).summary.startswith("p0's write of 2 to x was acknowledged")
-    assert "older" not in story_of(history("register", operations, order="session")).to_json().decode()
+    assert story_of(make_history("register", operations)).summary.startswith("p0's write of 2 to x was acknowledged")
+    assert "older" not in story_of(make_history("register", operations, order="session")).to_json().decode()
 
 
 # ── why ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -340,7 +386,7 @@ SAFE = {
 def test_a_violation_of_sequential_consistency_has_a_story() -> None:
     writes: list[Operation] = [(0, "write", 1, None, "ok"), (1, "write", 2, None, "ok")]
     reads: list[Operation] = [(client, "read", None, value, "ok") for client, value in ((2, 1), (2, 2), (3, 2), (3, 1))]
-    recorded = history("register", writes + reads)
+    recorded = make_history("register", writes + reads)
     result = judge_history(recorded, [Sequential()], Budget(30.0), "made")
     assert result.verdicts[0].anomalies[0].certificate["edges"]
     assert "no order of the operations" in build_story(result, StorySources(recorded)).summary
@@ -348,46 +394,57 @@ def test_a_violation_of_sequential_consistency_has_a_story() -> None:
 
 def test_the_reason_names_the_one_option_that_gives_the_promise_up() -> None:
     reason = explain_promise(PROMISES, SAFE | {"replication": "async"}, {"partition"}, "durability")
-    assert reason is not None and not reason.promised
+    assert reason is not None
+    assert not reason.promised
     assert reason.text == 'With --replication async, a leader says "done" before others know.'
     assert (reason.option, reason.remedy) == ("--replication async", "--replication quorum")
 
 
 def test_a_broken_promise_is_called_a_bug() -> None:
     reason = explain_promise(PROMISES, SAFE, {"partition"}, "durability")
-    assert reason is not None and reason.promised and reason.text.startswith("This is a bug")
+    assert reason is not None
+    assert reason.promised
+    assert reason.text.startswith("This is a bug")
 
 
 def test_a_level_that_transactions_break_is_looked_up_as_a_promise_of_transactions() -> None:
     recorded = write_skew()
-    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    result = judge(recorded)
     options = {option.name: option.default for option in POSTGRES.options}
-    reason = build_story(
-        result, StorySources(recorded, promises=POSTGRES.promises, options=options | {"read": "primary"})
-    ).why
-    assert reason is not None and not reason.promised
+    sources = StorySources(recorded, promises=POSTGRES.promises, options=options | {"read": "primary"})
+    reason = build_story(result, sources).why
+    assert reason is not None
+    assert not reason.promised
     assert reason.remedy == "--isolation serializable"
 
 
 def test_promises_that_do_not_know_a_fault_give_no_reason_unless_they_hold_under_all() -> None:
     assert explain_promise(PROMISES, SAFE | {"fsync": "never"}, {"disk-full"}, "durability") is None
     reason = explain_promise(PROMISES, SAFE, {"disk-full"}, "durability")
-    assert reason is not None and reason.promised
+    assert reason is not None
+    assert reason.promised
 
 
 def test_story_json_is_deterministic_and_omits_unknown_fields() -> None:
     operations: list[Operation] = [(0, "write", 1, None, "ok"), (1, "read", None, None, "ok")]
-    first, again = (story_of(history("register", operations)).to_json() for _ in range(2))
+    first, again = (story_of(make_history("register", operations)).to_json() for _ in range(2))
     assert first == again
-    assert "why" not in json.loads(first) and "nodes" not in json.loads(first)
+    assert "why" not in json.loads(first)
+    assert "nodes" not in json.loads(first)
 
 
 def test_the_picture_of_a_run_shows_a_cut_of_a_node_whose_log_says_nothing() -> None:
-    leader = NodeRow("n1", (RoleSpan("leader", 0, 10 * SECOND),), (FaultSpan("cut off", SECOND, 2 * SECOND, "1"),))
-    silent = NodeRow("n2", troubles=(FaultSpan("cut off", 8 * SECOND, 9 * SECOND, "2"),))
-    lines = [text.plain for text in draw_run(Story(headline="", summary="", nodes=(leader, silent)), 10 * SECOND, 80)]
-    cut = next(line for line in lines if line.strip().startswith("cut"))
-    assert len(re.findall("▒+", cut)) == 2, lines
+    leader = NodeRow(
+        node="n1",
+        roles=(RoleSpan("leader", 0, 10 * SECOND),),
+        troubles=(FaultSpan("cut off", SECOND, 2 * SECOND, "1"),),
+    )
+    silent = NodeRow(node="n2", troubles=(FaultSpan("cut off", 8 * SECOND, 9 * SECOND, "2"),))
+    steps_of = [
+        text.plain for text in draw_run(Story(headline="", summary="", nodes=(leader, silent)), 10 * SECOND, 80)
+    ]
+    cut = next(line for line in steps_of if line.strip().startswith("cut"))
+    assert len(re.findall("▒+", cut)) == 2, steps_of
 
 
 # ── stories of products ──────────────────────────────────────────────────────────────────────────────────────────────
@@ -404,10 +461,10 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
         (0, "send", [["send", "b", 2]], [["send", "b", [0, 2]]], "ok"),
         (1, "drain", ["a", "b"], {"a": [[0, 1]], "b": []}, "ok"),
     ]
-    named = history("kafka", operations, key=None)
+    named = make_history("kafka", operations, key=None)
     recorded = History(named.header, [msgspec.structs.replace(event, node=None) for event in named.events])
-    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
-    assert lines(build_story(result, StorySources(recorded, [elected("n1", 0), elected("n2", 15)]))) == [
+    result = judge(recorded)
+    assert steps_of(build_story(result, StorySources(recorded, [elected("n1", 0), elected("n2", 15)]))) == [
         "n2 is elected.",
         'p0 sends 2 to b at offset 0. The system says "done".',
         "p1 reads to the end: nothing.",
@@ -415,15 +472,15 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
 
 
 def test_a_story_explains_a_products_own_fault_and_names_who_answered_an_increment() -> None:
-    recorded = history("counter", [(0, "increment", 1, 1, "ok")] * 2)
-    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    recorded = make_history("counter", [(0, "increment", 1, 1, "ok")] * 2)
+    result = judge(recorded)
     pause = FaultProof(fault="pause-1", kind="etcd-lock-pause", nodes=("n1",), start_ns=15 * MS, proven=True)
     summaries = summarize_own_faults({pause.kind, "latency", "not-installed"})
     assert list(summaries) == [pause.kind]
     story = build_story(
         msgspec.structs.replace(result, faults=(pause,)), StorySources(recorded, fault_summaries=summaries)
     )
-    assert lines(story)[1:] == [
+    assert steps_of(story)[1:] == [
         "The fault etcd-lock-pause begins on n1: the holder of the lock is paused.",
         "p0 adds 1 to x and gets 1 from n1.",
     ]
@@ -431,13 +488,13 @@ def test_a_story_explains_a_products_own_fault_and_names_who_answered_an_increme
 
 
 def test_a_node_loses_power_only_after_its_last_answer() -> None:
-    recorded = history(
+    recorded = make_history(
         "register", [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (0, "read", None, 1, "ok")]
     )
     power = FaultProof(fault="power-1", kind="power", nodes=("n1",), start_ns=19 * MS, stop_ns=38 * MS, proven=True)
-    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    result = judge(recorded)
     story = build_story(msgspec.structs.replace(result, faults=(power,)), StorySources(recorded, [elected("n1", 0)]))
-    assert lines(story)[:2] == ['p0 writes 2 to x. n1 says "done".', "n1 loses power."]
+    assert steps_of(story)[:2] == ['p0 writes 2 to x. n1 says "done".', "n1 loses power."]
 
 
 @pytest.mark.parametrize("later", [[], [elected("n1", 80)]])
@@ -445,7 +502,8 @@ def test_a_killed_leader_is_no_second_leader_although_its_log_announces_no_resta
     kill = FaultProof(fault="kill-1", kind="kill", nodes=("n1",), start_ns=10 * MS, stop_ns=30 * MS, proven=True)
     [row] = build_node_rows(["n1"], [elected("n1", 0), elected("n2", 20), *later], [kill], 100 * MS)
     assert row.roles[0] == RoleSpan("leader", 0, 10 * MS, 0)
-    assert row.roles[1] == RoleSpan("follower", 30 * MS, (80 if later else 100) * MS, 0), "it lives again"
+    follower_until_ms = 80 if later else 100
+    assert row.roles[1] == RoleSpan("follower", 30 * MS, follower_until_ms * MS, 0), "the node runs again"
     assert "replaced" not in {role.state for role in row.roles}
 
 
@@ -463,23 +521,27 @@ def test_stale_reads_do_not_excuse_a_lost_element(read: str, fsync: str, expecte
         stale_reads(read=["local"]),
         Break("durability linearizability", "nothing is synced", fsync=["never"]),
     )
-    recorded = history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
-    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    recorded = make_history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
+    result = judge(recorded)
     story = build_story(result, StorySources(recorded, promises=promises, options={"read": read, "fsync": fsync}))
-    assert (story.why and story.why.text) == expected
+    reason = story.why.text if story.why else None
+    assert reason == expected
 
 
 def test_no_cause_is_named_that_the_example_contradicts() -> None:
     writes: list[Operation] = [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok")]
-    recorded = history("register", [*writes, (1, "read", None, 1, "ok"), (0, "read", None, 1, "ok")])
-    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    recorded = make_history("register", [*writes, (1, "read", None, 1, "ok"), (0, "read", None, 1, "ok")])
+    result = judge(recorded)
     [named] = build_story(result, StorySources(recorded)).groups[0].ops
+    # Event n happens at 10n ms, so the cut covers only the read that the checker names.
     cut = NodeRow(node="n1", troubles=(FaultSpan("cut off", named * 10 * MS, (named * 10 + 15) * MS, "partition-1"),))
     [group] = group_anomalies(result, recorded.operations, {"n1": cut}, ())
     assert group.text == "at least 1 answer missed a finished write"  # there are two, on one key
     assert group.cause == "answered by a node that was cut off"
+
     reads = [read_call(recorded.operations, row) for row in (2, 3)]
-    other, same = sorted(reads, key=lambda read: read.index == named)
+    [same] = [read for read in reads if read.index == named]
+    [other] = [read for read in reads if read.index != named]
     assert with_counterexample(group, same, recorded.operations, {"n1": cut}, result) == group
     larger = with_counterexample(group, other, recorded.operations, {"n1": cut}, result)
     assert (larger.text, larger.cause) == ("at least 2 answers missed a finished write", "")

@@ -13,18 +13,21 @@ from splitbrain.harness.environments.doctor import Diagnosis
 from splitbrain.reports.terminal.doctor import print_details, print_overview
 
 DOCKER = [
-    Diagnosis("docker", "engine", True, "Docker 28"),
-    Diagnosis("docker", "netem", False, "no netem", "load it", "extra"),
-    Diagnosis("docker", "freeze", False, "not possible", "use pause", "fault"),
-    Diagnosis("docker", "kill", True, "", kind="fault"),
-    Diagnosis("docker", "power", True, "with --disk loop", kind="fault"),
-    Diagnosis("docker", "pause", True, "", kind="fault"),
+    Diagnosis("docker", "engine", available=True, detail="Docker 28"),
+    Diagnosis("docker", "netem", available=False, detail="no netem", remedy="load it", kind="extra"),
+    Diagnosis("docker", "freeze", available=False, detail="not possible", remedy="use pause", kind="fault"),
+    Diagnosis("docker", "kill", available=True, detail="", kind="fault"),
+    Diagnosis("docker", "power", available=True, detail="with --disk loop", kind="fault"),
+    Diagnosis("docker", "pause", available=True, detail="", kind="fault"),
 ]
-SSH = [Diagnosis("ssh", "machines", False, "no machines", "name them"), Diagnosis("ssh", "kill", True, "", "", "fault")]
+SSH = [
+    Diagnosis("ssh", "machines", available=False, detail="no machines", remedy="name them"),
+    Diagnosis("ssh", "kill", available=True, detail="", remedy="", kind="fault"),
+]
 
 
 @pytest.fixture(autouse=True)
-def machine(monkeypatch: pytest.MonkeyPatch) -> None:
+def fake_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     def examine(on: str | None, _options: object) -> list[Diagnosis]:
         return [diagnosis for diagnosis in DOCKER + SSH if on in (None, diagnosis.environment)]
 
@@ -63,16 +66,19 @@ def test_a_named_environment_that_cannot_work_is_a_failure(words: str, capsys: p
 def test_the_overview_fits_a_screen_however_long_the_reasons_are() -> None:
     names = ("sim", "compose", "docker", "local", "ssh")
     screen = io.StringIO()
-    diagnoses = [Diagnosis(name, "engine", False, "long " * 100, "remedy " * 100) for name in names]
+    diagnoses = [
+        Diagnosis(name, "engine", available=False, detail="long " * 100, remedy="remedy " * 100) for name in names
+    ]
     print_overview(diagnoses, Console(file=screen, width=80))
     assert len(screen.getvalue().splitlines()) <= 23  # the prompt needs a line too
 
 
 def test_the_details_fit_a_narrow_ascii_screen() -> None:
     screen = io.TextIOWrapper(io.BytesIO(), encoding="ascii")
-    diagnosis = Diagnosis("docker", "engine", False, "long " * 40, "remedy " * 20 + "→ é")
+    diagnosis = Diagnosis("docker", "engine", available=False, detail="long " * 40, remedy="remedy " * 20 + "→ é")
     print_details([diagnosis], Console(file=screen, width=60))
     screen.seek(0)
     text = screen.read()
-    assert (text.count("long"), text.count("remedy")) == (40, 20)
+    assert text.count("long") == 40
+    assert text.count("remedy") == 20
     assert max(map(len, text.splitlines())) <= 60

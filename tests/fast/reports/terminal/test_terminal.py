@@ -1,4 +1,4 @@
-"""The verdict block: at most twenty lines, right at every width, with and without colour and Unicode, and inert."""
+"""The verdict block: at most twenty lines at any width, with or without colour and Unicode, all values escaped."""
 
 from __future__ import annotations
 
@@ -35,11 +35,18 @@ from tests.support.made_runs import (
 )
 
 FAULT = FaultProof(
-    "partition-1", "partition", ("n1",), "n1 | n2 n3", 41_000 * MS, 42_000 * MS, True, sides=(("n1",), ("n2", "n3"))
+    fault="partition-1",
+    kind="partition",
+    nodes=("n1",),
+    detail="n1 | n2 n3",
+    start_ns=41_000 * MS,
+    stop_ns=42_000 * MS,
+    proven=True,
+    sides=(("n1",), ("n2", "n3")),
 )
 
 
-def screen(width: int = 80, encoding: str = "utf-8", colour: bool = False) -> Console:
+def make_console(width: int = 80, encoding: str = "utf-8", colour: bool = False) -> Console:
     file = io.TextIOWrapper(io.BytesIO(), encoding=encoding, write_through=True)
     return Console(file=file, width=width, highlight=False, force_terminal=colour, no_color=not colour)
 
@@ -52,10 +59,10 @@ def violation(history: History, **more: object) -> Result:
     return result_of(history, [stale_anomaly(history)], faults=[FAULT], **more)
 
 
-def block(
+def render_verdict(
     result: Result, history: History | None, folder: Path, *, details: bool = False, **screen_settings: object
 ) -> str:
-    console = screen(**screen_settings)
+    console = make_console(**screen_settings)
     run = write_run(folder / "run", history or stale_history(), result)
     print_verdict(result, build_story(result, StorySources(history)), run, console, details=details)
     return output_of(console)
@@ -65,7 +72,7 @@ def test_the_whole_block_at_80_columns(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.chdir(tmp_path)
     history = stale_history()
     assert (
-        block(violation(history), history, tmp_path)
+        render_verdict(violation(history), history, tmp_path)
         == """\
 VIOLATION ✗  Answers contradict each other
 leader-follower / register on sim   seed 8842   41.3 s   5 operations
@@ -93,10 +100,10 @@ leader-follower / register on sim   seed 8842   41.3 s   5 operations
 
 @pytest.mark.parametrize("width", [60, 64, 75, 80, 100, 120, 200])
 @pytest.mark.parametrize("encoding", ["utf-8", "ascii"])
-def test_nothing_is_wider_than_the_screen_but_a_command(tmp_path: Path, width: int, encoding: str) -> None:
+def test_only_a_command_may_be_wider_than_the_screen(tmp_path: Path, width: int, encoding: str) -> None:
     history = stale_history(key="a key of quite some length")
     result = violation(history, title="a product with a long name / a workload with one on docker")
-    lines = block(result, history, tmp_path, width=width, encoding=encoding).splitlines()
+    lines = render_verdict(result, history, tmp_path, width=width, encoding=encoding).splitlines()
     assert len(lines) <= LINES_MAX
     for line in lines:
         assert len(line) <= min(width, 100) or re.match(r" (next|again)? +splitbrain ", line), line
@@ -105,13 +112,13 @@ def test_nothing_is_wider_than_the_screen_but_a_command(tmp_path: Path, width: i
 @pytest.mark.parametrize("width", [60, 80, 120])
 def test_the_first_line_names_the_verdict_and_the_finding(tmp_path: Path, width: int) -> None:
     history = stale_history()
-    first = block(violation(history), history, tmp_path, width=width).splitlines()[0]
+    first = render_verdict(violation(history), history, tmp_path, width=width).splitlines()[0]
     assert first == "VIOLATION ✗  Answers contradict each other"
 
 
 def test_a_screen_without_unicode_gets_ascii(tmp_path: Path) -> None:
     history = stale_history(value_of=lambda value: f"wért {value}")
-    text = block(violation(history), history, tmp_path, encoding="ascii")
+    text = render_verdict(violation(history), history, tmp_path, encoding="ascii")
     assert text.isascii()
     assert "VIOLATION [x]" in text
     assert "|---" in text
@@ -120,12 +127,13 @@ def test_a_screen_without_unicode_gets_ascii(tmp_path: Path) -> None:
 
 def test_without_colour_there_is_no_control_code(tmp_path: Path) -> None:
     history = stale_history()
-    assert "\x1b" not in block(violation(history), history, tmp_path)
+    assert "\x1b" not in render_verdict(violation(history), history, tmp_path)
 
 
-def test_with_colour_it_says_the_same_words(tmp_path: Path) -> None:
+def test_colour_does_not_change_the_words(tmp_path: Path) -> None:
     history = stale_history()
-    plain, coloured = (block(violation(history), history, tmp_path, colour=colour) for colour in (False, True))
+    plain = render_verdict(violation(history), history, tmp_path, colour=False)
+    coloured = render_verdict(violation(history), history, tmp_path, colour=True)
     assert "\x1b[1;31mVIOLATION ✗" in coloured
     assert re.sub(r"\x1b\[[\d;]*m", "", coloured) == plain
 
@@ -133,7 +141,7 @@ def test_with_colour_it_says_the_same_words(tmp_path: Path) -> None:
 @pytest.mark.parametrize("outcome", ["inconclusive", "untested", "infrastructure", "harness"])
 def test_an_outcome_that_is_no_verdict_says_why(tmp_path: Path, outcome: Outcome) -> None:
     result = result_of(stale_history(), outcome=outcome, headline="It went wrong.", reason="Because of the weather.")
-    text = block(result, None, tmp_path)
+    text = render_verdict(result, None, tmp_path)
     assert text.startswith(outcome.upper())
     assert "why     Because of the weather." in text
     assert "Nothing found" not in text
@@ -141,7 +149,7 @@ def test_an_outcome_that_is_no_verdict_says_why(tmp_path: Path, outcome: Outcome
 
 def test_a_valid_run_says_what_was_looked_for_and_what_was_not_hit(tmp_path: Path) -> None:
     history = stale_history()
-    text = block(result_of(history, truncated="The file was cut off inside line 9."), history, tmp_path)
+    text = render_verdict(result_of(history, truncated="The file was cut off inside line 9."), history, tmp_path)
     assert text.startswith("VALID ✓  Nothing found")
     assert "checked linearizability: All 50 keys are linearizable." in text
     assert "faults  3 faults, 1 unproven: pause-1 (pause)" in text
@@ -151,13 +159,13 @@ def test_a_valid_run_says_what_was_looked_for_and_what_was_not_hit(tmp_path: Pat
 def test_the_block_names_the_checkers_that_found_something_and_the_weakest_level(tmp_path: Path) -> None:
     history = stale_history()
     verdicts = (*violation(history).verdicts, about("monotonic-reads", "invalid"))
-    text = block(violation(history, verdicts=verdicts), history, tmp_path)
+    text = render_verdict(violation(history, verdicts=verdicts), history, tmp_path)
     assert " checker linearizability, monotonic-reads; weakest known broken: monotonic-reads\n" in text
 
 
 def test_the_details_name_every_checker(tmp_path: Path) -> None:
     history = stale_history()
-    text = block(violation(history), history, tmp_path, details=True)
+    text = render_verdict(violation(history), history, tmp_path, details=True)
     assert " ✗ linearizability  1 of 50 keys is not linearizable." in text
     assert "again in between.\n    Possible states before that: 3.\n" in text
     assert " ✓ statistics  98.1 % of the operations succeeded." in text
@@ -168,20 +176,20 @@ def test_the_details_name_every_checker(tmp_path: Path) -> None:
 def test_a_truncated_list_of_anomalies_is_counted_as_a_lower_bound(tmp_path: Path) -> None:
     history = stale_history()
     broken = Verdict("c", "invalid", anomalies=(stale_anomaly(history),), counts={"anomalies": 5000})
-    text = block(violation(history, verdicts=(with_facts(broken, CheckerInfo("c")),)), history, tmp_path)
+    text = render_verdict(violation(history, verdicts=(with_facts(broken, CheckerInfo("c")),)), history, tmp_path)
     assert "at least 1 contradiction between answers" in text
 
 
 def test_without_a_history_there_is_still_the_sentence(tmp_path: Path) -> None:
-    text = block(violation(stale_history()), None, tmp_path)
+    text = render_verdict(violation(stale_history()), None, tmp_path)
     assert "p2 read 3 after p7 had read 5" in text
     assert "├" not in text
 
 
 def test_a_file_that_somebody_else_recorded_has_no_commands(tmp_path: Path) -> None:
     history = stale_history()
-    console = screen()
-    result = violation(history, plan={}, repeat="", counts=Counts(5, 4, 0, 1))
+    console = make_console()
+    result = violation(history, plan={}, repeat="", counts=Counts(operations=5, ok=4, fail=0, info=1))
     print_verdict(result, build_story(result, StorySources(history)), console=console)
     assert "p2 reads k17" in output_of(console)
     assert "splitbrain" not in output_of(console)
@@ -192,10 +200,13 @@ def test_the_story_alone_is_plain_text() -> None:
     history = stale_history()
     text = format_story(build_story(violation(history), StorySources(history)))
     assert text.startswith(" 1  ")
-    assert "p2 read 3 after p7 had read 5" in text and "├" in text and "VIOLATION" not in text
+    assert "p2 read 3 after p7 had read 5" in text
+    assert "├" in text
+    assert "VIOLATION" not in text
 
 
 HOSTILE = "\x1b[2J\x1b]0;owned\x07 \u202e \r\n [bold red]markup[/] {braces} %s"
+CONTROL_CHARACTERS = re.compile("[\x00-\x09\x0b-\x1f\x7f-\x9f\u202e]")
 
 
 def test_hostile_values_do_nothing_to_the_terminal(tmp_path: Path) -> None:
@@ -204,21 +215,20 @@ def test_hostile_values_do_nothing_to_the_terminal(tmp_path: Path) -> None:
     fields = {"title": HOSTILE, "headline": HOSTILE, "reason": HOSTILE, "repeat": HOSTILE, "plan": {"seed": HOSTILE}}
     faults = [msgspec.structs.replace(FAULT, detail=HOSTILE, fault=HOSTILE, kind=HOSTILE, nodes=(HOSTILE,))]
     result = result_of(history, [anomaly], faults=faults, **fields)
-    text = block(result, history, tmp_path, width=120, details=True)
-    assert not re.search("[\x00-\x09\x0b-\x1f\x7f-\x9f\u202e]", text)
-    assert not re.search(
-        "[\x00-\x09\x0b-\x1f\x7f-\x9f\u202e]", build_story(result, StorySources(history)).to_json().decode()
-    )
+    text = render_verdict(result, history, tmp_path, width=120, details=True)
+    assert not CONTROL_CHARACTERS.search(text)
+    story = build_story(result, StorySources(history))
+    assert not CONTROL_CHARACTERS.search(story.to_json().decode())
     assert "[bold red]markup[/]" in text
 
 
 def test_wide_characters_do_not_push_the_rows_apart(tmp_path: Path) -> None:
     history = stale_history(value_of=lambda value: "漢字" * value)
-    text = block(violation(history), history, tmp_path, width=100)
+    text = render_verdict(violation(history), history, tmp_path, width=100)
     assert all(cell_len(line) <= 100 for line in text.splitlines() if "splitbrain" not in line)
 
 
-def test_a_reader_that_went_away_is_no_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_closed_pipe_is_not_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     class ClosedPipe(io.StringIO):
         def write(self, _text: str) -> int:
             raise BrokenPipeError
@@ -229,7 +239,9 @@ def test_a_reader_that_went_away_is_no_error(tmp_path: Path, monkeypatch: pytest
 
 
 def stale_part(name: str, stale: int, reads: int) -> Verdict:
-    counts = {"reads": reads, "stale_reads": stale, "k_max": 1 + stale} if reads else {"reads": 0, "stale_reads": 0}
+    counts = {"reads": reads, "stale_reads": stale}
+    if reads:
+        counts["k_max"] = 1 + stale
     return Verdict(
         f"staleness: {name}",
         "valid",
@@ -240,12 +252,18 @@ def stale_part(name: str, stale: int, reads: int) -> Verdict:
     )
 
 
+def render_details(verdict: Verdict, folder: Path) -> str:
+    result = msgspec.structs.replace(result_of(stale_history(), []), verdicts=(verdict,))
+    return render_verdict(result, None, folder, details=True)
+
+
 def test_staleness_is_shown_by_node_and_by_fault(tmp_path: Path) -> None:
-    parts = (stale_part("node n1", 0, 9), stale_part("node n2", 3, 1200), stale_part("during cut-1", 0, 0))
-    verdict = Verdict("staleness", "valid", "Three were stale.", parts=parts)
-    text = block(
-        msgspec.structs.replace(result_of(stale_history(), []), verdicts=(verdict,)), None, tmp_path, details=True
+    parts = (
+        stale_part("node n1", stale=0, reads=9),
+        stale_part("node n2", stale=3, reads=1200),
+        stale_part("during cut-1", stale=0, reads=0),
     )
+    text = render_details(Verdict("staleness", "valid", "Three were stale.", parts=parts), tmp_path)
     lines = [line.rstrip() for line in text.splitlines() if line.startswith("    ")]
     assert lines[:3] == [
         "    stale reads        of  share  versions  ms p99  ms max",
@@ -256,12 +274,12 @@ def test_staleness_is_shown_by_node_and_by_fault(tmp_path: Path) -> None:
 
 
 def test_of_very_many_faults_the_stalest_are_shown_and_no_line_is_too_long(tmp_path: Path) -> None:
-    parts = tuple(stale_part(f"during {'partition' * 9}-{number}", number, 50) for number in range(40))
-    verdict = Verdict("staleness", "valid", "", parts=parts)
-    text = block(
-        msgspec.structs.replace(result_of(stale_history(), []), verdicts=(verdict,)), None, tmp_path, details=True
-    )
-    assert text.count("during") == 12 and "and 28 less stale" in text and "78.0 %" in text
+    long_name = "partition" * 9
+    parts = tuple(stale_part(f"during {long_name}-{number}", stale=number, reads=50) for number in range(40))
+    text = render_details(Verdict("staleness", "valid", "", parts=parts), tmp_path)
+    assert text.count("during") == 12
+    assert "and 28 less stale" in text
+    assert "78.0 %" in text
     assert all(cell_len(line) <= 80 for line in text.splitlines() if "during" in line)
 
 
@@ -269,11 +287,23 @@ def test_of_very_many_faults_the_stalest_are_shown_and_no_line_is_too_long(tmp_p
 def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
     dropped = "dropped 324 entries after 806 that the leader does not have"
     moments = (
-        Moment(number=1, time_ns=0, form="deletion", text="Gone.", log=LogLine("n2", "n2/server.log", 9, dropped)),
-        Moment(number=2, time_ns=MS, form="election", text="New.", log=LogLine("n4", "n4/server.log", 6, "leader")),
+        Moment(
+            number=1,
+            time_ns=0,
+            form="deletion",
+            text="Gone.",
+            log=LogLine(node="n2", file="n2/server.log", line=9, text=dropped),
+        ),
+        Moment(
+            number=2,
+            time_ns=MS,
+            form="election",
+            text="New.",
+            log=LogLine(node="n4", file="n4/server.log", line=6, text="leader"),
+        ),
     )
     story = Story(headline="Lost", summary="", moments=moments)
-    console = screen(width)
+    console = make_console(width)
     print_verdict(violation(stale_history()), story, console=console)
     assert f" log     {place}: {dropped}\n" in output_of(console)
     assert f"{place}: {dropped}" in format_story(story, width)
@@ -284,7 +314,7 @@ def test_a_full_block_still_says_what_held_under_which_faults() -> None:
     story = Story(
         headline="Nothing found", summary="It held under 2 kills.", nodes=nodes, tested=(PassedCheck("a", "b"),) * 4
     )
-    console = screen()
+    console = make_console()
     print_verdict(result_of(stale_history(), reason="long " * 70, truncated="long " * 30), story, console=console)
     assert output_of(console).splitlines()[2] == story.summary
     assert len(output_of(console).splitlines()) == LINES_MAX

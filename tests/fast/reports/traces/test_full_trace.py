@@ -1,8 +1,14 @@
+"""The full trace of a simulated run, as text and in Chrome's trace format.
+
+In that format, the phase "ph" of an event is "X" for a slice of time, and "s" and "f" for the two ends of an arrow.
+"""
+
 from itertools import pairwise
 
 from splitbrain.harness.environments.simulation.recording import RecordedEvent
 from splitbrain.reports.traces.full_trace import format_events, list_chrome_events
 
+# Columns: time in ns, node, kind, what, peer, size, number of the message, content.
 EVENTS = [
     RecordedEvent(1_000, "n1", "send", "data", "n2", 7, 1),
     RecordedEvent(1_000, "n1", "send", "data", "n3", 7, 2),
@@ -19,7 +25,8 @@ def test_each_event_is_a_line():
     assert trace[0] == "0.000001 s  n1       send     data to n2, 7 bytes  #1"
     assert trace[4] == "0.000002 s  n2       deliver  data from n1, 7 bytes  #1  ·7,hello"
     assert trace[5] == "0.000002 s  n2       disk     append log, 12 bytes"
-    assert trace[-1] == "3 more events were left out." and len(trace) == len(EVENTS) + 1
+    assert trace[-1] == "3 more events were left out."
+    assert len(trace) == len(EVENTS) + 1
 
 
 def test_an_arrow_leads_from_where_a_message_was_sent_to_where_it_arrived():
@@ -29,15 +36,12 @@ def test_an_arrow_leads_from_where_a_message_was_sent_to_where_it_arrived():
 
 def test_each_arrow_begins_and_ends_in_a_slice():
     trace = list(list_chrome_events(EVENTS))
-    for flow in (event for event in trace if event["ph"] in "sf"):
-        assert any(
-            event["ph"] == "X"
-            and (event["pid"], event["tid"]) == (flow["pid"], flow["tid"])
-            and event["ts"] <= flow["ts"] <= event["ts"] + event["dur"]
-            and event["args"]["message"] == flow["id"]
-            for event in trace
-            if event["ph"] == "X" and "message" in event["args"]
-        )
+    slices = [event for event in trace if event["ph"] == "X" and "message" in event["args"]]
+    arrow_ends = [event for event in trace if event["ph"] in "sf"]
+    for end in arrow_ends:
+        on_its_thread = [event for event in slices if (event["pid"], event["tid"]) == (end["pid"], end["tid"])]
+        around_it = [event for event in on_its_thread if event["ts"] <= end["ts"] <= event["ts"] + event["dur"]]
+        assert end["id"] in [event["args"]["message"] for event in around_it]
 
 
 def test_slices_of_a_thread_do_not_overlap_unless_they_are_equal():
@@ -48,4 +52,5 @@ def test_slices_of_a_thread_do_not_overlap_unless_they_are_equal():
     assert len(threads) == 3
     for slices in threads.values():
         for (start, length), (following, _) in pairwise(slices):
-            assert length > 0 and (following == start or start + length <= following + 1e-9)
+            assert length > 0
+            assert following == start or start + length <= following + 1e-9
