@@ -27,7 +27,7 @@ from tests.support.oracle.single_faults import SingleFaults
 
 
 class FakeStore:
-    """A system whose members are a list."""
+    """A system whose members are a list. With an `answer`, it refuses to remove a node and gives that reason."""
 
     def __init__(self, answer: str | None = None) -> None:
         self.current = list(NODES)
@@ -46,21 +46,26 @@ class FakeStore:
         return None
 
 
-def run(
-    machines: FakeMachines, *fs: str, leaders: tuple[str | None, ...] = ("n2",), wait_s: float = 3.0, **plan: Any
+def run_faults(
+    machines: FakeMachines, *functions: str, leaders: tuple[str | None, ...] = ("n2",), wait_s: float = 3.0, **plan: Any
 ) -> Any:
-    """Run these fault operations, waiting after each. Returns their completions and the pending stop operations."""
+    """Run these fault operations, waiting after each. Returns their completions and the pending stop operations.
+
+    `leaders` has the successive answers to the question who leads. The last one is repeated.
+    """
     next_leaders = list(leaders)
 
     async def lead() -> str | None:
-        return next_leaders.pop(0) if len(next_leaders) > 1 else next_leaders[0]
+        if len(next_leaders) > 1:
+            return next_leaders.pop(0)
+        return next_leaders[0]
 
-    kinds = tuple(dict.fromkeys(f.split("-", 1)[1] for f in fs))
+    kinds = tuple(dict.fromkeys(f.split("-", 1)[1] for f in functions))
     nemesis = SingleFaults(Plan(nemesis=kinds, nodes=3, **{"target": "n2"} | plan), machines, lead)
 
     async def main() -> list[Op]:
         completions = []
-        for f in fs:
+        for f in functions:
             completions.append(await nemesis.do(f))
             await asyncio.sleep(wait_s)
         return completions
@@ -68,25 +73,27 @@ def run(
     return run_virtual(main()), [op.f for op in nemesis.lifting_ops()]
 
 
+# If all nodes are on one side, they are cut off from nobody.
+IMPOSSIBLE = {("partition", "all"), ("reset", "all"), ("port", "all")}
 ALL_KINDS = [
     (kind, target)
     for kind in sorted(general_faults().keys() - {"membership"})
     for target in ("n2", "all", "n1,n3")
-    if (kind, target)
-    not in {("partition", "all"), ("reset", "all"), ("port", "all")}  # all together, cut off from nobody
+    if (kind, target) not in IMPOSSIBLE
 ]
 
 
 @pytest.mark.parametrize(("kind", "target"), ALL_KINDS)
 def test_a_fault_is_proven_when_it_holds_and_when_it_is_lifted(kind: str, target: str) -> None:
     harmed = nodes_to_damage(NODES, 0)[0] if kind == "corrupt" else target
-    (start, stop), to_lift = run(FakeMachines(), f"start-{kind}", f"stop-{kind}", target=harmed)
+    (start, stop), to_lift = run_faults(FakeMachines(), f"start-{kind}", f"stop-{kind}", target=harmed)
     assert start.type == stop.type == "ok"
     assert (start.value["proven"], stop.value["proven"]) == (True, True), (start.value, stop.value)
     assert start.value["fault"] == stop.value["fault"] == f"{kind}-1"
     assert to_lift == []
 
 
+# The method of `FakeMachines` that each fault relies on.
 METHOD_OF_FAULT = {
     "packet": "shape",
     "latency": "shape",
@@ -116,7 +123,7 @@ METHOD_OF_FAULT = {
 
 @pytest.mark.parametrize("kind", METHOD_OF_FAULT)
 def test_a_fault_that_silently_does_nothing_is_not_proven(kind: str) -> None:
-    (start,), to_lift = run(FakeMachines(METHOD_OF_FAULT[kind]), f"start-{kind}")
+    (start,), to_lift = run_faults(FakeMachines(METHOD_OF_FAULT[kind]), f"start-{kind}")
     assert start.type == "ok"
     assert start.value["proven"] is False
     assert to_lift == [f"stop-{kind}"]
@@ -126,33 +133,35 @@ def test_a_fault_that_silently_does_nothing_is_not_proven(kind: str) -> None:
 def test_the_evidence_names_a_limit_that_is_still_in_force(kind: str, limit: str) -> None:
     machines = FakeMachines(METHOD_OF_FAULT[kind])
     machines.limited["n2"][limit] = 1
-    (_, stop), _ = run(machines, f"start-{kind}", f"stop-{kind}")
+    (_, stop), _ = run_faults(machines, f"start-{kind}", f"stop-{kind}")
     assert stop.value["proven"] is False
     assert stop.value["evidence"].endswith("; the limit is still in force on n2")
 
 
 def test_a_fault_that_could_not_be_lifted_stays_active() -> None:
     machines = FakeMachines("mend_disk")
-    (_, stop), to_lift = run(machines, "start-disk-hung", "stop-disk-hung")
+    (_, stop), to_lift = run_faults(machines, "start-disk-hung", "stop-disk-hung")
     assert (stop.type, stop.error) == ("info", "not-lifted: n2: its disk should be well again.")
     assert to_lift == ["stop-disk-hung"]
 
 
 def test_no_fault_is_injected_or_lifted_while_a_node_is_frozen() -> None:
     machines = FakeMachines()
-    (_, _, cut, lift, thaw, late), to_lift = run(
+    (_, _, cut, lift, thaw, late), to_lift = run_faults(
         machines, "start-latency", "start-freeze", "start-kill", "stop-latency", "stop-freeze", "stop-latency"
     )
     assert cut.error == lift.error == "not-now: n2 stands still, so no fault can be changed"
-    assert (cut.type, lift.type) == ("fail", "fail")
-    assert thaw.value["proven"] and late.value["proven"]
+    assert cut.type == "fail"
+    assert lift.type == "fail"
+    assert thaw.value["proven"]
+    assert late.value["proven"]
     assert to_lift == []
 
 
 def test_a_freeze_is_lifted_first_and_link_faults_late() -> None:
-    _, to_lift = run(FakeMachines(), "start-latency", "start-power", "start-freeze", target="n2")
+    _, to_lift = run_faults(FakeMachines(), "start-latency", "start-power", "start-freeze", target="n2")
     assert to_lift == ["stop-power", "stop-latency"]  # the node that has no power is not frozen
-    _, to_lift = run(FakeMachines(), "start-latency", "start-freeze", target="n2")
+    _, to_lift = run_faults(FakeMachines(), "start-latency", "start-freeze", target="n2")
     assert to_lift == ["stop-freeze", "stop-latency"]
     order = ["clock", "membership", "latency", "partition", "kill", "freeze"]
     order.sort(key=lambda kind: lifting_order(find_fault(kind)))
@@ -168,38 +177,44 @@ def test_a_freeze_is_lifted_first_and_link_faults_late() -> None:
 
 def test_a_crash_loop_strikes_until_it_is_lifted_and_a_rolling_restart_takes_turns() -> None:
     machines = FakeMachines()
-    (_, stop), _ = run(machines, "start-crash-loop", "stop-crash-loop", wait_s=10.0)
+    (_, stop), _ = run_faults(machines, "start-crash-loop", "stop-crash-loop", wait_s=10.0)
     assert 6 <= machines.kills <= 60
     assert f"restarts: n2 {machines.kills}" in stop.value["evidence"]
     machines = FakeMachines()
-    (_, stop), _ = run(machines, "start-rolling-restart", "stop-rolling-restart", wait_s=10.0, target="all")
-    counts = [int(word.split()[1]) for word in stop.value["evidence"].rpartition("restarts: ")[2].split(", ")]
+    (_, stop), _ = run_faults(machines, "start-rolling-restart", "stop-rolling-restart", wait_s=10.0, target="all")
+    restarts = stop.value["evidence"].rpartition("restarts: ")[2]  # such as "n1 3, n2 3, n3 2"
+    counts = [int(entry.split()[1]) for entry in restarts.split(", ")]
     assert max(counts) - min(counts) <= 1
     assert sum(counts) == machines.kills
 
 
 def test_servers_that_did_not_survive_a_broken_disk_are_started() -> None:
     machines = FakeMachines()
-    (_, stop), _ = run(machines, "start-disk-full", "stop-disk-full")
+    (_, stop), _ = run_faults(machines, "start-disk-full", "stop-disk-full")
     assert "server was stopped" in stop.value["evidence"]
     assert machines.states["n2"] == "running"
 
 
+def is_clogged(node: str, links: Any) -> bool:
+    return all((node, other) in links for other in NODES if other != node)
+
+
 def test_nodes_are_clogged_one_after_another_and_released_in_another_order() -> None:
-    class Watched(FakeMachines):
+    class WatchedMachines(FakeMachines):
         def __init__(self) -> None:
             super().__init__()
-            self.seen: list[frozenset[str]] = []
+            self.clogged_by_step: list[frozenset[str]] = []
 
         async def clog(self, links: Any) -> None:
             await super().clog(links)
-            self.seen.append(frozenset(node for node in NODES if all((node, o) in links for o in NODES if o != node)))
+            self.clogged_by_step.append(frozenset(node for node in NODES if is_clogged(node, links)))
 
-    machines = Watched()
-    (start, stop), _ = run(machines, "start-swizzle", "stop-swizzle", target="n1,n2")
-    assert (start.value["proven"], stop.value["proven"]) == (True, True)
-    assert [len(step & {"n1", "n2"}) for step in machines.seen] == [1, 2, 1, 0]
-    assert machines.seen[0] < machines.seen[1]
+    machines = WatchedMachines()
+    (start, stop), _ = run_faults(machines, "start-swizzle", "stop-swizzle", target="n1,n2")
+    assert start.value["proven"] is True
+    assert stop.value["proven"] is True
+    assert [len(step & {"n1", "n2"}) for step in machines.clogged_by_step] == [1, 2, 1, 0]
+    assert machines.clogged_by_step[0] < machines.clogged_by_step[1]
     assert sorted(start.value["detail"].split(", ")) == ["n1", "n2"]
     assert stop.value["evidence"].startswith("released n")
     assert machines.clogged == set()
@@ -207,37 +222,41 @@ def test_nodes_are_clogged_one_after_another_and_released_in_another_order() -> 
 
 def test_damage_never_falls_on_more_than_a_minority_of_a_run() -> None:
     machines = FakeMachines()
-    run(machines, *["start-corrupt", "stop-corrupt"] * 20, target="random", seed=4)
+    run_faults(machines, *["start-corrupt", "stop-corrupt"] * 20, target="random", seed=4)
     assert machines.damaged
     assert set(machines.damaged) == set(nodes_to_damage(NODES, 4))
-    assert {len(nodes_to_damage(tuple(f"n{i}" for i in range(count)), 1)) for count in (5, 6)} == {2}
+    for count in (5, 6):
+        nodes = tuple(f"n{number}" for number in range(count))
+        assert len(nodes_to_damage(nodes, 1)) == 2
+
     (harmed,) = set(nodes_to_damage(NODES, 4))
     intact = next(node for node in NODES if node != harmed)
-    (start, _), _ = run(machines, "start-corrupt", "stop-corrupt", seed=4, target=intact)
+    (start, _), _ = run_faults(machines, "start-corrupt", "stop-corrupt", seed=4, target=intact)
     assert (start.type, start.error) == ("fail", f"no-target: this fault may only hit {harmed}")
-    (start, _), _ = run(machines, "start-corrupt", "stop-corrupt", seed=4, target="all")
+    (start, _), _ = run_faults(machines, "start-corrupt", "stop-corrupt", seed=4, target="all")
     assert start.value["nodes"] == [harmed]
 
 
 def test_a_server_that_refuses_its_damaged_files_does_not_void_the_fault() -> None:
-    class Refusing(FakeMachines):
+    class RefusingMachines(FakeMachines):
         async def start(self, node: str) -> None:
             await super().start(node)
             if node in self.damaged:
                 self.states[node] = "stopped"
 
-    (start, stop), _ = run(Refusing(), "start-corrupt", "stop-corrupt", target="all", seed=4)
-    assert (start.value["proven"], stop.value["proven"]) == (True, True)
+    (start, stop), _ = run_faults(RefusingMachines(), "start-corrupt", "stop-corrupt", target="all", seed=4)
+    assert start.value["proven"] is True
+    assert stop.value["proven"] is True
     assert "stopped; the damage stays" in stop.value["evidence"]
 
 
 def test_a_clock_that_drifts_with_all_others_is_not_proven() -> None:
-    class OneClock(FakeMachines):
+    class MachinesWithOneClock(FakeMachines):
         async def set_rate_ppm(self, node: str, ppm: int) -> None:
             for other in NODES:
                 await super().set_rate_ppm(other, ppm)
 
-    (start,), _ = run(OneClock(), "start-clock-drift")
+    (start,), _ = run_faults(MachinesWithOneClock(), "start-clock-drift")
     assert start.value["proven"] is False
     assert "all other clocks moved alike" in start.value["evidence"]
 
@@ -246,7 +265,9 @@ def test_members_are_taken_out_and_added_again() -> None:
     store = FakeStore()
     fault = Membership(FakeMachines(), store)
     gone = run_virtual(fault.inject(["n3"]))
-    assert (gone.proven, gone.text, store.current) == (True, "members: n1 n2", ["n1", "n2"])
+    assert gone.proven is True
+    assert gone.text == "members: n1 n2"
+    assert store.current == ["n1", "n2"]
     back = run_virtual(fault.lift(["n3"]))
     assert (back.proven, back.text) == (True, "members: n1 n2 n3")
     with pytest.raises(NotNow, match="n1: busy; members: n1 n2 n3"):
@@ -255,8 +276,8 @@ def test_members_are_taken_out_and_added_again() -> None:
 
 def test_the_old_leader_is_the_leader_at_the_time_of_an_earlier_fault() -> None:
     machines = FakeMachines()
-    fs = ("start-kill", "stop-kill") * 3
-    completions, _ = run(machines, *fs, target="old-leader", leaders=("n1", "n3", "n3", None))
+    functions = ("start-kill", "stop-kill") * 3
+    completions, _ = run_faults(machines, *functions, target="old-leader", leaders=("n1", "n3", "n3", None))
     assert [op.error or op.value["nodes"] for op in completions[::2]] == [
         "no-target: the cluster has no old-leader",
         ["n1"],
@@ -266,7 +287,7 @@ def test_the_old_leader_is_the_leader_at_the_time_of_an_earlier_fault() -> None:
 
 
 @pytest.mark.parametrize(
-    ("shape", "during", "seen"),
+    ("shape", "round_trips_ms", "is_proven"),  # None is a lost probe
     [
         (LinkShape(delay_ms=20), [40.0] * 9, True),
         (LinkShape(delay_ms=20), [1.0] * 9, False),
@@ -283,8 +304,10 @@ def test_the_old_leader_is_the_leader_at_the_time_of_an_earlier_fault() -> None:
         (LinkShape(corrupt=1.0), [None] * 9, True),
     ],
 )
-def test_a_link_shape_is_proven_only_if_round_trips_show_it(shape: LinkShape, during: Any, seen: bool) -> None:
-    assert matches_shape(shape, [0.1] * 9, during) is seen
+def test_a_link_shape_is_proven_only_if_round_trips_show_it(
+    shape: LinkShape, round_trips_ms: Any, is_proven: bool
+) -> None:
+    assert matches_shape(shape, [0.1] * 9, round_trips_ms) is is_proven
 
 
 def test_a_link_is_calm_when_nothing_is_lost_and_nothing_is_late() -> None:
@@ -329,29 +352,32 @@ def test_a_registered_nemesis_must_be_a_fault(monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_faults_that_change_the_same_link_setting_exclude_each_other() -> None:
-    completions, to_lift = run(
+    completions, to_lift = run_faults(
         FakeMachines(), "start-latency", "start-loss", "start-clog", "stop-clog", "stop-latency", "start-loss"
     )
     assert [op.error for op in completions] == [None, "in-force: latency-1 is not lifted yet", None, None, None, None]
     assert to_lift == ["stop-loss"]
-    completions, to_lift = run(FakeMachines(), "start-partition", "start-clog", "start-reset", "start-port")
+    completions, to_lift = run_faults(FakeMachines(), "start-partition", "start-clog", "start-reset", "start-port")
     assert [op.error for op in completions] == [None, *["in-force: partition-1 is not lifted yet"] * 3]
 
 
 def test_latency_is_neither_injected_nor_lifted_on_cut_links() -> None:
-    completions, to_lift = run(FakeMachines(), "start-partition", "start-latency", "stop-partition", "start-latency")
+    completions, to_lift = run_faults(
+        FakeMachines(), "start-partition", "start-latency", "stop-partition", "start-latency"
+    )
     assert completions[1].error == "no-target: nothing passes between n2 n1 n3 now"
-    assert (completions[3].type, to_lift) == ("ok", ["stop-latency"])
-    fs = ("start-latency", "start-partition", "stop-latency", "stop-partition", "stop-latency")
-    completions, to_lift = run(FakeMachines(), *fs)
+    assert completions[3].type == "ok"
+    assert to_lift == ["stop-latency"]
+    functions = ("start-latency", "start-partition", "stop-latency", "stop-partition", "stop-latency")
+    completions, to_lift = run_faults(FakeMachines(), *functions)
     assert (completions[2].type, completions[2].error) == ("fail", "not-now: nothing passes between n2 n1 n3 now")
     assert completions[4].value["proven"]
-    _, to_lift = run(FakeMachines(), "start-latency", "start-partition")
+    _, to_lift = run_faults(FakeMachines(), "start-latency", "start-partition")
     assert to_lift == ["stop-partition", "stop-latency"]
 
 
 def test_a_partition_is_seen_to_be_lifted_although_the_links_lose_packets() -> None:
-    class Lossy(FakeMachines):
+    class LossyMachines(FakeMachines):
         """Only every third probe of a link arrives."""
 
         def __init__(self) -> None:
@@ -359,15 +385,18 @@ def test_a_partition_is_seen_to_be_lifted_although_the_links_lose_packets() -> N
             self.probes: dict[Any, int] = {}
 
         async def reaches(self, source: str, destination: str) -> bool:
-            self.probes[source, destination] = number = self.probes.get((source, destination), 0) + 1
-            return number % 3 == 0 and await super().reaches(source, destination)
+            self.probes[source, destination] = self.probes.get((source, destination), 0) + 1
+            is_third = self.probes[source, destination] % 3 == 0
+            return is_third and await super().reaches(source, destination)
 
-    (_, stop), _ = run(Lossy(), "start-partition", "stop-partition")
+    (_, stop), _ = run_faults(LossyMachines(), "start-partition", "stop-partition")
     assert stop.value["proven"]
 
 
 def test_faults_on_the_same_clock_exclude_each_other() -> None:
-    completions, _ = run(FakeMachines(), "start-clock-drift", "start-clock", "start-clock-strobe", target="n1,n2")
+    completions, _ = run_faults(
+        FakeMachines(), "start-clock-drift", "start-clock", "start-clock-strobe", target="n1,n2"
+    )
     assert [op.type for op in completions] == ["ok", "fail", "fail"]
     assert completions[1].error == "no-target: another fault holds n1 n2"
     assert completions[2].error == "no-target: another fault holds n1 n2"
@@ -399,26 +428,29 @@ def test_a_repeating_fault_ends_with_the_run_even_if_it_is_not_lifted(kind: str)
         await nemesis.do(f"start-{kind}")
         await asyncio.sleep(5)
         await cancel_repeating_faults()
-        seen = machines.kills, dict(machines.offsets)
+        before = (machines.kills, dict(machines.offsets))
         await asyncio.sleep(5)
-        return seen, (machines.kills, dict(machines.offsets))
+        after = (machines.kills, dict(machines.offsets))
+        return before, after
 
     before, after = run_virtual(main())
     assert before == after
 
 
-class Stubborn(FakeMachines):
+class StubbornMachines(FakeMachines):
+    """The server on n2 does not exit when it is asked to."""
+
     async def stop(self, node: str) -> bool:
         await self.kill(node)
         return node == "n2"
 
 
 def test_a_stop_that_ended_in_a_kill_says_so() -> None:
-    (start,), _ = run(Stubborn(), "start-stop", target="n1,n2")
+    (start,), _ = run_faults(StubbornMachines(), "start-stop", target="n1,n2")
     assert start.value["detail"] == start.value["evidence"] == "n1 stopped, n2 did not exit when asked, and was killed"
 
 
-class Using(FakeMachines):
+class MachinesWithFiles(FakeMachines):
     files: tuple[str, ...] = ()
 
     async def used_files(self, node: str) -> tuple[str, ...]:
@@ -430,12 +462,13 @@ class Using(FakeMachines):
 
 @pytest.mark.parametrize("kind", ["power", "disk-full", "corrupt"])
 def test_a_disk_fault_is_proven_only_where_the_server_uses_a_file(kind: str) -> None:
-    (start,), _ = run(Using(), f"start-{kind}", target="all")
+    (start,), _ = run_faults(MachinesWithFiles(), f"start-{kind}", target="all")
     assert not start.value["proven"]
     assert "file in its data folder" in start.value["evidence"]
-    machines = Using()
+    machines = MachinesWithFiles()
     machines.files = ("wal/log",)
-    (start,), _ = run(machines, f"start-{kind}", target="all")
+    (start,), _ = run_faults(machines, f"start-{kind}", target="all")
     assert start.value["proven"]
-    assert kind != "corrupt" or start.value["detail"].endswith(" wal/log")
-    assert kind != "corrupt" or start.value["evidence"].endswith("the server had this file open, or had written it")
+    if kind == "corrupt":
+        assert start.value["detail"].endswith(" wal/log")
+        assert start.value["evidence"].endswith("the server had this file open, or had written it")

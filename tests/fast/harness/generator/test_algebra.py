@@ -1,4 +1,4 @@
-"""What each combinator promises, run without a cluster."""
+"""What each combinator of generators guarantees. The tests simulate the clients and need no cluster."""
 
 from collections import Counter
 
@@ -52,6 +52,7 @@ C = Op(f="c")
 
 
 def perfect_info(generator, concurrency):
+    """Simulate a run in which every operation times out, so that its process is retired."""
     return simulate(generator, lambda op: (op.info("timeout"), LATENCY_NS), concurrency)
 
 
@@ -63,15 +64,23 @@ def names(history):
     return [op.f for op in invocations(history)]
 
 
+def group_names_by_process(history, process_count):
+    names_by_process = {}
+    for process in range(process_count):
+        names_by_process[process] = [op.f for op in invocations(history) if op.process == process]
+    return names_by_process
+
+
 def max_in_flight(history):
-    now = most = 0
+    in_flight = 0
+    peak = 0
     for op in history:
-        now += 1 if op.type == "invoke" else -1
-        most = max(most, now)
-    return most
+        in_flight += 1 if op.type == "invoke" else -1
+        peak = max(peak, in_flight)
+    return peak
 
 
-def context(concurrency=2, seed=0):
+def make_context(concurrency=2, seed=0):
     return ThreadContext.start(concurrency, Streams(seed).stream("generator"))
 
 
@@ -86,8 +95,12 @@ def test_none_and_empty_lists_emit_nothing():
 
 def test_an_op_is_emitted_once_with_process_and_time_filled_in():
     (invoke, ok) = quick(A, concurrency=1)
-    assert (invoke.process, invoke.time, invoke.index) == (0, 0, 0)
-    assert (ok.process, ok.type, ok.index) == (0, "ok", 1)
+    assert invoke.process == 0
+    assert invoke.time == 0
+    assert invoke.index == 0
+    assert ok.process == 0
+    assert ok.type == "ok"
+    assert ok.index == 1
 
 
 def test_an_op_that_names_its_process_goes_to_it():
@@ -103,11 +116,11 @@ def test_an_op_for_a_retired_process_never_happens():
 def test_a_function_is_called_until_it_returns_none():
     calls = []
 
-    def three(ctx):
+    def three_times(ctx):
         calls.append(ctx.time_ns)
         return [A, B] if len(calls) <= 3 else None
 
-    assert names(quick(three, concurrency=1)) == ["a", "b"] * 3
+    assert names(quick(three_times, concurrency=1)) == ["a", "b"] * 3
 
 
 def test_a_function_that_returns_an_empty_list_does_not_spin():
@@ -135,8 +148,9 @@ def test_concat_does_not_wait_for_operations_in_flight():
 
 def test_phases_wait_for_all_threads():
     history = perfect(phases(limit(4, repeat(A)), limit(4, repeat(B))), concurrency=3)
-    kinds = [(op.type, op.f) for op in history]
-    assert kinds.index(("invoke", "b")) > max(i for i, kind in enumerate(kinds) if kind[1] == "a")
+    first_b = [(op.type, op.f) for op in history].index(("invoke", "b"))
+    last_a = max(position for position, op in enumerate(history) if op.f == "a")
+    assert first_b > last_a
 
 
 def test_then_waits_and_keeps_its_reading_order():
@@ -175,16 +189,21 @@ def test_until_ok_ends_with_its_own_first_success():
     answers = iter(["fail", "fail", "ok", "ok", "ok"])
 
     def complete(op):
-        return (op.ok() if next(answers) == "ok" else op.fail("no")), 10
+        completion = op.ok() if next(answers) == "ok" else op.fail("no")
+        return completion, LATENCY_NS
 
     history = simulate(clients(until_ok(repeat(A))), complete, concurrency=1)
     assert [op.type for op in history if op.type != "invoke"] == ["fail", "fail", "ok"]
 
 
 def test_until_ok_does_not_count_the_success_of_others():
+    def complete(op):
+        completion = op.ok() if op.f == "b" else op.fail("no")
+        return completion, LATENCY_NS
+
     others = on_threads(frozenset({1}), limit(5, repeat(B)))
-    mine = on_threads(frozenset({0}), until_ok(limit(4, repeat(A))))
-    history = simulate(any_(mine, others), lambda op: (op.ok() if op.f == "b" else op.fail("no"), 10), concurrency=2)
+    first_thread = on_threads(frozenset({0}), until_ok(limit(4, repeat(A))))
+    history = simulate(any_(first_thread, others), complete, concurrency=2)
     assert Counter(names(history)) == {"a": 4, "b": 5}
 
 
@@ -247,16 +266,15 @@ def test_on_threads_gets_only_the_updates_of_its_own_threads():
         updates.append((event.process, ctx.threads))
         return generator
 
-    mine = on_threads(frozenset({0}), on_update(react, limit(2, repeat(A))))
-    perfect(any_(mine, on_threads(frozenset({1}), limit(2, repeat(B)))), concurrency=2)
+    first_thread = on_threads(frozenset({0}), on_update(react, limit(2, repeat(A))))
+    perfect(any_(first_thread, on_threads(frozenset({1}), limit(2, repeat(B)))), concurrency=2)
     assert set(updates) == {(0, (0,))}
     assert len(updates) >= 3  # once exhausted, it gets no more updates
 
 
 def test_each_thread_gives_everyone_a_copy():
     history = perfect(clients(each_thread([A, B])), concurrency=3)
-    by_process = {p: [op.f for op in invocations(history) if op.process == p] for p in range(3)}
-    assert by_process == {p: ["a", "b"] for p in range(3)}
+    assert group_names_by_process(history, 3) == {0: ["a", "b"], 1: ["a", "b"], 2: ["a", "b"]}
 
 
 def test_each_thread_goes_on_after_its_process_is_retired():
@@ -267,10 +285,12 @@ def test_each_thread_goes_on_after_its_process_is_retired():
 
 def test_each_process_restarts_for_a_new_process():
     def complete(op):
-        return (op.info("doubt") if op.process in (0, 1) and op.f == "b" else op.ok()), 10
+        if op.process in (0, 1) and op.f == "b":
+            return op.info("doubt"), LATENCY_NS
+        return op.ok(), LATENCY_NS
 
     history = simulate(clients(each_process([A, B, C])), complete, concurrency=2)
-    by_process = {p: [op.f for op in invocations(history) if op.process == p] for p in range(4)}
+    by_process = group_names_by_process(history, 4)
     assert by_process == {0: ["a", "b"], 1: ["a", "b"], 2: ["a", "b", "c"], 3: ["a", "b", "c"]}
 
 
@@ -337,7 +357,7 @@ def test_trace_logs_polls_and_events():
     ],
 )
 def test_validate_says_what_is_wrong(op, problem):
-    class Wrong:
+    class WrongGenerator:
         def op(self, ctx):
             return op, None
 
@@ -345,7 +365,7 @@ def test_validate_says_what_is_wrong(op, problem):
             return self
 
     with pytest.raises(SplitbrainError, match=problem):
-        quick(validate(Wrong()), concurrency=2)
+        quick(validate(WrongGenerator()), concurrency=2)
 
 
 def test_validate_accepts_correct_operations():
@@ -372,12 +392,14 @@ def test_concurrent_keys_keep_groups_apart_and_use_every_key():
 
 def test_concurrent_keys_finish_a_key_before_the_next_begins_in_its_group():
     history = imperfect(clients(concurrent_keys(2, range(4), lambda key: limit(5, repeat(A)))), concurrency=2)
-    open_keys = set()
+    in_flight = set()
     for op in history:
-        open_keys = (
-            open_keys | {(op.process % 2, op.key)} if op.type == "invoke" else open_keys - {(op.process % 2, op.key)}
-        )
-        assert len({key for _, key in open_keys}) <= 1
+        thread = op.process % 2
+        if op.type == "invoke":
+            in_flight.add((thread, op.key))
+        else:
+            in_flight.discard((thread, op.key))
+        assert len({key for _, key in in_flight}) <= 1
 
 
 def test_concurrent_keys_need_enough_workers():
@@ -395,9 +417,10 @@ def test_free_threads_rotate_so_that_nobody_is_favoured():
 
 
 def test_a_context_is_never_changed():
-    ctx = context()
+    ctx = make_context()
     later = ctx.busy(0, 5)
-    assert (ctx.free, later.free) == ((0, 1, NEMESIS), (1, NEMESIS))
+    assert ctx.free == (0, 1, NEMESIS)
+    assert later.free == (1, NEMESIS)
     assert later.freed(0, 9).all_free()
     assert later.retired(0).process(0) == 2
     assert ctx.process(0) == 0
@@ -405,16 +428,16 @@ def test_a_context_is_never_changed():
 
 
 def test_restriction_hides_threads():
-    seen = context(3).restrict(frozenset({1, 2}))
-    assert seen.threads == (1, 2)
-    assert seen.has(1)
-    assert not seen.has(0)
-    assert not seen.has(NEMESIS)
+    restricted = make_context(3).restrict(frozenset({1, 2}))
+    assert restricted.threads == (1, 2)
+    assert restricted.has(1)
+    assert not restricted.has(0)
+    assert not restricted.has(NEMESIS)
 
 
 def test_pending_has_a_name_and_an_op_without_a_free_thread_is_busy():
     assert repr(PENDING) == "PENDING"
-    assert lift(A).op(context(1).restrict(frozenset()))[0] is BUSY
+    assert lift(A).op(make_context(1).restrict(frozenset()))[0] is BUSY
 
 
 def test_a_generator_that_can_never_go_on_is_reported():

@@ -95,26 +95,39 @@ def test_time_limit_ends_a_sleeping_generator():
 
 def test_log_emits_a_single_info_event():
     (line,) = quick(log("here"), concurrency=1)
-    assert (line.type, line.process, line.f, line.value) == ("info", NEMESIS, "log", "here")
+    assert line.type == "info"
+    assert line.process == NEMESIS
+    assert line.f == "log"
+    assert line.value == "here"
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_cycle_times_gives_each_its_periods_and_goes_on_where_it_was(seed):
-    a, b = (repeat(Op(f=f)) for f in "ab")
-    history = quick(time_limit(0.9, cycle_times(0.1, delay(0.02, a), 0.2, delay(0.02, b))), concurrency=2, seed=seed)
+    a = delay(0.02, repeat(Op(f="a")))
+    b = delay(0.02, repeat(Op(f="b")))
+    history = quick(time_limit(0.9, cycle_times(0.1, a, 0.2, b)), concurrency=2, seed=seed)
     for op in invocations(history):
-        assert op.f == ("a" if op.time % (300 * MS) < 100 * MS else "b"), op
+        time_in_cycle = op.time % (300 * MS)
+        expected = "a" if time_in_cycle < 100 * MS else "b"
+        assert op.f == expected, op
     assert len(invocations(history, "a")) >= 15
     assert len(invocations(history, "b")) >= 30
 
 
 @pytest.mark.parametrize(("injection_ns", "rush_ns"), [(50 * MS, 50 * MS), (500 * MS, RUSH_NS_MAX)])
 def test_clients_rush_while_a_fault_is_injected_and_then_keep_their_rate(injection_ns, rush_ns):
+    def complete(op):
+        latency_ns = 0 if op.f == "read" else injection_ns
+        return op.ok(), latency_ns
+
     reads = rush_at_faults(clients(delay(0.1, repeat(Op(f="read")))))
     faults = nemesis([sleep(1), Op(f="start-kill"), sleep(1), Op(f="stop-kill")])
-    history = simulate(time_limit(3, any_(reads, faults)), lambda op: (op.ok(), 0 if op.f == "read" else injection_ns))
-    times = [op.time for op in history if op.type == "invoke" and op.f == "read"]
-    rushed = [time for time in times if 1000 * MS < time <= 1000 * MS + rush_ns]
+    history = simulate(time_limit(3, any_(reads, faults)), complete)
+    times = [op.time for op in invocations(history, "read")]
+
+    rush_start = 1000 * MS
+    rush_end = rush_start + rush_ns
+    rushed = [time for time in times if rush_start < time <= rush_end]
     assert len(rushed) == RUSH_FACTOR * rush_ns // (100 * MS)
-    gaps = {after - before for before, after in pairwise(times) if not 1000 * MS <= before < 1000 * MS + rush_ns}
+    gaps = {after - before for before, after in pairwise(times) if not rush_start <= before < rush_end}
     assert gaps == {100 * MS}

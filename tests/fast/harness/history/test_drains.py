@@ -17,7 +17,7 @@ from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.rechecked import verify
 
 
-def answer(*lines: tuple[int, str, str, Any]) -> str:
+def check_queue(*lines: tuple[int, str, str, Any]) -> str:
     events = [Op(process=process, type=type_, f=f, value=value) for process, type_, f, value in lines]  # type: ignore[arg-type]  # types are written out
     history = History(Header(), expand_drains(events))
     verdict = TotalQueue().check(history, Budget())
@@ -25,7 +25,7 @@ def answer(*lines: tuple[int, str, str, Any]) -> str:
     return verdict.answer
 
 
-PUT = ((0, "invoke", "enqueue", 1), (0, "ok", "enqueue", 1))
+ENQUEUE = ((0, "invoke", "enqueue", 1), (0, "ok", "enqueue", 1))
 
 
 @pytest.mark.parametrize(
@@ -40,23 +40,36 @@ PUT = ((0, "invoke", "enqueue", 1), (0, "ok", "enqueue", 1))
     ],
 )
 def test_drained_elements_are_counted(end: tuple[str, Any], expected: str) -> None:
-    assert answer(*PUT, (1, "invoke", "drain", None), (1, end[0], "drain", end[1])) == expected
+    assert check_queue(*ENQUEUE, (1, "invoke", "drain", None), (1, end[0], "drain", end[1])) == expected
 
 
 def test_a_drain_may_miss_a_concurrent_enqueue() -> None:
-    assert answer((1, "invoke", "drain", None), *PUT, (1, "ok", "drain", [])) == "unknown"
-    assert answer((1, "invoke", "drain", None), *PUT, (1, "ok", "drain", [1])) == "valid"
+    assert check_queue((1, "invoke", "drain", None), *ENQUEUE, (1, "ok", "drain", [])) == "unknown"
+    assert check_queue((1, "invoke", "drain", None), *ENQUEUE, (1, "ok", "drain", [1])) == "valid"
 
 
 def test_a_drain_without_a_list_is_refused() -> None:
     for value in (3, [None]):
         with pytest.raises(HistoryError, match="a drain took"):
-            answer(*PUT, (1, "invoke", "drain", None), (1, "ok", "drain", value))
+            check_queue(*ENQUEUE, (1, "invoke", "drain", None), (1, "ok", "drain", value))
 
 
 def test_raw_drains_are_not_passed_over() -> None:
     events = [Op(0, process=0, f="drain"), Op(1, process=0, type="ok", f="drain", value=[])]
     assert TotalQueue().check(History(Header(), events), Budget()).answer == "unknown"
+
+
+def draw_drained(random: Random, elements: list[int]) -> list[int]:
+    """Draw what comes out of a queue that sometimes duplicates, invents or loses an element."""
+    never_enqueued = 9
+    replacements = (*elements, *elements, never_enqueued)
+    drained = []
+    for element in elements:
+        if random.random() < 0.2:
+            drained.append(random.choice(replacements))
+        else:
+            drained.append(element)
+    return [element for element in drained if random.random() < 0.9]
 
 
 def test_drains_at_the_end_are_judged_by_what_came_out() -> None:
@@ -68,16 +81,23 @@ def test_drains_at_the_end_are_judged_by_what_came_out() -> None:
         lines: list[tuple[int, str, str, Any]] = []
         for element in elements:
             lines += [(0, "invoke", "enqueue", element), (0, "ok", "enqueue", element)]
-        out = [random.choice((*elements, *elements, 9)) if random.random() < 0.2 else item for item in elements]
-        out = [item for item in out if random.random() < 0.9]
+
+        # Processes 1 and 2 share the drained elements. Process 3 may start a drain that never succeeds.
+        drained = draw_drained(random, elements)
         parts: list[list[int]] = [[], []]
-        for item in random.sample(out, len(out)):
-            random.choice(parts).append(item)
-        doubt = random.random() < 0.2
-        lines += [(process, "invoke", "drain", None) for process in (1, 2, 3)[: 2 + doubt]]
+        for element in random.sample(drained, len(drained)):
+            random.choice(parts).append(element)
+        has_indeterminate_drain = random.random() < 0.2
+        processes = (1, 2, 3) if has_indeterminate_drain else (1, 2)
+        lines += [(process, "invoke", "drain", None) for process in processes]
         lines += [(process, "ok", "drain", part) for process, part in enumerate(parts, 1)]
-        lines += [(3, "info", "drain", None)] if doubt and random.random() < 0.5 else []
-        wrong = Counter(out) - Counter(elements) or (not doubt and Counter(elements) - Counter(out))
-        answers[answer(*lines)] += 1
-        assert answer(*lines) == ("invalid" if wrong else "valid"), seed
+        if has_indeterminate_drain and random.random() < 0.5:
+            lines.append((3, "info", "drain", None))
+
+        unexpected = Counter(drained) - Counter(elements)
+        missing = Counter(elements) - Counter(drained)
+        is_wrong = unexpected or (missing and not has_indeterminate_drain)
+        expected = "invalid" if is_wrong else "valid"
+        assert check_queue(*lines) == expected, seed
+        answers[expected] += 1
     assert min(answers.values()) > 50

@@ -33,6 +33,13 @@ NODES = ("n1", "n2", "n3")
 PLAN = Plan(system="store", nodes=3, nemesis=(), time_limit_s=30, options={"upgrade_to": "1.1", "image": ""})
 
 
+def raises_if(is_refused, message):
+    """Expect a `SetupError` with this message, or else no error."""
+    if is_refused:
+        return pytest.raises(SetupError, match=message)
+    return nullcontext()
+
+
 # ── what is refused ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -56,9 +63,9 @@ PLAN = Plan(system="store", nodes=3, nemesis=(), time_limit_s=30, options={"upgr
     ],
 )
 def test_an_upgrade_goes_only_as_far_as_the_makers_allow(reach, old, new, objection):
-    found = Upgrades(reach=reach, needs={"3.7": "3.6.11"}).find_objection(old, new)
-    assert objection in found
-    assert bool(found) == bool(objection)
+    actual = Upgrades(reach=reach, needs={"3.7": "3.6.11"}).find_objection(old, new)
+    assert objection in actual
+    assert bool(actual) == bool(objection)
 
 
 @pytest.mark.parametrize(
@@ -99,7 +106,7 @@ def test_the_command_that_repeats_a_run_names_the_upgrade():
 # ── how nodes are replaced ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-class Nodes(Cluster, StopsProcesses):
+class FakeNodes(Cluster, StopsProcesses):
     """Nodes that need three seconds to answer after a start. `installs` is what an upgrade gives them."""
 
     nodes = NODES
@@ -118,7 +125,8 @@ class Nodes(Cluster, StopsProcesses):
 
     async def stop(self, node):
         self.up_s[node] = float("inf")
-        self.most_down = max(self.most_down, sum(not self.is_up(each) for each in NODES))
+        down_count = sum(not self.is_up(other) for other in NODES)
+        self.most_down = max(self.most_down, down_count)
         await asyncio.sleep(1)
 
     def install_upgrade(self, node):
@@ -129,14 +137,14 @@ class Nodes(Cluster, StopsProcesses):
         if self.exit_code is None:
             self.up_s[node] = now_s + 3
         else:
-            ending = ServerExit(node=node, code=self.exit_code, last_lines="no", started_s=now_s, noticed_s=now_s)
-            self.exits.append(ending)
+            server_exit = ServerExit(node=node, code=self.exit_code, last_lines="no", started_s=now_s, noticed_s=now_s)
+            self.exits.append(server_exit)
 
     def list_exits(self):
         return self.exits
 
 
-class Store(System):
+class FakeStore(System):
     name = "store"
     version = "1.0.0"
     image = "store:{version}"
@@ -145,13 +153,13 @@ class Store(System):
         return cluster.versions[node] if cluster.is_up(node) else None
 
 
-class Commands(OwnServer):
+class FakeOwnServer(OwnServer):
     async def find_version(self, cluster, node):
         return "" if cluster.is_up(node) else None
 
 
 class LeapingLoop(idle_time.IdleTimeLoop):
-    """Does not really wait."""
+    """An event loop that advances its clock instead of waiting."""
 
     def __init__(self):
         super().__init__()
@@ -162,7 +170,7 @@ class LeapingLoop(idle_time.IdleTimeLoop):
         return []
 
 
-def roll(cluster, *, system=None, plan=PLAN, occupied=(), main_s=60.0):
+def run_upgrade(cluster, *, system=None, plan=PLAN, occupied=(), main_s=60.0):
     """Upgrade a cluster that n1 leads. Returns the upgrades by node, and whether the main phase was released."""
     events = []
     announced = []
@@ -175,7 +183,7 @@ def roll(cluster, *, system=None, plan=PLAN, occupied=(), main_s=60.0):
 
     async def run():
         nemesis = SimpleNamespace(lock=asyncio.Lock(), find_occupied=lambda: occupied)
-        upgrade = RollingUpgrade(plan, system or Store(), cluster, nemesis, situation, record, shifts_clocks=True)
+        upgrade = RollingUpgrade(plan, system or FakeStore(), cluster, nemesis, situation, record, shifts_clocks=True)
         await upgrade.begin()
         async with upgrade.rolling(announced.append, asyncio.Event()):
             await asyncio.sleep(main_s)
@@ -191,82 +199,89 @@ def list_steps(upgrades):
     return [upgrades[node].step for node in NODES]
 
 
+def check_exits(cluster):
+    return check_servers(Servers(exits=tuple(cluster.exits), states={}, events=None), [])
+
+
 def test_one_node_is_down_at_a_time_and_the_leader_comes_last():
-    cluster = Nodes()
-    upgrades, is_over = roll(cluster, plan=replace(PLAN, time_limit_s=1))
+    cluster = FakeNodes()
+    upgrades, is_over = run_upgrade(cluster, plan=replace(PLAN, time_limit_s=1))
     assert sorted(NODES, key=lambda node: upgrades[node].started_ns) == ["n2", "n3", "n1"]
-    assert {(each.old, each.new, each.step) for each in upgrades.values()} == {("1.0.0", "1.1.0", "confirmed")}
+    assert {(upgrade.old, upgrade.new, upgrade.step) for upgrade in upgrades.values()} == {
+        ("1.0.0", "1.1.0", "confirmed")
+    }
     assert cluster.most_down == 1
     assert is_over
 
 
 def test_a_node_that_a_fault_occupies_is_not_touched():
-    upgrades, is_over = roll(Nodes(), occupied=("n2",))
+    upgrades, is_over = run_upgrade(FakeNodes(), occupied=("n2",))
     assert list_steps(upgrades) == ["before", "before", "confirmed"]
     assert not is_over
 
 
 def test_a_main_phase_that_ends_during_a_replacement_leaves_the_node_running():
-    upgrades, _ = roll(Nodes(), main_s=6.5)
+    upgrades, _ = run_upgrade(FakeNodes(), main_s=6.5)
     assert list_steps(upgrades) == ["before", "confirmed", "before"]
 
 
 @pytest.mark.parametrize("installs", ["1.0.0", "1.10.0"])
 def test_a_node_that_reports_another_version_ends_the_upgrade(installs):
-    upgrades, is_over = roll(Nodes(installs))
+    upgrades, is_over = run_upgrade(FakeNodes(installs))
     assert list_steps(upgrades) == ["before", "refuted", "before"]
     assert is_over
 
 
 def test_a_new_version_that_exits_ends_the_upgrade():
-    upgrades, is_over = roll(Nodes(exit_code=1))
+    upgrades, is_over = run_upgrade(FakeNodes(exit_code=1))
     assert list_steps(upgrades) == ["before", "started", "before"]
     assert is_over
 
 
 def test_a_second_command_that_the_shell_cannot_find_is_no_finding():
-    cluster = Nodes(exit_code=127)
+    cluster = FakeNodes(exit_code=127)
     with pytest.raises(SetupError, match="cannot be run on n2"):
-        roll(cluster, system=Commands(), plan=replace(PLAN, options={"upgrade_server": "typo"}))
-    assert check_servers(Servers(exits=tuple(cluster.exits), states={}, events=None), []) is None
+        run_upgrade(cluster, system=FakeOwnServer(), plan=replace(PLAN, options={"upgrade_server": "typo"}))
+    assert check_exits(cluster) is None
 
 
 def test_the_version_that_really_runs_decides_whether_the_upgrade_is_supported():
-    cluster = Nodes()
+    cluster = FakeNodes()
     cluster.versions["n3"] = "2.0.0"
     with pytest.raises(SetupError, match="downgrade"):
-        roll(cluster)
+        run_upgrade(cluster)
 
 
 @pytest.mark.parametrize(("output", "is_refused"), [("s3 Version: 0.9.1", True), ("v1.0.0", False), ("", False)])
 def test_an_image_with_an_older_version_is_refused_before_a_node_is_touched(output, *, is_refused):
-    class Images(Nodes):
+    class NodesWithImages(FakeNodes):
         async def run_in_upgrade_image(self, command):
             return output
 
-    system = Store()
+    system = FakeStore()
     system.upgrades = Upgrades(version_command=("store", "--version"))
-    cluster = Images()
-    with pytest.raises(SetupError, match="downgrade") if is_refused else nullcontext():
-        roll(cluster, system=system, plan=replace(PLAN, options={"upgrade_image": "other"}))
-    assert cluster.most_down == (0 if is_refused else 1)
+    cluster = NodesWithImages()
+    with raises_if(is_refused, "downgrade"):
+        run_upgrade(cluster, system=system, plan=replace(PLAN, options={"upgrade_image": "other"}))
+    expected_down = 0 if is_refused else 1
+    assert cluster.most_down == expected_down
 
 
-@pytest.mark.parametrize(("looks", "is_refused"), [(1, False), (100, True)])
-def test_a_new_version_that_clock_faults_would_miss_ends_the_run(looks, *, is_refused):
-    reasons = ["it is static"] * looks
+@pytest.mark.parametrize(("miss_count", "is_refused"), [(1, False), (100, True)])
+def test_a_new_version_that_clock_faults_would_miss_ends_the_run(miss_count, *, is_refused):
+    reasons = ["it is static"] * miss_count
 
-    class Clocks:
+    class FakeClocks:
         async def why_missed(self, only=""):
             return reasons.pop() if reasons else ""
 
-    cluster = Nodes()
-    cluster.clocks = Clocks()
-    with pytest.raises(SetupError, match="miss the new version on n2: it is static") if is_refused else nullcontext():
-        roll(cluster)
+    cluster = FakeNodes()
+    cluster.clocks = FakeClocks()
+    with raises_if(is_refused, "miss the new version on n2: it is static"):
+        run_upgrade(cluster)
 
 
-class PreloadedNodes(Nodes):
+class PreloadedNodes(FakeNodes):
     """Their new version exits with libfaketime. Without it, it exits with `code_without`, or runs if that is None."""
 
     def __init__(self, code_without):
@@ -284,23 +299,23 @@ class PreloadedNodes(Nodes):
 def test_a_new_version_that_exits_only_with_libfaketime_is_not_accused():
     cluster = PreloadedNodes(code_without=None)
     with pytest.raises(SetupError, match="only without libfaketime"):
-        roll(cluster)
-    assert check_servers(Servers(exits=tuple(cluster.exits), states={}, events=None), []) is None
+        run_upgrade(cluster)
+    assert check_exits(cluster) is None
 
 
 def test_a_new_version_that_also_exits_without_libfaketime_is_accused():
     cluster = PreloadedNodes(code_without=2)
-    roll(cluster)
-    [anomaly] = check_servers(Servers(exits=tuple(cluster.exits), states={}, events=None), []).anomalies
+    run_upgrade(cluster)
+    [anomaly] = check_exits(cluster).anomalies
     assert "code 2" in anomaly.sentence
 
 
-@pytest.mark.parametrize(("interrupts", "is_the_users"), [(0, False), (1, True)])
-def test_an_upgrade_that_fails_is_no_interruption(interrupts, is_the_users):
-    controller = Controller(run=None, plan=PLAN, environment=None, system=Store(), workload=None)
+@pytest.mark.parametrize(("interrupts", "is_interruption"), [(0, False), (1, True)])
+def test_an_upgrade_that_fails_is_no_interruption(interrupts, is_interruption):
+    controller = Controller(run=None, plan=PLAN, environment=None, system=FakeStore(), workload=None)
     controller._upgrade = object()
     controller.interrupt_count = interrupts
-    assert controller._describe_stop().startswith(STOPPED) != is_the_users
+    assert controller._describe_stop().startswith(STOPPED) != is_interruption
 
 
 # ── what a run must show ─────────────────────────────────────────────────────────────────────────────────────────────
@@ -321,15 +336,21 @@ def make_history(last_steps, *, serves=True):
         add(node, "stopping")
         add(node, "started", "1.1")
         if step != "started":
-            add(node, step, "1.1" if step == "confirmed" else "1.0")
+            reported_version = "1.1" if step == "confirmed" else "1.0"
+            add(node, step, reported_version)
         if serves and node == "n1":
             story.write(2, 1, key="other")
     story.read(1, None, node="n1")
     return story.history()
 
 
+def find_upgrade_claim(history):
+    claims = weigh_claims(RecordedRun(history, PLAN, None))
+    return next(claim for claim in claims if claim.name == "upgrade")
+
+
 def describe_claim(history):
-    claim = next(each for each in weigh_claims(RecordedRun(history, PLAN, None)) if each.name == "upgrade")
+    claim = find_upgrade_claim(history)
     assert not any(gap.is_tolerated for gap in claim.gaps)
     return claim.shown or " ".join(gap.detail for gap in claim.gaps)
 
@@ -369,23 +390,25 @@ def test_a_run_must_serve_while_the_versions_are_mixed():
     ],
 )
 def test_both_versions_must_serve_in_one_mix(serving, has_fault, tolerated):
+    """`serving` has the nodes that accept writes before n1, n2 and n3 are replaced."""
     story = Story()
     for replaced, nodes in zip(NODES, serving, strict=True):
         for node in NODES * 6:
-            story.write(1, 7, node=node, end="ok" if node in nodes else "fail")
+            outcome = "ok" if node in nodes else "fail"
+            story.write(1, 7, node=node, end=outcome)
         if has_fault and replaced == "n1":
             story.fault("start")
         for step in ("stopping", "started", "confirmed"):
             story.event(NEMESIS, "info", UPGRADE, make_upgrade_event(replaced, step, "1.1").value)
-    claim = next(each for each in weigh_claims(RecordedRun(story.history(), PLAN, None)) if each.name == "upgrade")
+    claim = find_upgrade_claim(story.history())
     assert [gap.is_tolerated for gap in claim.gaps] == tolerated
 
 
 @pytest.mark.parametrize(("started_s", "is_new"), [(0.5, False), (1.5, True)])
 def test_an_exit_says_whether_it_was_the_new_version(started_s, is_new):
-    ending = ServerExit(node="n1", code=1, last_lines="bad file", started_s=started_s, noticed_s=2)
+    server_exit = ServerExit(node="n1", code=1, last_lines="bad file", started_s=started_s, noticed_s=2)
     upgrades = find_upgrades(make_history(("started",)).events).values()
-    verdict = check_servers(Servers(exits=(ending,), states={}, events=None), [], upgrades)
+    verdict = check_servers(Servers(exits=(server_exit,), states={}, events=None), [], upgrades)
     assert verdict.anomalies[0].sentence.startswith("After the upgrade, n1") == is_new
 
 

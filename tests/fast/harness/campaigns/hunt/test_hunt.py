@@ -1,4 +1,4 @@
-"""Which rounds a hunt draws and keeps, and when it ends. Its rounds only return a result here."""
+"""Which rounds a hunt draws and keeps, and when it ends. The rounds are fakes that only return a result."""
 
 from __future__ import annotations
 
@@ -38,16 +38,16 @@ def _with_strace(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_tracing", lambda: "")
 
 
-def own(server, **fields):
+def own_server_fields(server, **fields):
     return {"seed": 1, "nemesis": ("kill", "pause"), "options": {"server": server, "client": "ask"}, **fields}
 
 
-def valid(case, _store=None, **facts):
+def valid_result(case, _store=None, **facts):
     facts = RoundFacts(operations=100, happened=frozenset(case.draw.faults), **facts)
     return CaseResult(outcome="valid", is_decided=True, facts=facts)
 
 
-def violation(anomaly):
+def violation_result(anomaly):
     broken = BrokenPromise(
         anomaly=anomaly, guarantee="durability", headline=f"<b>{anomaly}</b>", sentence="It is gone."
     )
@@ -55,22 +55,26 @@ def violation(anomaly):
     return CaseResult(outcome="violation", is_decided=True, is_surprising=True, is_worth_keeping=True, facts=facts)
 
 
-def draw_rounds(hunt, result_of=valid, under_way=lambda: 1):
-    """All rounds of a hunt, if `under_way()` says how many may lack a result."""
+def draw_rounds(hunt, result_of=valid_result, under_way=lambda: 1):
+    """Return all rounds of a hunt. At most `under_way()` rounds lack a result at a time."""
     cases = []
-    added = 0
+    finished_count = 0
     while True:
-        while len(cases) - added < under_way() and (case := hunt.next_case()):
+        while len(cases) - finished_count < under_way():
+            case = hunt.next_case()
+            if case is None:
+                break
             cases.append(case)
-        if added == len(cases):
+        if finished_count == len(cases):
             return cases
-        hunt.add(cases[added], result_of(cases[added]))
-        added += 1
+        oldest = cases[finished_count]
+        hunt.add(oldest, result_of(oldest))
+        finished_count += 1
 
 
 def run_hunt(hunt, results, store, count=1):
-    """Make the rounds; `results` has those that are not simply valid, by number."""
-    workers = workers_here(lambda case, _store: results.get(case.number) or valid(case), count=count)
+    """Run a hunt with `count` workers. `results` maps round numbers to results; all other rounds are valid."""
+    workers = workers_here(lambda case, _store: results.get(case.number) or valid_result(case), count=count)
     run_campaign(hunt, workers, store)
     return hunt.report
 
@@ -82,7 +86,7 @@ def test_a_simulated_hunt_learns_and_still_makes_the_same_rounds_with_any_number
     monkeypatch.setattr(campaign, "LAG", 8)
 
     def measure(case):
-        return valid(case, profile=Profile(elections_s=(0.6 + case.number / 10,), recoveries_s=(0.5,)))
+        return valid_result(case, profile=Profile(elections_s=(0.6 + case.number / 10,), recoveries_s=(0.5,)))
 
     def plans(under_way):
         return [case.plan for case in draw_rounds(Hunt(STORE, HuntOptions(rounds=30)), measure, under_way)]
@@ -90,14 +94,14 @@ def test_a_simulated_hunt_learns_and_still_makes_the_same_rounds_with_any_number
     alone = plans(lambda: 1)
     assert [plan.seed for plan in alone] == list(range(1, 31))
     assert alone[0].time_limit_s < alone[1].time_limit_s < alone[-1].time_limit_s
-    dice = random.Random(1)
-    assert plans(lambda: 1000) == plans(lambda: dice.randint(1, 12)) == alone
+    rng = random.Random(1)
+    assert plans(lambda: 1000) == plans(lambda: rng.randint(1, 12)) == alone
 
 
 def test_after_its_first_round_a_simulated_hunt_has_work_for_many_workers():
     hunt = Hunt({**STORE, "nemesis": ()}, HuntOptions(rounds=1000))
     (first,) = iter(hunt.next_case, None)
-    hunt.add(first, valid(first))
+    hunt.add(first, valid_result(first))
     assert len(list(iter(hunt.next_case, None))) > LAG
 
 
@@ -117,30 +121,41 @@ def test_twenty_rounds_try_every_episode_and_each_has_only_a_few():
 
 
 def test_a_few_rounds_try_every_pair_of_choices_and_their_plans_hold_the_values():
-    cases = draw_rounds(Hunt(own("db {data} -a {choose:1,2} -b {choose:x,y}"), HuntOptions(rounds=6)))
-    drawn = {tuple(choice.drawn for choice in find_choices(resolve(case.plan).plan)) for case in cases}
+    cases = draw_rounds(Hunt(own_server_fields("db {data} -a {choose:1,2} -b {choose:x,y}"), HuntOptions(rounds=6)))
+    drawn = set()
+    for case in cases:
+        choices = find_choices(resolve(case.plan).plan)
+        drawn.add(tuple(choice.drawn for choice in choices))
     assert drawn == set(product("12", "xy"))
 
 
 def test_what_the_user_has_set_stays_as_it_is():
     fields = {**STORE, "nemesis": ("pause",), "workload": "set", "rate": 50.0, "options": {"snapshot_entries": 7}}
-    for case in draw_rounds(Hunt(fields, HuntOptions(rounds=6)), lambda case: valid(case, file_operations=FILES)):
+    for case in draw_rounds(
+        Hunt(fields, HuntOptions(rounds=6)), lambda case: valid_result(case, file_operations=FILES)
+    ):
         plan = case.plan
-        assert (plan.nemesis, plan.workload, plan.rate, plan.options["snapshot_entries"]) == (("pause",), "set", 50, 7)
+        assert plan.nemesis == ("pause",)
+        assert plan.workload == "set"
+        assert plan.rate == 50
+        assert plan.options["snapshot_entries"] == 7
 
 
 def test_with_a_target_rounds_draw_kinds_of_faults_and_keep_to_it():
     cases = draw_rounds(Hunt({**STORE, "target": "n2"}, HuntOptions(rounds=6)))
     tests = [resolve(case.plan) for case in cases]
-    assert all(test.plan.target == "n2" and test.plan.faults is None and not test.plan.episodes for test in tests)
+    for test in tests:
+        assert test.plan.target == "n2"
+        assert test.plan.faults is None
+        assert not test.plan.episodes
     assert len({test.plan.nemesis for test in tests}) > 1
 
 
 def test_a_client_gets_the_workloads_that_it_has_offered():
     def offer(case):
-        return valid(case, supported=frozenset({"read", "write", "cas", "increment"}))
+        return valid_result(case, supported=frozenset({"read", "write", "cas", "increment"}))
 
-    first, *later = [case.plan for case in draw_rounds(Hunt(own("db"), HuntOptions(rounds=12)), offer)]
+    first, *later = [case.plan for case in draw_rounds(Hunt(own_server_fields("db"), HuntOptions(rounds=12)), offer)]
     assert first.workload == "register"
     assert {plan.workload for plan in later} == {"register", "counter", "session"}
 
@@ -148,37 +163,44 @@ def test_a_client_gets_the_workloads_that_it_has_offered():
 @pytest.mark.parametrize(("fields", "timeout_s"), [({}, 6.0), ({"op_timeout_s": 1.0}, 1.0)])
 def test_on_a_system_that_elects_slowly_clients_wait_longer_unless_the_user_says(fields, timeout_s):
     def measure(case):
-        return valid(case, profile=Profile(elections_s=(1.2,)))
+        return valid_result(case, profile=Profile(elections_s=(1.2,)))
 
-    _, second = draw_rounds(Hunt(own("db", **fields), HuntOptions(rounds=2)), measure)
+    _, second = draw_rounds(Hunt(own_server_fields("db", **fields), HuntOptions(rounds=2)), measure)
     assert second.plan.op_timeout_s == timeout_s
 
 
 def test_a_client_that_offers_no_list_gets_one_workload():
-    assert {case.plan.workload for case in draw_rounds(Hunt(own("db"), HuntOptions(rounds=8)))} == {"register"}
+    assert {case.plan.workload for case in draw_rounds(Hunt(own_server_fields("db"), HuntOptions(rounds=8)))} == {
+        "register"
+    }
 
 
 def test_crashes_begin_with_the_rarest_call_and_use_the_settings_under_which_it_happens(monkeypatch):
     monkeypatch.setattr(campaign, "LAG", 0)
 
     def watch(case):
-        return valid(case, file_operations=FILES if case.plan.options["snapshot_entries"] else FILES[1:])
+        if case.plan.options["snapshot_entries"]:
+            return valid_result(case, file_operations=FILES)
+        return valid_result(case, file_operations=FILES[1:])  # without snapshots, nothing is renamed
 
     cases = draw_rounds(Hunt({**STORE, "nemesis": ("kill",)}, HuntOptions(rounds=12)), watch)
     crashing = [case for case in cases if case.draw.crashes]
     assert len(crashing) == 4
     assert crashing[0].draw.crashes[0] == "kill of all nodes just after `snapshot` is renamed"
-    triggers = Counter(fault.after.file for case in crashing for fault in case.plan.faults if fault.after)
-    assert triggers["snapshot"] > triggers["log"] > 0
+
+    triggers = Counter()
     for case in crashing:
-        if any(fault.after and fault.after.file == "snapshot" for fault in case.plan.faults):
+        files = [fault.after.file for fault in case.plan.faults if fault.after]
+        triggers.update(files)
+        if "snapshot" in files:
             assert case.plan.options["snapshot_entries"] > 0
+    assert triggers["snapshot"] > triggers["log"] > 0
 
 
 def test_only_a_server_with_a_data_folder_loses_all_its_nodes():
     def find_targets(server, nemesis):
-        hunt = Hunt(own(server, nemesis=nemesis), HuntOptions(rounds=12))
-        plans = [case.plan for case in draw_rounds(hunt, lambda case: valid(case, file_operations=FILES))]
+        hunt = Hunt(own_server_fields(server, nemesis=nemesis), HuntOptions(rounds=12))
+        plans = [case.plan for case in draw_rounds(hunt, lambda case: valid_result(case, file_operations=FILES))]
         listed = {fault.target for plan in plans for fault in plan.faults or ()}
         return listed or {plan.target for plan in plans}
 
@@ -202,13 +224,15 @@ def test_faults_under_which_nothing_is_promised_are_not_drawn():
 
 @pytest.mark.parametrize("count", [1, 30])
 def test_a_hunt_ends_at_its_first_finding_whatever_else_is_under_way(count, tmp_path):
-    report = run_hunt(Hunt(STORE, HuntOptions(rounds=100)), {5: violation("a"), 6: violation("b")}, tmp_path, count)
+    report = run_hunt(
+        Hunt(STORE, HuntOptions(rounds=100)), {5: violation_result("a"), 6: violation_result("b")}, tmp_path, count
+    )
     assert (report.outcome, report.rounds) == ("violation", 5)
     assert [(finding.anomaly, finding.round) for finding in report.findings] == [("a", 5)]
 
 
 def test_a_hunt_that_keeps_going_keeps_only_the_first_round_of_each_kind(tmp_path):
-    results = {2: violation("common"), 3: violation("common"), 8: violation("rare")}
+    results = {2: violation_result("common"), 3: violation_result("common"), 8: violation_result("rare")}
     report = run_hunt(Hunt(STORE, HuntOptions(rounds=10, keep_going=True)), results, tmp_path)
     assert [(finding.round, finding.rounds) for finding in report.findings] == [(2, 2), (8, 1)]
     assert len(list(tmp_path.glob("hunt/2*/runs/*/2*"))) == 2
@@ -220,7 +244,7 @@ def test_a_hunt_that_keeps_going_keeps_only_the_first_round_of_each_kind(tmp_pat
 def test_a_failed_round_neither_ends_a_hunt_nor_hides_a_finding(tmp_path):
     failure = CaseResult(outcome="harness", reason="Its worker broke.")
     assert run_hunt(Hunt(STORE, HuntOptions(rounds=9)), {1: failure, 4: failure}, tmp_path).outcome == "harness"
-    report = run_hunt(Hunt(STORE, HuntOptions(rounds=9)), {1: failure, 4: failure, 9: violation("a")}, tmp_path)
+    report = run_hunt(Hunt(STORE, HuntOptions(rounds=9)), {1: failure, 4: failure, 9: violation_result("a")}, tmp_path)
     assert report.outcome == "violation"
     assert [(problem.reason, problem.rounds) for problem in report.problems] == [("Its worker broke.", 2)]
 
@@ -259,9 +283,9 @@ def test_no_real_round_begins_that_would_not_end_within_the_time_limit(monkeypat
 
     def take_time(case):
         now_s[0] += case.plan.time_limit_s + 3
-        return valid(case)
+        return valid_result(case)
 
-    hunt = Hunt(own("db"), HuntOptions(time_limit_s=60))
+    hunt = Hunt(own_server_fields("db"), HuntOptions(time_limit_s=60))
     lengths = [case.plan.time_limit_s for case in draw_rounds(hunt, take_time)]
     assert 55 < now_s[0] <= 60
     assert lengths[-1] < lengths[0]
@@ -276,9 +300,9 @@ def test_a_hunt_says_that_it_had_no_time_for_another_round(monkeypatch, tmp_path
 
     def take_time(case, _store):
         now_s[0] += 52
-        return valid(case)
+        return valid_result(case)
 
-    hunt = Hunt(own("db"), HuntOptions(time_limit_s=60))
+    hunt = Hunt(own_server_fields("db"), HuntOptions(time_limit_s=60))
     run_campaign(hunt, workers_here(take_time, count=1), tmp_path)
     assert hunt.report.ending == "It ended 8 s before its time limit, because there was no time for another round."
 
@@ -291,7 +315,11 @@ NIGHT = "[[hunts]]\nrounds = 4\nplan = { nodes = 3 }\n[[hunts]]\nrounds = 4\npla
 def test_a_night_reports_what_its_hunts_find(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     Path("night.toml").write_text(NIGHT)
-    make_cases_here(monkeypatch, lambda case, _store: violation("a") if case.plan.nodes == 3 else valid(case))
+
+    def fail_on_three_nodes(case, _store):
+        return violation_result("a") if case.plan.nodes == 3 else valid_result(case)
+
+    make_cases_here(monkeypatch, fail_on_three_nodes)
     assert main(["nightly", "night.toml", "--store", "store", "--fail-on", "new"]) == 1
     records = index.read(Path("store"))
     assert sorted((record.kind, record.runs, record.outcome) for record in records) == [
@@ -307,11 +335,12 @@ def test_a_night_that_is_killed_before_a_hunt_has_recorded_that_it_planned_one(t
     Path("night.toml").write_text(NIGHT)
     receipts = []
 
-    def look(case, _store):
-        receipts[:] = receipts or [json.loads(path.read_text()) for path in Path().glob("store/receipts/2*/*.json")]
-        return valid(case)
+    def read_receipts_once(case, _store):
+        if not receipts:
+            receipts.extend(json.loads(path.read_text()) for path in Path().glob("store/receipts/2*/*.json"))
+        return valid_result(case)
 
-    make_cases_here(monkeypatch, look)
+    make_cases_here(monkeypatch, read_receipts_once)
     assert main(["nightly", "night.toml", "--store", "store"]) == 0
     assert [receipt["is_complete"] for receipt in receipts] == [False, False]
 
@@ -360,12 +389,12 @@ def test_a_single_node_gets_no_partition_and_no_advice_to_add_one():
 
 def test_nothing_is_learned_of_a_client_that_never_started(tmp_path):
     failure = CaseResult(outcome="infrastructure", reason="n1 exited.")
-    assert run_hunt(Hunt(own("db"), HuntOptions(rounds=1)), {1: failure}, tmp_path).learned == ()
-    assert "lists no" in run_hunt(Hunt(own("db"), HuntOptions(rounds=1)), {}, tmp_path).learned[0]
+    assert run_hunt(Hunt(own_server_fields("db"), HuntOptions(rounds=1)), {1: failure}, tmp_path).learned == ()
+    assert "lists no" in run_hunt(Hunt(own_server_fields("db"), HuntOptions(rounds=1)), {}, tmp_path).learned[0]
 
 
-def test_a_hunt_stands_for_its_finding_even_if_its_store_has_moved(tmp_path):
-    report = run_hunt(Hunt(STORE, HuntOptions(rounds=2)), {2: violation("a")}, tmp_path / "old")
+def test_the_finding_of_a_hunt_is_found_even_if_its_store_has_moved(tmp_path):
+    report = run_hunt(Hunt(STORE, HuntOptions(rounds=2)), {2: violation_result("a")}, tmp_path / "old")
     store = (tmp_path / "old").rename(tmp_path / "new")
     assert find_run(find_latest(store)) == store / Path(report.findings[0].run).relative_to(tmp_path / "old")
     assert "not shown" not in format_summary(report)
@@ -384,7 +413,7 @@ def test_show_prints_the_summary_of_a_hunt_without_a_finding(tmp_path, capsys, m
 
 
 def test_each_password_of_a_choice_is_tried_but_none_is_shown():
-    hunt = Hunt(own("db --password {choose:hunter2,hunter3}"), HuntOptions(rounds=6))
+    hunt = Hunt(own_server_fields("db --password {choose:hunter2,hunter3}"), HuntOptions(rounds=6))
     cases = draw_rounds(hunt)
     assert {find_choices(case.plan)[0].drawn for case in cases} == {"hunter2", "hunter3"}
     assert [column.value for column in hunt.swarm.list_columns() if column.name == "password"] == ["***", "*** #2"]

@@ -1,6 +1,6 @@
 """The rows of the matrix cover every pair of choices, also among safe rows, and every reason."""
 
-from itertools import combinations
+from itertools import combinations, product
 
 import pytest
 
@@ -11,34 +11,36 @@ from tests.support.made_promises import JUDGED, MadePromises
 PROMISES = MadePromises()
 
 
-def choices(cell):
+def list_choices(cell):
     return [*cell.configuration.items(), ("faults", cell.faults), ("workload", cell.workload)]
 
 
-def pairs(cells):
-    return {pair for cell in cells for pair in combinations(choices(cell), 2)}
+def find_pairs(cells):
+    return {pair for cell in cells for pair in combinations(list_choices(cell), 2)}
 
 
-def all_pairs():
+def list_all_pairs():
     """Every pair of values of two dimensions, except the impossible one."""
     values = {
         **PROMISES.dimensions,
         "faults": [tuple(sorted(faults)) for faults in PROMISES.faults],
         "workload": list(JUDGED),
     }
-    every_pair = {((a, x), (b, y)) for a, b in combinations(values, 2) for x in values[a] for y in values[b]}
+    every_pair = set()
+    for first, second in combinations(values, 2):
+        for first_value, second_value in product(values[first], values[second]):
+            every_pair.add(((first, first_value), (second, second_value)))
     return every_pair - {(("copies", "one"), ("colour", "blue"))}
 
 
 def test_every_pair_of_choices_is_covered() -> None:
-    assert pairs(choose_cells(PROMISES, JUDGED)) == all_pairs()
+    assert find_pairs(choose_cells(PROMISES, JUDGED)) == list_all_pairs()
 
 
 def test_every_safe_pair_is_covered_by_a_row_that_promises_everything() -> None:
-    safe_cells = [
-        cell for cell in choose_cells(PROMISES, JUDGED) if all(promise.holds for promise in cell.promises.values())
-    ]
-    covered = pairs(safe_cells)
+    cells = choose_cells(PROMISES, JUDGED)
+    safe_cells = [cell for cell in cells if all(promise.holds for promise in cell.promises.values())]
+    covered = find_pairs(safe_cells)
     assert (("sync", False), ("faults", ("kill",))) in covered
     assert (("copies", "one"), ("faults", ("power",))) in covered
     assert (("sync", False), ("faults", ("power",))) not in covered
@@ -46,9 +48,9 @@ def test_every_safe_pair_is_covered_by_a_row_that_promises_everything() -> None:
 
 
 def test_every_reason_is_covered() -> None:
-    reasons = {
-        (name, promise.reason) for cell in choose_cells(PROMISES, JUDGED) for name, promise in cell.promises.items()
-    }
+    reasons = set()
+    for cell in choose_cells(PROMISES, JUDGED):
+        reasons.update((name, promise.reason) for name, promise in cell.promises.items())
     assert ("durability", "only one copy") in reasons
     assert {(name, "not synced") for name in PROMISES.guarantees} <= reasons
 
@@ -56,14 +58,17 @@ def test_every_reason_is_covered() -> None:
 def test_the_rows_are_few_and_always_the_same() -> None:
     cells = choose_cells(PROMISES, JUDGED)
     assert cells == choose_cells(PROMISES, JUDGED)
-    full_size = sum(1 for copies in "ab" for _ in "abc" for _ in "ab") * 4 * 2 - 16
+    configuration_count = 2 * 2 * 3 - 2  # copies, sync and colour, without the two that have one copy and are blue
+    full_size = configuration_count * 4 * 2  # times the sets of faults and the workloads
     assert len(cells) < full_size / 2
     assert not any(cell.configuration["copies"] == "one" and cell.configuration["colour"] == "blue" for cell in cells)
 
 
 def test_named_rows_appear_as_far_as_their_switches_and_faults_exist() -> None:
     (cell,) = list_named_cells(PROMISES, JUDGED)
-    assert (cell.name, cell.faults, cell.settings) == ("one copy", ("kill",), {"target": "leader"})
+    assert cell.name == "one copy"
+    assert cell.faults == ("kill",)
+    assert cell.settings == {"target": "leader"}
     assert {name: promise.holds for name, promise in cell.promises.items()} == {
         "linearizability": True,
         "durability": False,
