@@ -72,7 +72,7 @@ class ComparedVerdict:
     b: CheckerAnswer
 
 
-class Difference(NamedTuple):
+class ComparedSetting(NamedTuple):
     """A setting or a version that differs, with both values formatted."""
 
     name: str
@@ -135,8 +135,8 @@ class Comparison:
     findings: tuple[ComparedFinding, ...]
     promises: tuple[ComparedVerdict, ...]
     figures: tuple[Figure, ...]
-    settings: tuple[Difference, ...]
-    versions: tuple[Difference, ...]
+    settings: tuple[ComparedSetting, ...]
+    versions: tuple[ComparedSetting, ...]
     same: int
 
 
@@ -171,7 +171,7 @@ def _make_headline(findings: Sequence[ComparedFinding], a: Side, b: Side) -> str
     return f"A: {a.story.headline}. B: {b.story.headline}."
 
 
-def _make_lead(settings: Sequence[Difference], versions: Sequence[Difference]) -> str:
+def _make_lead(settings: Sequence[ComparedSetting], versions: Sequence[ComparedSetting]) -> str:
     has_other_seed = any(setting.name == "seed" for setting in settings)
     lead = "Two runs with different seeds." if has_other_seed else "Two runs with the same seed."
     names = [setting.name for setting in settings if setting.name not in HARMLESS_SETTINGS]
@@ -280,9 +280,9 @@ def _flatten_plan(plan: Mapping[str, Any]) -> dict[str, Any]:
     return settings
 
 
-def _find_differences(a: Mapping[str, Any], b: Mapping[str, Any]) -> tuple[Difference, ...]:
+def _find_differences(a: Mapping[str, Any], b: Mapping[str, Any]) -> tuple[ComparedSetting, ...]:
     return tuple(
-        Difference(name=sanitize(name, 60), a=_format_setting(a.get(name)), b=_format_setting(b.get(name)))
+        ComparedSetting(name=sanitize(name, 60), a=_format_setting(a.get(name)), b=_format_setting(b.get(name)))
         for name in sorted({*a, *b})
         if a.get(name) != b.get(name)
     )

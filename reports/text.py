@@ -2,7 +2,8 @@
 
 The system under test controls these values. So all text from this module is *sanitized*: control characters, terminal
 escapes and direction marks are escaped as in JSON (`harness.base.output`). Long text is truncated, with its full length
-noted.
+noted. The limits that callers pass are generous bounds for ordinary text; they only keep hostile text from flooding a
+report.
 
 >>> format_duration(5_200_000)
 '5.2 ms'

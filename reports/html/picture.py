@@ -26,7 +26,7 @@ from splitbrain.reports.story.picture import (
     find_span,
     is_timed,
 )
-from splitbrain.reports.story.structure import FaultSpan, LogMark, Moment, NodeRow, Story, StoryOperation
+from splitbrain.reports.story.structure import LogMark, Moment, NodeFault, NodeRow, Story, StoryOperation
 from splitbrain.reports.text import format_number, format_pause
 
 HEAD_ROW_PX: Final = 30
@@ -223,7 +223,7 @@ def _clip(axis: Axis, start_ns: int, stop_ns: int | None) -> _Extent | None:
     return _Extent(left, right)
 
 
-def _clip_faults(row: NodeRow, axis: Axis) -> Iterator[tuple[FaultSpan, _Extent]]:
+def _clip_faults(row: NodeRow, axis: Axis) -> Iterator[tuple[NodeFault, _Extent]]:
     for fault in row.troubles:
         if extent := _clip(axis, fault.start_ns, fault.stop_ns):
             yield fault, extent

@@ -4,8 +4,8 @@ A list only grows. So a value whose append was acknowledged has to be in every l
 
     T1 appends 1 to k43 → ok, then T2 reads k43 = [2]
 
-The value is gone when no read from then on shows it, and there were READS_MIN of them. Fewer may all have been served
-by a node that lagged behind: then the value was missed, and may or may not be gone.
+The value is gone when no read from then on shows it, and there were at least READS_MIN. Fewer may all have been
+served by a node that lagged behind: then the value was missed, and may or may not be gone.
 
 This holds for strict serializability only: weaker levels may serve an old list.
 

@@ -20,7 +20,7 @@ from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.history.upgrades import UPGRADE, NodeUpgrade
 from splitbrain.reports.story.faults import find_sides
 from splitbrain.reports.story.logs import LogEvent
-from splitbrain.reports.story.structure import FaultSpan, LogMark, NodeRow, RoleSpan, State, VersionSpan
+from splitbrain.reports.story.structure import LogMark, NodeFault, NodeRow, RoleSpan, State, VersionSpan
 from splitbrain.reports.text import sanitize
 
 _STATE_AFTER: Final[dict[str, State]] = {
@@ -85,15 +85,15 @@ def _build_row(
     )
 
 
-def _find_fault_spans(node: str, faults: Sequence[FaultProof], upgrade: NodeUpgrade | None) -> list[FaultSpan]:
+def _find_fault_spans(node: str, faults: Sequence[FaultProof], upgrade: NodeUpgrade | None) -> list[NodeFault]:
     spans = []
     for fault in faults:
         if fault.proven and node in fault.nodes:
             condition = find_condition(fault)
             fault_id = sanitize(fault.fault, 60)
-            spans.append(FaultSpan(condition, start_ns=fault.start_ns, stop_ns=fault.stop_ns, fault=fault_id))
+            spans.append(NodeFault(condition, start_ns=fault.start_ns, stop_ns=fault.stop_ns, fault=fault_id))
     if upgrade is not None and upgrade.stopping_ns is not None:
-        spans.append(FaultSpan("off", start_ns=upgrade.stopping_ns, stop_ns=upgrade.started_ns, fault=UPGRADE))
+        spans.append(NodeFault("off", start_ns=upgrade.stopping_ns, stop_ns=upgrade.started_ns, fault=UPGRADE))
     return spans
 
 
@@ -130,7 +130,7 @@ def role_at(row: NodeRow | None, time_ns: int) -> RoleSpan | None:
     return next((role for role in row.roles if role.start_ns <= time_ns < role.stop_ns), None)
 
 
-def fault_at(row: NodeRow | None, time_ns: int) -> FaultSpan | None:
+def fault_at(row: NodeRow | None, time_ns: int) -> NodeFault | None:
     """Return the first fault that affected a node at this time."""
     if row is None:
         return None
@@ -153,7 +153,7 @@ def _find_versions(upgrade: NodeUpgrade, end_ns: int) -> tuple[VersionSpan, ...]
     return old, new
 
 
-def _with_restarts(node: str, events: Sequence[LogEvent], outages: Sequence[FaultSpan]) -> Sequence[LogEvent]:
+def _with_restarts(node: str, events: Sequence[LogEvent], outages: Sequence[NodeFault]) -> Sequence[LogEvent]:
     """Add an "up" event at the end of each outage if the log never announces a start, or the node would seem dead."""
     if not events or any(event.kind == "up" for event in events):
         return events
@@ -162,7 +162,7 @@ def _with_restarts(node: str, events: Sequence[LogEvent], outages: Sequence[Faul
     return sorted([*events, *restarts], key=lambda event: event.time_ns)
 
 
-def _find_roles(events: Sequence[LogEvent], outages: Sequence[FaultSpan], end_ns: int) -> Iterator[RoleSpan]:
+def _find_roles(events: Sequence[LogEvent], outages: Sequence[NodeFault], end_ns: int) -> Iterator[RoleSpan]:
     """Yield the spans of leading and following, according to the node's own log."""
     changes = [event for event in events if event.kind in _STATE_AFTER]
     final_outages_ns = [outage.start_ns for outage in outages if outage.stop_ns is None]
@@ -183,7 +183,7 @@ def _find_roles(events: Sequence[LogEvent], outages: Sequence[FaultSpan], end_ns
             yield RoleSpan(state=state, start_ns=start_ns, stop_ns=stop_ns, generation=generation)
 
 
-def _find_end_of_leadership(outages: Sequence[FaultSpan], since_ns: int, until_ns: int) -> int:
+def _find_end_of_leadership(outages: Sequence[NodeFault], since_ns: int, until_ns: int) -> int:
     """Return when a leader was first turned off, or else `until_ns`. Not every product's log announces a restart."""
     starts_ns = []
     for outage in outages:
@@ -192,7 +192,7 @@ def _find_end_of_leadership(outages: Sequence[FaultSpan], since_ns: int, until_n
     return min(starts_ns, default=until_ns)
 
 
-def _find_end_of_process(outages: Sequence[FaultSpan], since_ns: int, restart_ns: int) -> int:
+def _find_end_of_process(outages: Sequence[NodeFault], since_ns: int, restart_ns: int) -> int:
     """Return when the process that was running at `since_ns` ended. At the latest, that was at the restart."""
     ends_ns = []
     for outage in outages:

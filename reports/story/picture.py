@@ -23,7 +23,7 @@ import msgspec
 from rich.cells import cell_len
 from rich.text import Text
 
-from splitbrain.reports.story.structure import FaultSpan, NodeRow, Story, StoryOperation
+from splitbrain.reports.story.structure import NodeFault, NodeRow, Story, StoryOperation
 from splitbrain.reports.text import format_pause
 
 NAME_WIDTH_MAX: Final = 8
@@ -280,7 +280,7 @@ def _list_fault_names(nodes: Sequence[NodeRow]) -> list[str]:
     return [_name_fault_row(fault) for row in nodes for fault in row.troubles if fault.condition not in IN_ROW]
 
 
-def _name_fault_row(fault: FaultSpan) -> str:
+def _name_fault_row(fault: NodeFault) -> str:
     return "cut" if fault.condition == "cut off" else fault.condition
 
 
@@ -329,7 +329,7 @@ def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _TextRow:
     return line
 
 
-def _find_fault_columns(fault: FaultSpan, axis: Axis) -> tuple[int, int] | None:
+def _find_fault_columns(fault: NodeFault, axis: Axis) -> tuple[int, int] | None:
     """Return the columns at which a fault begins and ends; None if it is outside the picture."""
     stop_ns = axis.times[-1] if fault.stop_ns is None else fault.stop_ns
     if fault.start_ns > axis.times[-1] or stop_ns < axis.times[0]:

@@ -131,7 +131,7 @@ class RoleSpan(msgspec.Struct, frozen=True, omit_defaults=True):
     generation: int = 0
 
 
-class FaultSpan(msgspec.Struct, frozen=True, omit_defaults=True):
+class NodeFault(msgspec.Struct, frozen=True, omit_defaults=True):
     """An interval in which a proven fault hit a node.
 
     Attributes:
@@ -191,7 +191,7 @@ class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
 
     node: str
     roles: tuple[RoleSpan, ...] = ()
-    troubles: tuple[FaultSpan, ...] = ()
+    troubles: tuple[NodeFault, ...] = ()
     marks: tuple[LogMark, ...] = ()
     place: int = 0
     versions: tuple[VersionSpan, ...] = ()

@@ -7,7 +7,7 @@ from typing import Final
 
 from rich.text import Text
 
-from splitbrain.reports.comparison import ComparedFinding, Comparison, Difference, Figure
+from splitbrain.reports.comparison import ComparedFinding, ComparedSetting, Comparison, Figure
 from splitbrain.reports.summary import GLYPHS, format_outcome
 from splitbrain.reports.terminal.console import make_console
 
@@ -64,7 +64,7 @@ def _format_figures(figures: Sequence[Figure]) -> Iterator[Text]:
         yield Text.assemble(values, (figure.change, _FIGURE_STYLES[figure.is_better]))
 
 
-def _format_differences(title: str, differences: Sequence[Difference]) -> Iterator[Text]:
+def _format_differences(title: str, differences: Sequence[ComparedSetting]) -> Iterator[Text]:
     if not differences:
         return
     yield Text(f"\n{title}", "bold")

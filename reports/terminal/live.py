@@ -75,7 +75,7 @@ class Latency(NamedTuple):
     p99_ns: int
 
 
-class _FaultWindow(NamedTuple):
+class _TrackedFault(NamedTuple):
     """The interval in which a fault was active. `stop_ns` is None while it still is."""
 
     text: str
@@ -121,7 +121,7 @@ class LivePanel:
         self._step = _SetupStep()
         self._log_lines: dict[str, str] = {}
         self.faults: dict[str, str] = {}
-        self._windows: dict[str, _FaultWindow] = {}
+        self._windows: dict[str, _TrackedFault] = {}
 
         self.counts = {"ok": 0, "fail": 0, "info": 0}
         self._total_in_last_line = 0
@@ -254,7 +254,7 @@ class LivePanel:
             nodes = tuple(map(str, value.get("nodes") or ()))
             where = value.get("detail") or " ".join(nodes)
             text = f"{kind} {sanitize(str(where), 60)}".strip()
-            window = _FaultWindow(text=text, kind=kind, nodes=nodes, start_ns=op.time or 0)
+            window = _TrackedFault(text=text, kind=kind, nodes=nodes, start_ns=op.time or 0)
             self.faults = self.faults | {fault_id: text}
             self._windows = self._windows | {fault_id: window}
         elif verb == "stop" and op.type == "ok":
@@ -439,7 +439,7 @@ class LivePanel:
             rows = [_one_line("no fault in the last minute", "dim")]
         return _pad(rows, _FAULT_ROWS)
 
-    def _draw_fault(self, window: _FaultWindow, now_ns: int, width: int) -> Text:
+    def _draw_fault(self, window: _TrackedFault, now_ns: int, width: int) -> Text:
         """Draw a fault's name and its timeline over the last minute. The present is on the right."""
         cells = min(_STRIP_S, width // 2)
         cell_ns = _STRIP_S * SECOND_NS / cells

@@ -29,7 +29,7 @@ from splitbrain.reports.text import format_count, format_name, sanitize
 from splitbrain.reports.viewer import tabs
 from splitbrain.reports.viewer.frame import WIDE, Sheet, TabScreen, bind, format_keys
 from splitbrain.reports.viewer.loaded import LoadedRun
-from splitbrain.reports.viewer.timeline import TimeWindow, draw_clients, draw_nodes, draw_ruler
+from splitbrain.reports.viewer.timeline import Viewport, draw_clients, draw_nodes, draw_ruler
 
 TABS: Final = ("Story", "Findings", "Operations", "Timeline", "Logs", "Faults", "Plan")
 LIST_LINES: Final = 12
@@ -178,7 +178,7 @@ class RunScreen(TabScreen):
         }
         self._shown = "Story"
         self.tab = self._tabs["Story"]
-        self._window = TimeWindow(run.end_ns)
+        self._window = Viewport(run.end_ns)
         culprits = [example.culprit for example in run.examples if example.culprit is not None]
         self._culprits = list(dict.fromkeys(culprits))
         self._operations.move(self._culprits[0] if self._culprits else 0)
@@ -366,7 +366,7 @@ class RunScreen(TabScreen):
             self.action_zoom(FIT_FACTOR * duration_ns / self._window.length_ns)
 
     def action_whole(self) -> None:
-        self._window = TimeWindow(self._run.end_ns)
+        self._window = Viewport(self._run.end_ns)
         self.redraw()
 
     def action_open_page(self) -> None:

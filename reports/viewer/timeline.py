@@ -29,7 +29,7 @@ CELLS: Final = (
 """Sign, style and meaning. Where operations share a cell the later sign wins, so no zoom hides a failure."""
 
 
-class TimeWindow:
+class Viewport:
     """The stretch of a run that is drawn."""
 
     def __init__(self, end_ns: int) -> None:

@@ -1,12 +1,12 @@
 """A node's row in the picture agrees with the numbered lines."""
 
 from splitbrain.reports.story.nodes import fault_at, role_at, with_fault_starts
-from splitbrain.reports.story.structure import FaultSpan, NodeRow, RoleSpan
+from splitbrain.reports.story.structure import NodeFault, NodeRow, RoleSpan
 
 
 def test_a_node_keeps_its_role_until_the_step_at_which_it_is_killed():
     row = NodeRow(
-        node="n1", roles=(RoleSpan("leader", 0, 100, 1),), troubles=(FaultSpan("off", 100, 300, "kill-1"),), marks=()
+        node="n1", roles=(RoleSpan("leader", 0, 100, 1),), troubles=(NodeFault("off", 100, 300, "kill-1"),), marks=()
     )
     moved = with_fault_starts(row, {"kill-1": 120})
     assert role_at(moved, 110).state == "leader"

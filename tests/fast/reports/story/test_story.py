@@ -27,7 +27,7 @@ from splitbrain.reports.story.groups import group_anomalies, with_counterexample
 from splitbrain.reports.story.logs import LogEvent, Origin, read_events, read_origin
 from splitbrain.reports.story.nodes import build_node_rows
 from splitbrain.reports.story.picture import draw_run
-from splitbrain.reports.story.structure import FaultSpan, LogLine, NodeRow, RoleSpan
+from splitbrain.reports.story.structure import LogLine, NodeFault, NodeRow, RoleSpan
 from splitbrain.reports.story.why import explain_promise
 from splitbrain.system_under_test.leader_follower.promises import PROMISES
 from splitbrain.system_under_test.leader_follower.system import EVENTS
@@ -437,9 +437,9 @@ def test_the_picture_of_a_run_shows_a_cut_of_a_node_whose_log_says_nothing() -> 
     leader = NodeRow(
         node="n1",
         roles=(RoleSpan("leader", 0, 10 * SECOND),),
-        troubles=(FaultSpan("cut off", SECOND, 2 * SECOND, "1"),),
+        troubles=(NodeFault("cut off", SECOND, 2 * SECOND, "1"),),
     )
-    silent = NodeRow(node="n2", troubles=(FaultSpan("cut off", 8 * SECOND, 9 * SECOND, "2"),))
+    silent = NodeRow(node="n2", troubles=(NodeFault("cut off", 8 * SECOND, 9 * SECOND, "2"),))
     steps_of = [
         text.plain for text in draw_run(Story(headline="", summary="", nodes=(leader, silent)), 10 * SECOND, 80)
     ]
@@ -534,7 +534,7 @@ def test_no_cause_is_named_that_the_example_contradicts() -> None:
     result = judge(recorded)
     [named] = build_story(result, StorySources(recorded)).groups[0].ops
     # Event n happens at 10n ms, so the cut covers only the read that the checker names.
-    cut = NodeRow(node="n1", troubles=(FaultSpan("cut off", named * 10 * MS, (named * 10 + 15) * MS, "partition-1"),))
+    cut = NodeRow(node="n1", troubles=(NodeFault("cut off", named * 10 * MS, (named * 10 + 15) * MS, "partition-1"),))
     [group] = group_anomalies(result, recorded.operations, {"n1": cut}, ())
     assert group.text == "at least 1 answer missed a finished write"  # there are two, on one key
     assert group.cause == "answered by a node that was cut off"
