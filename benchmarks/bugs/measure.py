@@ -1,4 +1,4 @@
-"""How soon splitbrain finds bugs that it is told nothing about: see README.md beside this file.
+"""Measure how soon splitbrain finds bugs that it is told nothing about: see README.md beside this file.
 
     python benchmarks/bugs/measure.py hunt       for each bug: the time to the first finding, and one default run
     python benchmarks/bugs/measure.py run        for each bug: only the default run
@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import math
 import shlex
 import shutil
 import statistics
@@ -87,6 +88,16 @@ class Row:
         """The commands that were run."""
         return [result for result in (self.hunt, self.run) if result]
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether a command gave no result."""
+        return any(not result.document for result in self.results)
+
+    @property
+    def is_false_alarm(self) -> bool:
+        """Whether a command reported a violation in the correct store."""
+        return self.subject.is_correct and any(result.is_violation for result in self.results)
+
 
 # ── running splitbrain ───────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -106,14 +117,19 @@ def build(subjects: Sequence[Subject]) -> None:
 
 
 def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
-    """All that splitbrain is told about a subject: a server, a client, and what a session mode promises."""
+    """Return all that splitbrain is told about a subject: a server, a client, and what a session mode promises.
+
+    With `may_choose`, the options leave settings and faults for a hunt to choose from.
+    """
     if subject.pysyncobj:
         program = shlex.join(["env", f"PYTHONPATH={BUILD / subject.name}", sys.executable, f"{HERE}/syncobj/server.py"])
         settings = "{choose:30,5000} {choose:0.3,5}" if may_choose else "5000 5"
         server = f"{program} {{node}} {{peers}} {{data}} {settings}"
         options = ["--server", server, "--client", f"{RAFTSTORE} client --operations read,write"]
         # The library does not sync. Any power failure loses writes, which would hide the bugs that we look for.
-        return [*options, "--nemesis", "partition,kill,pause,clock"] if may_choose else options
+        if may_choose:
+            options += ["--nemesis", "partition,kill,pause,clock"]
+        return options
     switches = f"--reads {subject.reads}"
     if not subject.is_correct:
         switches += f" --mistake {subject.name}"
@@ -134,13 +150,13 @@ def call_splitbrain(subject: Subject, words: Sequence[str], options: argparse.Na
     command += ["--seed", str(options.seed), "--store", str(folder), "--json"]
     with log.open("w") as output:
         print(shlex.join(command), file=output, flush=True)
-        ended = subprocess.run(command, stdout=subprocess.PIPE, stderr=output, text=True, check=False)
-        output.write(ended.stdout)
+        process = subprocess.run(command, stdout=subprocess.PIPE, stderr=output, text=True, check=False)
+        output.write(process.stdout)
     if INTERRUPTED.is_set():
         raise KeyboardInterrupt
-    if ended.returncode not in VERDICTS or not ended.stdout.startswith("{"):
+    if process.returncode not in VERDICTS or not process.stdout.startswith("{"):
         return Result(is_violation=False, document={}, log=log)
-    return Result(is_violation=ended.returncode == VIOLATION, document=json.loads(ended.stdout), log=log)
+    return Result(is_violation=process.returncode == VIOLATION, document=json.loads(process.stdout), log=log)
 
 
 def measure(subject: Subject, options: argparse.Namespace) -> Row:
@@ -159,7 +175,7 @@ def measure(subject: Subject, options: argparse.Namespace) -> Row:
 
 
 def format_heading(mode: str) -> str:
-    """The table is Markdown, so that it can be pasted."""
+    """Format the head of the table. It is Markdown, so that it can be pasted."""
     columns = {
         "hunt": ["bug", "hunt", "rounds", "default run", "run of 20cd828", "what the hunt found", "by which means"],
         "run": ["bug", "default run", "what it found"],
@@ -170,27 +186,29 @@ def format_heading(mode: str) -> str:
 
 
 def format_cells(cells: Sequence[str]) -> str:
-    """One line of a Markdown table."""
+    """Format one line of a Markdown table."""
     texts = [cell.replace("|", "/") for cell in cells]
     texts[0] = texts[0].ljust(20)
     return "| " + " | ".join(texts) + " |"
 
 
 def format_row(row: Row) -> str:
-    """The cells under `format_heading`."""
+    """Format the cells under `format_heading`."""
     if row.hunt is None:
         headline = row.run.document["headline"] if row.run.is_violation else ""
         return format_cells([row.subject.name, row.run.describe(), headline])
     hunt = row.hunt.document
     outcome = row.hunt.describe()
-    finding = ["", ""]
+    anomaly = ""
+    means = ""
     if row.hunt.is_violation:
         outcome = f"{hunt['first_finding_s']:.0f} s"
-        finding = [hunt["findings"][0]["anomaly"], hunt["findings"][0]["means"]]
+        anomaly = hunt["findings"][0]["anomaly"]
+        means = hunt["findings"][0]["means"]
     cells = [row.subject.name, outcome, str(hunt.get("rounds", "")), row.run.describe()]
     if not row.subject.is_correct:
         cells.append(row.subject.old_run)
-    return format_cells([*cells, *finding])
+    return format_cells([*cells, anomaly, means])
 
 
 def summarize(rows: Sequence[Row]) -> list[str]:
@@ -199,10 +217,11 @@ def summarize(rows: Sequence[Row]) -> list[str]:
     hunts = [row.hunt for row in mistakes if row.hunt]
     lines = []
     if hunts:
-        times_s = [hunt.document["first_finding_s"] if hunt.is_violation else float("inf") for hunt in hunts]
-        median_s = statistics.median(times_s)
-        median = "beyond the time limit" if median_s == float("inf") else f"{median_s:.0f} s"
-        found = sum(hunt.is_violation for hunt in hunts)
+        times_s = [hunt.document["first_finding_s"] for hunt in hunts if hunt.is_violation]
+        found = len(times_s)
+        missed = len(hunts) - found
+        median_s = statistics.median(times_s + [math.inf] * missed)
+        median = "beyond the time limit" if median_s == math.inf else f"{median_s:.0f} s"
         lines.append(f"Hunts found {found} of the store's {len(hunts)} mistakes; the median time is {median}.")
     if mistakes:
         found = sum(row.run.is_violation for row in mistakes)
@@ -268,7 +287,8 @@ def main() -> int:
     rows = []
     pool = ThreadPoolExecutor(options.jobs)
     try:
-        for future in as_completed([pool.submit(measure, subject, options) for subject in subjects]):
+        futures = [pool.submit(measure, subject, options) for subject in subjects]
+        for future in as_completed(futures):
             rows.append(future.result())
             print(format_row(rows[-1]), flush=True)
     except KeyboardInterrupt:
@@ -277,8 +297,8 @@ def main() -> int:
     finally:
         pool.shutdown(cancel_futures=True)
     print("", *summarize(rows), sep="\n")
-    has_failed = any(not result.document for row in rows for result in row.results)
-    is_accused = any(result.is_violation for row in rows if row.subject.is_correct for result in row.results)
+    has_failed = any(row.has_failed for row in rows)
+    is_accused = any(row.is_false_alarm for row in rows)
     if is_accused:
         print("FALSE ALARM: the correct store was accused.")
     return int(has_failed or is_accused)

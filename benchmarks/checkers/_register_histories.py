@@ -1,4 +1,4 @@
-"""Long random histories of one cas-register that works, and a way to spoil one read in them."""
+"""Long random histories of one correct cas-register, and a way to spoil one read in them."""
 
 from __future__ import annotations
 
@@ -10,6 +10,10 @@ from typing import Any
 
 READS = 0.5
 COMPARE_AND_SETS = 0.25
+INFORMED_COMPARES = 0.6
+"""The share of compare-and-sets that expect the value that the register has when they are invoked."""
+LATE_EFFECT_CHANCE = 0.02
+"""The chance, at each step, that an indeterminate call takes effect after its completion."""
 SPOILED_AT = 0.9
 """How far into the history the spoiled read lies."""
 READS_TRIED = 400
@@ -44,7 +48,7 @@ class Simulation:
         self.last_read = [0] * clients
         self.late: list[Call] = []  # indeterminate calls that may still take effect
         self.calls: list[Call] = []  # those that did not fail, in the order of their ends
-        self.events: list[tuple[int, str, str, Any]] = []
+        self.events: list[tuple[int, str, str, Any]] = []  # process, type, f and value
 
     def run(self, operations: int) -> None:
         """Take steps until that many operations have ended."""
@@ -52,7 +56,7 @@ class Simulation:
         unstarted = operations
         while unstarted or running:
             client = self.random.randrange(self.clients)
-            if self.late and self.random.random() < 0.02:
+            if self.late and self.random.random() < LATE_EFFECT_CHANCE:
                 self._apply(self.late.pop(self.random.randrange(len(self.late))))
             if client not in running:
                 if unstarted:
@@ -75,7 +79,7 @@ class Simulation:
         if share < READS:
             call = Call(f="read", begin=begin)
         elif share < READS + COMPARE_AND_SETS:
-            if self.random.random() < 0.6:
+            if self.random.random() < INFORMED_COMPARES:
                 old = self.state
             elif self.values is None:
                 old = self.last_read[client]
@@ -118,7 +122,7 @@ class Simulation:
         if call.outcome != "fail":
             self.calls.append(call)
         if call.outcome == "info":
-            self.processes[client] += self.clients
+            self.processes[client] += self.clients  # a process ends with its indeterminate call
 
     def _record(self, client: int, kind: str, call: Call) -> None:
         value = [call.old, call.value] if call.f == "cas" else call.value
@@ -129,11 +133,12 @@ class Simulation:
         reads = [call for call in self.calls if call.f == "read"]
         writes = [call for call in self.calls if call.f != "read"]
         middle = int(len(reads) * SPOILED_AT)
-        nearest = sorted(range(len(reads)), key=lambda place: abs(place - middle))
-        for place in nearest[:READS_TRIED]:
-            impossible = _overwritten_values(reads[place], writes)
+        nearest = sorted(range(len(reads)), key=lambda position: abs(position - middle))
+        for position in nearest[:READS_TRIED]:
+            impossible = _find_overwritten_values(reads[position], writes)
             if impossible:
-                self._change_answer(reads[place], impossible[-1] if len(impossible) < 3 else impossible[-2])
+                value = impossible[-1] if len(impossible) < 3 else impossible[-2]
+                self._change_answer(reads[position], value)
                 return True
         # With few values, an indeterminate write can explain each of them.
         others = sorted({write.value for write in writes} - {reads[middle].value})
@@ -155,7 +160,7 @@ class Simulation:
                 print(json.dumps(event, separators=(",", ":")), file=file)
 
 
-def _overwritten_values(read: Call, writes: list[Call]) -> list[int]:
+def _find_overwritten_values(read: Call, writes: list[Call]) -> list[int]:
     """Return the values that were certainly overwritten before the read began, oldest first."""
     assert read.end is not None
     finished = [write for write in writes if write.end is not None and write.end < read.begin]

@@ -18,27 +18,51 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "histories"
 COMMAND = Path(sys.executable).with_name("splitbrain")
-CODES = {"True": 0, "False": 1}
-SLOWEST = 3
+EXIT_CODES = {"True": 0, "False": 1}
+"""By the manifest's column "expected", which says whether a history is valid."""
+SLOWEST_SHOWN = 3
 
 
-def check(path: Path, verify: str) -> tuple[float, int]:
-    """Check one file and return the wall time in seconds and the exit code."""
-    began = time.perf_counter()
-    done = subprocess.run([COMMAND, "check", path, "--verify", verify], stdout=subprocess.DEVNULL, check=False)
-    return time.perf_counter() - began, done.returncode
+class Measurement(NamedTuple):
+    """The check of one file."""
+
+    name: str
+    wall_s: float
+    exit_code: int
 
 
-def expected_codes(folder: Path) -> dict[str, int]:
+def check(path: Path, verify: str) -> Measurement:
+    """Check one file in a new process."""
+    began_s = time.perf_counter()
+    process = subprocess.run([COMMAND, "check", path, "--verify", verify], stdout=subprocess.DEVNULL, check=False)
+    return Measurement(name=path.name, wall_s=time.perf_counter() - began_s, exit_code=process.returncode)
+
+
+def read_expected_codes(folder: Path) -> dict[str, int]:
     """Return the expected exit code of each file that has a verdict in the manifest."""
     manifest = folder / "manifest.csv"
     if not manifest.is_file():
         return {}
+    codes = {}
     with manifest.open(encoding="utf-8", newline="") as lines:
-        return {row["file"]: CODES[row["expected"]] for row in csv.DictReader(lines) if row["expected"] in CODES}
+        for row in csv.DictReader(lines):
+            if row["expected"] in EXIT_CODES:
+                codes[row["file"]] = EXIT_CODES[row["expected"]]
+    return codes
+
+
+def print_differences(measurements: list[Measurement], expected_codes: dict[str, int]) -> None:
+    """Print the files whose verdict is not the expected one."""
+    differing = []
+    for name, _, exit_code in measurements:
+        if name in expected_codes and exit_code != expected_codes[name]:
+            differing.append(name)
+    names = ", ".join(sorted(differing)) or "none"
+    print(f"{len(differing)} of {len(expected_codes)} known verdicts differ: {names}")
 
 
 def main() -> int:
@@ -47,25 +71,26 @@ def main() -> int:
     parser.add_argument("folder", type=Path, nargs="?", default=EXAMPLES)
     parser.add_argument("--jobs", type=int, default=2)
     parser.add_argument("--verify", choices=("none", "quick", "all"), default="none")
-    given = parser.parse_args()
-    paths = sorted(given.folder.glob("*.jsonl"))
+    options = parser.parse_args()
+    paths = sorted(options.folder.glob("*.jsonl"))
     if not paths:
-        print(f"{given.folder}: no .jsonl files there")
+        print(f"{options.folder}: no .jsonl files there")
         return 1
-    began = time.perf_counter()
-    with ThreadPoolExecutor(given.jobs) as workers:
-        found = dict(zip(paths, workers.map(lambda path: check(path, given.verify), paths), strict=True))
-    wall_s = time.perf_counter() - began
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    busy_s = used.ru_utime + used.ru_stime
-    print(f"{len(paths)} files, {given.jobs} at a time: {wall_s:.1f} s, {busy_s:.1f} s of processor time")
-    for path, (seconds, _) in sorted(found.items(), key=lambda row: -row[1][0])[:SLOWEST]:
-        print(f"  {seconds:5.2f} s  {path.name}")
-    wanted = expected_codes(given.folder)
-    if not wanted:
-        return 0
-    differ = sorted(path.name for path, (_, code) in found.items() if wanted.get(path.name, code) != code)
-    print(f"{len(differ)} of {len(wanted)} known verdicts differ: {', '.join(differ) or 'none'}")
+
+    began_s = time.perf_counter()
+    with ThreadPoolExecutor(options.jobs) as workers:
+        measurements = list(workers.map(lambda path: check(path, options.verify), paths))
+    wall_s = time.perf_counter() - began_s
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    busy_s = usage.ru_utime + usage.ru_stime
+    print(f"{len(paths)} files, {options.jobs} at a time: {wall_s:.1f} s, {busy_s:.1f} s of processor time")
+    slowest_first = sorted(measurements, key=lambda measurement: measurement.wall_s, reverse=True)
+    for measurement in slowest_first[:SLOWEST_SHOWN]:
+        print(f"  {measurement.wall_s:5.2f} s  {measurement.name}")
+
+    expected_codes = read_expected_codes(options.folder)
+    if expected_codes:
+        print_differences(measurements, expected_codes)
     return 0
 
 

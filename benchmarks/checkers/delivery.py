@@ -1,4 +1,4 @@
-"""How quickly logs and watch streams are judged.
+"""Measure the checkers of Kafka's logs and of watch streams.
 
     python benchmarks/checkers/delivery.py            the table of docs/explanation/performance.md
     python benchmarks/checkers/delivery.py 100000     with that many records
@@ -24,59 +24,88 @@ from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.runs.suites import suite_of
 
 KEYS = [f"k{number}" for number in range(10)]
+WATCHERS = range(5)
+WRITER = 5
+PRODUCERS = range(5)
+CONSUMERS = (5, 6)
+DRAINER = 7
 
 
-def kafka(records: int, is_wrong: bool) -> Iterator[Op]:
-    """Ten logs. In each round, five producers send one message to each log, and two consumers poll."""
-    rounds = records // 200
+def list_messages(first: int, count: int) -> list[list[int]]:
+    """Return consecutive messages of a log as [offset, value]. As in Kafka, the offsets have gaps."""
+    return [[2 * value, value] for value in range(first, first + count)]
+
+
+def generate_kafka(records: int, is_wrong: bool) -> Iterator[Op]:
+    """Yield a history of ten logs. In each round, every producer sends to every log, and then the consumers poll."""
+    records_per_message = 1 + len(CONSUMERS) + 1  # a send, the polls and the drain
+    rounds = records // (len(KEYS) * len(PRODUCERS) * records_per_message)
     for turn in range(rounds):
-        batch = [[2 * value, value] for value in range(5 * turn, 5 * turn + 5)]
-        for producer, message in enumerate(batch):
+        batch = list_messages(first=turn * len(PRODUCERS), count=len(PRODUCERS))
+        for producer, (offset, value) in zip(PRODUCERS, batch, strict=True):
             for key in KEYS:
-                yield (op := Op(process=producer, f="send", value=[["send", key, message[1]]]))
-                yield op.ok([["send", key, message]])
-        for consumer in (5, 6):
-            skipped = {"k0": batch[1:]} if is_wrong and (turn, consumer) == (rounds // 2, 5) else {}
-            yield (op := Op(process=consumer, f="poll", value=[["poll"]]))
-            yield op.ok([["poll", dict.fromkeys(KEYS, batch) | skipped]])
+                send = Op(process=producer, f="send", value=[["send", key, value]])
+                yield send
+                yield send.ok([["send", key, [offset, value]]])
+        for consumer in CONSUMERS:
+            polled = dict.fromkeys(KEYS, batch)
+            if is_wrong and turn == rounds // 2 and consumer == CONSUMERS[0]:
+                polled["k0"] = batch[1:]
+            poll = Op(process=consumer, f="poll", value=[["poll"]])
+            yield poll
+            yield poll.ok([["poll", polled]])
     for key in KEYS:
-        yield (op := Op(process=7, f="drain", value=[key]))
-        yield op.ok({key: [[2 * value, value] for value in range(5 * rounds)]})
+        drain = Op(process=DRAINER, f="drain", value=[key])
+        yield drain
+        yield drain.ok({key: list_messages(first=0, count=rounds * len(PRODUCERS))})
 
 
-def watch(records: int, is_wrong: bool) -> Iterator[Op]:
-    """Ten keys. In each round, every key changes, and five streams deliver that with the previous values."""
-    rounds = records // 50
-    for watcher in range(5):
-        yield (op := Op(process=watcher, f="watch", value={"prefix": "", "from": 1}))
-        yield op.ok()
+def generate_watch(records: int, is_wrong: bool) -> Iterator[Op]:
+    """Yield a history of ten keys. In each round, every key changes, and every stream delivers those changes."""
+    rounds = records // (len(KEYS) * len(WATCHERS))
+    for watcher in WATCHERS:
+        watch = Op(process=watcher, f="watch", value={"prefix": "", "from": 1})
+        yield watch
+        yield watch.ok()
     for turn in range(rounds):
-        events = []
-        for revision, key in enumerate(KEYS, 10 * turn + 1):
-            yield (op := Op(process=5, f="put", key=key, value=turn))
-            yield op.ok(version=(0, revision))
-            events.append(["put", key, turn, revision, turn - 1 if turn else None])
-        for watcher in range(5):
-            yield (op := Op(process=watcher, f="events"))
-            yield op.ok([events[1:] if is_wrong and (turn, watcher) == (rounds // 2, 0) else events])
+        previous_value = turn - 1 if turn else None
+        changes = []
+        for revision, key in enumerate(KEYS, start=turn * len(KEYS) + 1):
+            put = Op(process=WRITER, f="put", key=key, value=turn)
+            yield put
+            yield put.ok(version=(0, revision))
+            changes.append(["put", key, turn, revision, previous_value])
+        for watcher in WATCHERS:
+            delivered = changes
+            if is_wrong and turn == rounds // 2 and watcher == WATCHERS[0]:
+                delivered = changes[1:]
+            receive = Op(process=watcher, f="events")
+            yield receive
+            yield receive.ok([delivered])
 
 
 def measure(model: str, events: Iterator[Op]) -> str:
-    """Write a history, and time how it is read and judged."""
+    """Write a history, read and check it, and return its row of the table."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "history.jsonl"
         path.write_bytes(msgspec.json.Encoder().encode_lines(events))
         began_s = time.process_time()
         history = read_history(path, {"model": model})
-        read_s = time.process_time()
-        verdict = suite_of(history.header)[0].check(history, Budget())
-        check_s = time.process_time() - read_s
-        return f"| {model} | {len(history.operations):,} | {verdict.answer} | {read_s - began_s:.1f} | {check_s:.1f} |"
+        read_s = time.process_time() - began_s
+        checker = suite_of(history.header)[0]
+        verdict = checker.check(history, Budget())
+        check_s = time.process_time() - began_s - read_s
+        return f"| {model} | {len(history.operations):,} | {verdict.answer} | {read_s:.1f} | {check_s:.1f} |"
+
+
+def main() -> None:
+    """Print the table."""
+    records = int(sys.argv[1]) if len(sys.argv) > 1 else 1_000_000
+    print("| model | operations | answer | read s | check s |\n|---|---|---|---|---|")
+    for model, generate in (("kafka", generate_kafka), ("watch", generate_watch)):
+        for is_wrong in (False, True):
+            print(measure(model, generate(records, is_wrong)), flush=True)
 
 
 if __name__ == "__main__":
-    size = int(sys.argv[1]) if sys.argv[1:] else 1_000_000
-    print("| model | operations | answer | read s | check s |\n|---|---|---|---|---|")
-    for make in (kafka, watch):
-        for wrong in (False, True):
-            print(measure(make.__name__, make(size, wrong)), flush=True)
+    main()

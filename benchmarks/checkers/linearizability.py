@@ -12,10 +12,11 @@ from __future__ import annotations
 
 import argparse
 import json
+import math
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, replace
 from itertools import product
@@ -31,7 +32,6 @@ RECHECK_LENGTH = 100_000
 """Longer histories are not re-checked, because that would take most of the time."""
 WORKER = """
 import json, resource, sys, time
-start = time.process_time()
 from pathlib import Path
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
@@ -42,16 +42,23 @@ history = read_history(Path(sys.argv[1]))
 read = time.process_time()
 verdict = Linearizability().check(history, Budget(float(sys.argv[2]), time.process_time_ns))
 checked = time.process_time()
-memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
-problems = verify(history, verdict, Linearizability()) if sys.argv[3] == "verify" else []
-verified = time.process_time()
-print(json.dumps({"import": imported, "read": read - imported, "check": checked - read, "memory": memory,
-    "verify": verified - checked if sys.argv[3] == "verify" else None,
-    "answer": verdict.answer, "reason": verdict.reason, "problems": problems, "expected": history.header.expected}))
+report = {
+    "import_s": imported,
+    "read_s": read - imported,
+    "check_s": checked - read,
+    "peak_mb": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024,
+    "answer": verdict.answer,
+    "expects_valid": history.header.expected,
+}
+if sys.argv[3] == "verify":
+    report["problems"] = verify(history, verdict, Linearizability())
+    report["recheck_s"] = time.process_time() - checked
+print(json.dumps(report))
 """
+"""The program that checks one history. It prints the fields of a `Measurement`."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class Case:
     """One history of the grid. `values` is "unique" or the number of distinct values."""
 
@@ -72,117 +79,167 @@ class Case:
         simulation.write(path, is_valid)
 
 
-def measure(path: Path, budget_s: float, verify: bool) -> dict[str, Any]:
-    """Check a history in a new process and return its times, memory and answer."""
-    words = [sys.executable, "-c", WORKER, str(path), str(budget_s), "verify" if verify else "check"]
-    try:
-        done = subprocess.run(words, capture_output=True, text=True, timeout=10 * budget_s + GRACE_S)
-    except subprocess.TimeoutExpired:
-        return {"answer": "overran", "reason": "the process was ended"}
-    if done.returncode:
-        return {"answer": "failed", "reason": done.stderr.strip().splitlines()[-1:]}
-    found: dict[str, Any] = json.loads(done.stdout)
-    return found
+@dataclass(frozen=True, kw_only=True)
+class Measurement:
+    """The check of one history. If its process gave no result, `answer` is "overran" or "failed" and times are NaN."""
+
+    answer: str
+    expects_valid: bool | None = None
+    problems: Sequence[str] = ()
+    import_s: float = math.nan
+    read_s: float = math.nan
+    check_s: float = math.nan
+    recheck_s: float = math.nan
+    peak_mb: int | None = None
+
+    @property
+    def total_s(self) -> float:
+        """The time to read and check."""
+        return self.read_s + self.check_s
+
+    @property
+    def is_wrong(self) -> bool:
+        """Whether the answer is the opposite of the expected one."""
+        if self.expects_valid is None:
+            return False
+        wrong_answer = "invalid" if self.expects_valid else "valid"
+        return self.answer == wrong_answer
+
+    @property
+    def is_failure(self) -> bool:
+        """Whether the check crashed, was wrong or failed its re-check."""
+        return self.answer == "failed" or self.is_wrong or bool(self.problems)
 
 
-def row(case: Case, measurements: dict[str, Any], shorter_s: float | None) -> str:
-    """Format the measurements of one history."""
-    times = [""] * 6
-    if "read" in measurements:
-        growth = f"{(measurements['read'] + measurements['check']) / shorter_s:.1f}" if shorter_s else ""
-        times = [format_seconds(measurements[name]) for name in ("import", "read", "check", "verify")]
-        times += [str(measurements["memory"]), growth]
-    answer = measurements["answer"]
-    if measurements.get("expected") is not None and answer == ("invalid" if measurements["expected"] else "valid"):
+def measure(case: Case, options: argparse.Namespace) -> Measurement:
+    """Generate a history in one new process, and check it in another."""
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder) / "history.jsonl"
+        # Not in this process: the checker's process would inherit its peak of memory.
+        with ProcessPoolExecutor(1) as generator:
+            generator.submit(case.write, path).result()
+
+        mode = "verify" if options.verify and case.operations <= RECHECK_LENGTH else "check"
+        command = [sys.executable, "-c", WORKER, str(path), str(options.budget), mode]
+        try:
+            worker = subprocess.run(command, capture_output=True, text=True, timeout=10 * options.budget + GRACE_S)
+        except subprocess.TimeoutExpired:
+            return Measurement(answer="overran")
+    if worker.returncode:
+        return Measurement(answer="failed")
+    return Measurement(**json.loads(worker.stdout))
+
+
+def format_row(case: Case, measurements: dict[Case, Measurement]) -> str:
+    """Format the row of one history."""
+    measurement = measurements[case]
+    answer = measurement.answer
+    if measurement.is_wrong:
         answer += " WRONG"
-    if measurements.get("problems"):
-        answer += f" NOT CONFIRMED: {measurements['problems'][0]}"
-    labels = [f"{case.operations:,}", str(case.clients), f"{case.indeterminate:.0%}", case.values]
-    return table_row([*labels, "yes" if case.corrupt else "no", *times, answer])
+    if measurement.problems:
+        answer += f" NOT CONFIRMED: {measurement.problems[0]}"
+    times_s = (measurement.import_s, measurement.read_s, measurement.check_s, measurement.recheck_s)
+
+    cells = [f"{case.operations:,}", str(case.clients), f"{case.indeterminate:.0%}", case.values]
+    cells.append("yes" if case.corrupt else "no")
+    cells += [format_seconds(seconds) for seconds in times_s]
+    cells += [str(measurement.peak_mb or ""), format_growth(case, measurements), answer]
+    return format_cells(cells)
 
 
-def brief_table(measurements: dict[Case, dict[str, Any]]) -> Iterator[str]:
+def format_brief_table(measurements: dict[Case, Measurement]) -> Iterator[str]:
     """Yield a table with one column per length. Growth and memory are those of the longest history."""
     lengths = sorted({case.operations for case in measurements})
-    heads = ["values", "clients", "indeterminate", "corrupted", *(f"{length:,}" for length in lengths), "growth", "MB"]
-    rechecked = max((length for length in lengths if length <= RECHECK_LENGTH), default=lengths[0])
-    heads.append(f"re-check of {rechecked:,}")
-    yield table_row([*heads, "answers"]) + "\n|" + "---:|" * len(heads) + "---|"
-    for first in [case for case in measurements if case.operations == lengths[0]]:
-        line = [measurements[replace(first, operations=length)] for length in lengths]
-        took = [one["read"] + one["check"] if "read" in one else float("nan") for one in line]
-        growth = f"{took[-1] / took[-2]:.1f}" if len(took) > 1 and lengths[-1] == 10 * lengths[-2] else ""
-        labels = [first.values, str(first.clients), f"{first.indeterminate:.0%}", "yes" if first.corrupt else "no"]
-        answers = [one["answer"] for one in line]
-        same = answers[:1] if len(set(answers)) == 1 else answers
-        times = [f"{seconds:.2f}" for seconds in took]
-        recheck = format_seconds(line[lengths.index(rechecked)].get("verify"))
-        yield table_row([*labels, *times, growth, str(line[-1].get("memory", "")), recheck, ", ".join(same)])
+    rechecked_length = max((length for length in lengths if length <= RECHECK_LENGTH), default=lengths[0])
+    columns = ["values", "clients", "indeterminate", "corrupted"]
+    columns += [f"{length:,}" for length in lengths]
+    columns += ["growth", "MB", f"re-check of {rechecked_length:,}", "answers"]
+    yield format_heading(columns)
+
+    longest_cases = [case for case in measurements if case.operations == lengths[-1]]
+    for case in longest_cases:
+        by_length = {length: measurements[replace(case, operations=length)] for length in lengths}
+        answers = [measurement.answer for measurement in by_length.values()]
+        if len(set(answers)) == 1:
+            answers = answers[:1]
+
+        cells = [case.values, str(case.clients), f"{case.indeterminate:.0%}"]
+        cells.append("yes" if case.corrupt else "no")
+        cells += [f"{measurement.total_s:.2f}" for measurement in by_length.values()]
+        cells.append(format_growth(case, measurements))
+        cells.append(str(measurements[case].peak_mb or ""))
+        cells.append(format_seconds(by_length[rechecked_length].recheck_s))
+        cells.append(", ".join(answers))
+        yield format_cells(cells)
 
 
-def format_seconds(seconds: float | None) -> str:
+def format_growth(case: Case, measurements: dict[Case, Measurement]) -> str:
+    """Format how many times longer a case took than the same at a tenth of the length, if both were measured."""
+    shorter = replace(case, operations=case.operations // 10)
+    if shorter not in measurements:
+        return ""
+    growth = measurements[case].total_s / measurements[shorter].total_s
+    return "" if math.isnan(growth) else f"{growth:.1f}"
+
+
+def format_seconds(seconds: float) -> str:
     """Format a time, or leave the cell empty if it was not measured."""
-    return "" if seconds is None else f"{seconds:.2f}"
+    return "" if math.isnan(seconds) else f"{seconds:.2f}"
 
 
-def table_row(cells: Sequence[str]) -> str:
+def format_heading(columns: Sequence[str]) -> str:
+    """Format the head of a Markdown table. All columns but the last are aligned to the right."""
+    return format_cells(columns) + "\n|" + "---:|" * (len(columns) - 1) + "---|"
+
+
+def format_cells(cells: Sequence[str]) -> str:
     """Format a row in Markdown."""
     return "| " + " | ".join(cells) + " |"
 
 
-def cases(given: argparse.Namespace) -> Iterator[Case]:
+def list_cases(options: argparse.Namespace) -> Iterator[Case]:
     """Yield the selected cases, with the length varying fastest."""
-    grid = product(given.clients, given.indeterminate, given.values, (False, True), sorted(given.lengths))
+    grid = product(options.clients, options.indeterminate, options.values, (False, True), sorted(options.lengths))
     for clients, indeterminate, values, corrupt, operations in grid:
-        yield Case(clients, indeterminate, values, corrupt, operations)
+        yield Case(clients=clients, indeterminate=indeterminate, values=values, corrupt=corrupt, operations=operations)
 
 
-def arguments() -> argparse.Namespace:
+def parse_arguments() -> argparse.Namespace:
     """Parse the command line."""
 
-    def numbers(kind: type) -> Any:
-        return lambda text: [kind(word) for word in text.split(",")]
+    def list_of(parse: Callable[[str], Any]) -> Callable[[str], list[Any]]:
+        return lambda text: [parse(word) for word in text.split(",")]
 
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--lengths", type=numbers(int), default=[1_000, 10_000, 100_000, 1_000_000])
-    parser.add_argument("--clients", type=numbers(int), default=[5, 50])
-    parser.add_argument("--indeterminate", type=numbers(float), default=[0.01])
-    parser.add_argument("--values", type=numbers(str), default=["unique", "5"])
+    parser.add_argument("--lengths", type=list_of(int), default=[1_000, 10_000, 100_000, 1_000_000])
+    parser.add_argument("--clients", type=list_of(int), default=[5, 50])
+    parser.add_argument("--indeterminate", type=list_of(float), default=[0.01])
+    parser.add_argument("--values", type=list_of(str), default=["unique", "5"])
     parser.add_argument("--budget", type=float, default=60.0, help="seconds of processor time per history")
-    onoff = argparse.BooleanOptionalAction
-    parser.add_argument("--verify", action=onoff, default=True, help="re-check the certificates")
-    parser.add_argument("--brief", action=onoff, default=True, help="print one line for all lengths, at the end")
+    switch = argparse.BooleanOptionalAction
+    parser.add_argument("--verify", action=switch, default=True, help="re-check the certificates")
+    parser.add_argument("--brief", action=switch, default=True, help="print one line for all lengths, at the end")
     return parser.parse_args()
 
 
 def main() -> int:
     """Print the table. Return 1 if a check crashed, was wrong or failed its re-check."""
-    given = arguments()
-    if not given.brief:
-        print(table_row(COLUMNS) + "\n|" + "---:|" * (len(COLUMNS) - 1) + "---|", flush=True)
-    found: dict[Case, dict[str, Any]] = {}
-    decided = wrong = total = 0
-    shorter: tuple[Case, float] | None = None
-    with tempfile.TemporaryDirectory() as folder:
-        for case in cases(given):
-            path = Path(folder) / "history.jsonl"
-            # Not in this process: the checker's process would inherit its peak of memory.
-            with ProcessPoolExecutor(1) as generator:
-                generator.submit(case.write, path).result()
-            measurements = measure(path, given.budget, given.verify and case.operations <= RECHECK_LENGTH)
-            path.unlink()
-            comparable = shorter is not None and shorter[0].operations * 10 == case.operations
-            line = row(case, measurements, shorter[1] if shorter is not None and comparable else None)
-            found[case] = measurements
-            print(line, file=sys.stderr if given.brief else sys.stdout, flush=True)
-            total += 1
-            decided += measurements["answer"] in ("valid", "invalid")
-            wrong += "WRONG" in line or "NOT CONFIRMED" in line or measurements["answer"] == "failed"
-            shorter = (case, measurements["read"] + measurements["check"]) if "read" in measurements else None
-    if given.brief:
-        print("\n".join(brief_table(found)))
-    print(f"{decided} of {total} decided, {wrong} failed, wrong or not confirmed")
-    return 1 if wrong else 0
+    options = parse_arguments()
+    if not options.brief:
+        print(format_heading(COLUMNS), flush=True)
+    # With --brief, the single rows only show progress.
+    row_output = sys.stderr if options.brief else sys.stdout
+    measurements: dict[Case, Measurement] = {}
+    for case in list_cases(options):
+        measurements[case] = measure(case, options)
+        print(format_row(case, measurements), file=row_output, flush=True)
+    if options.brief:
+        print("\n".join(format_brief_table(measurements)))
+
+    decided = sum(measurement.answer in ("valid", "invalid") for measurement in measurements.values())
+    failures = sum(measurement.is_failure for measurement in measurements.values())
+    print(f"{decided} of {len(measurements)} decided, {failures} failed, wrong or not confirmed")
+    return 1 if failures else 0
 
 
 if __name__ == "__main__":

@@ -1,11 +1,11 @@
-"""How fast objects are judged, from the file to the verdict: operations per second of one core.
+"""Measure the checkers of queues, stacks, sets, locks and counters, from the file to the verdict.
 
     python benchmarks/checkers/objects.py [--operations 200000] [--clients 10] [--only queue]
 
-Histories are made by an object that works, driven by clients whose operations overlap, and written to a file. "read"
-is from there to columns, "judge" is the checker, "ops/s" is for both, "verify" checks the certificate again; seconds of
-processor time. "MB" is the peak of a process of its own. "wrong" is the same history with the answers of two operations
-exchanged, late in it. "staleness" is of registers with versions, as in `benchmarks/checkers/sessions.py`.
+Concurrent clients call a correct object, and their history is written to a file. A new process then measures "read"
+(parsing the file), "judge" (the checker) and "verify" (the re-check of the certificate), in processor seconds. "ops/s"
+covers reading and judging, and "MB" is the peak memory. In a "wrong" history, two late operations have swapped their
+results. The "staleness" rows use the registers with versions from `benchmarks/checkers/sessions.py`.
 """
 
 from __future__ import annotations
@@ -16,12 +16,14 @@ import subprocess
 import sys
 import tempfile
 import time
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from itertools import count
 from pathlib import Path
 from random import Random
-from typing import Any
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 import sessions
@@ -35,242 +37,338 @@ from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.reader import read_history
 
-Ask = Callable[[Random], tuple[str, Any]]
-Answer = Callable[[str, Any], tuple[str, Any]]
+STALENESS = "staleness"
+UPDATES = ("enqueue", "push", "add", "remove")
+"""The functions whose results are never swapped."""
+SWAP_DISTANCE_MIN = 400
+"""Swapped results are more than this many events apart, so that concurrency is unlikely to explain the swap."""
 
 
-def made(ask: Ask, answer: Answer, operations: int, clients: int, seed: int = 1) -> list[Op]:
-    """Events; every operation takes effect at its end."""
-    random = Random(seed)
-    events = []
-    running = {}
-    for number in range(2 * operations):
-        process = number % clients if number < clients else random.randrange(clients)
-        if process in running:
-            f, argument = running.pop(process)
-            kind, value = answer(f, argument)
-            error = "held" if kind == "fail" and f == "acquire" else "refused" if kind == "fail" else None
-            events.append(Op(len(events), None, process, kind, f, None, value, error=error))
-        else:
-            f, argument = running[process] = ask(random)
-            events.append(Op(len(events), None, process, "invoke", f, None, argument))
-    return events
+class Request(NamedTuple):
+    """What a client asks of an object."""
+
+    f: str
+    argument: Any = None
 
 
-def drained(events: list[Op], answer: Answer, process: int) -> list[Op]:
-    """What one more process takes out at the end, until it finds nothing."""
-    found: list[Op] = []
-    while not found or found[-1].value is not None:
-        at = len(events) + len(found)
-        found.append(Op(at, None, process, "invoke", "dequeue"))
-        found.append(Op(at + 1, None, process, "ok", "dequeue", None, answer("dequeue", None)[1]))
-    return found
+class Response(NamedTuple):
+    """How an object answers. A failure repeats the argument as its value."""
+
+    type: Literal["ok", "fail"]
+    value: Any
+    error: str | None = None
 
 
-def final_read(events: list[Op], answer: Answer, process: int) -> list[Op]:
-    """One more process reads at the end. Without that, the last adds to a set cannot be judged."""
-    call = Op(len(events), None, process, "invoke", "read")
-    return [call, Op(len(events) + 1, None, process, "ok", "read", None, answer("read", None)[1])]
+class ReferenceObject(ABC):
+    """A correct object, together with the mix of requests that its clients send."""
+
+    @abstractmethod
+    def draw_request(self, random: Random) -> Request:
+        """Choose what the next client asks."""
+
+    @abstractmethod
+    def apply(self, request: Request) -> Response:
+        """Let a request take effect."""
 
 
-def pool(put: str, take: str, newest: bool, share: float) -> tuple[Ask, Answer]:
-    """A queue or a stack."""
-    inside: deque[int] = deque()
-    numbers = iter(range(1 << 60))
+class ReferenceQueue(ReferenceObject):
+    """A queue of unique numbers. It keeps growing if `put_share` is above one half."""
 
-    def ask(random: Random) -> tuple[str, Any]:
-        return (put, next(numbers)) if random.random() < share else (take, None)
+    put = "enqueue"
+    take = "dequeue"
 
-    def answer(f: str, argument: Any) -> tuple[str, Any]:
-        if f == put:
-            inside.append(argument)
-            return "ok", argument
-        return "ok", (inside.pop() if newest else inside.popleft()) if inside else None
+    def __init__(self, put_share: float) -> None:
+        self.put_share = put_share
+        self.numbers = count()
+        self.elements: deque[int] = deque()
 
-    return ask, answer
+    def draw_request(self, random: Random) -> Request:
+        if random.random() < self.put_share:
+            return Request(self.put, next(self.numbers))
+        return Request(self.take)
 
+    def apply(self, request: Request) -> Response:
+        if request.f == self.put:
+            self.elements.append(request.argument)
+            return Response("ok", request.argument)
+        if not self.elements:
+            return Response("ok", None)
+        return Response("ok", self._remove_next())
 
-def members() -> tuple[Ask, Answer]:
-    """A set: new elements are added, asked for a few times, and mostly removed."""
-    inside: set[int] = set()
-    numbers = iter(range(1 << 60))
-    recent = deque([0], 50)
-    removed = set()
-
-    def ask(random: Random) -> tuple[str, Any]:
-        kind = random.random()
-        if kind < 0.25:
-            recent.append(next(numbers) + 1)
-            return "add", recent[-1]
-        element = random.choice(recent)
-        if kind < 0.4 and element not in removed:
-            removed.add(element)
-            return "remove", element
-        return "contains", element
-
-    def answer(f: str, argument: Any) -> tuple[str, Any]:
-        there = argument in inside
-        if f == "contains":
-            return "ok", there
-        if f == "add":
-            inside.add(argument)
-            return "ok", argument
-        inside.discard(argument)
-        return "ok", argument if there else False
-
-    return ask, answer
+    def _remove_next(self) -> int:
+        return self.elements.popleft()
 
 
-def mutex() -> tuple[Ask, Answer]:
-    """A lock; who does not get it fails."""
-    held = [False]
+class ReferenceStack(ReferenceQueue):
+    """Like the queue, but it returns its newest element."""
 
-    def ask(random: Random) -> tuple[str, Any]:
-        return random.choice(("acquire", "release")), None
+    put = "push"
+    take = "pop"
 
-    def answer(f: str, argument: Any) -> tuple[str, Any]:
-        if held[0] == (f == "acquire"):
-            return "fail", argument
-        held[0] = f == "acquire"
-        return "ok", argument
-
-    return ask, answer
+    def _remove_next(self) -> int:
+        return self.elements.pop()
 
 
-def counter(add: str) -> tuple[Ask, Answer]:
-    """A counter; `increment` returns the number, `add` does not."""
-    number = [0]
+class SetByElement(ReferenceObject):
+    """A set whose clients add new elements, look recent ones up, and remove each at most once."""
 
-    def ask(random: Random) -> tuple[str, Any]:
-        return (add, 1) if random.random() < 0.6 else ("read", None)
+    def __init__(self) -> None:
+        self.numbers = count(1)
+        self.elements: set[int] = set()
+        self.recent = deque([0], maxlen=50)
+        self.removed: set[int] = set()
 
-    def answer(f: str, argument: Any) -> tuple[str, Any]:
-        number[0] += f != "read"
-        return "ok", argument if f == "add" else number[0]
+    def draw_request(self, random: Random) -> Request:
+        draw = random.random()
+        if draw < 0.25:
+            self.recent.append(next(self.numbers))
+            return Request("add", self.recent[-1])
+        element = random.choice(self.recent)
+        if draw < 0.4 and element not in self.removed:
+            self.removed.add(element)
+            return Request("remove", element)
+        return Request("contains", element)
 
-    return ask, answer
-
-
-def fenced() -> tuple[Ask, Answer]:
-    """A lock with tokens."""
-    held: list[int] = []
-    given = iter(range(1, 1 << 60))
-    tokens = [0]
-
-    def ask(random: Random) -> tuple[str, Any]:
-        return ("release", tokens[0]) if held and random.random() < 0.6 else ("acquire", "c")
-
-    def answer(f: str, argument: Any) -> tuple[str, Any]:
-        if f == "acquire":
-            if held:
-                return "fail", argument
-            held.append(next(given))
-            tokens[0] = held[0]
-            return "ok", held[0]
-        if not held or held[0] != argument:
-            return "fail", argument
-        held.clear()
-        return "ok", argument
-
-    return ask, answer
+    def apply(self, request: Request) -> Response:
+        element = request.argument
+        if request.f == "contains":
+            return Response("ok", element in self.elements)
+        if request.f == "add":
+            self.elements.add(element)
+            return Response("ok", element)
+        if element not in self.elements:
+            return Response("ok", False)
+        self.elements.remove(element)
+        return Response("ok", element)
 
 
-def grown() -> tuple[Ask, Answer]:
-    """A set that grows to a few hundred elements, read as a whole now and then."""
-    inside: list[int] = []
-    numbers = iter(range(1 << 60))
+class GrowingSet(ReferenceObject):
+    """A set that only grows. One request in 200 reads all of it."""
 
-    def ask(random: Random) -> tuple[str, Any]:
-        return ("add", next(numbers)) if random.random() < 0.995 else ("read", None)
+    def __init__(self) -> None:
+        self.numbers = count()
+        self.elements: list[int] = []
 
-    def answer(f: str, argument: Any) -> tuple[str, Any]:
-        if f == "add":
-            inside.append(argument)
-            return "ok", argument
-        return "ok", list(inside)
+    def draw_request(self, random: Random) -> Request:
+        if random.random() < 0.995:
+            return Request("add", next(self.numbers))
+        return Request("read")
 
-    return ask, answer
+    def apply(self, request: Request) -> Response:
+        if request.f == "add":
+            self.elements.append(request.argument)
+            return Response("ok", request.argument)
+        return Response("ok", list(self.elements))
 
 
-@dataclass(frozen=True)
+class ReferenceMutex(ReferenceObject):
+    """A lock. An acquire fails while it is held, and a release fails while it is free."""
+
+    def __init__(self) -> None:
+        self.is_held = False
+
+    def draw_request(self, random: Random) -> Request:
+        return Request(random.choice(("acquire", "release")))
+
+    def apply(self, request: Request) -> Response:
+        if request.f == "acquire" and self.is_held:
+            return Response("fail", None, error="held")
+        if request.f == "release" and not self.is_held:
+            return Response("fail", None, error="refused")
+        self.is_held = request.f == "acquire"
+        return Response("ok", None)
+
+
+class ReferenceFencedLock(ReferenceObject):
+    """A lock that gives each holder a higher token. A release must name the holder's token."""
+
+    def __init__(self) -> None:
+        self.is_held = False
+        self.token = 0
+
+    def draw_request(self, random: Random) -> Request:
+        if self.is_held and random.random() < 0.6:
+            return Request("release", self.token)
+        return Request("acquire", "c")
+
+    def apply(self, request: Request) -> Response:
+        if request.f == "acquire":
+            if self.is_held:
+                return Response("fail", request.argument, error="held")
+            self.is_held = True
+            self.token += 1
+            return Response("ok", self.token)
+        if not self.is_held or request.argument != self.token:
+            return Response("fail", request.argument, error="refused")
+        self.is_held = False
+        return Response("ok", request.argument)
+
+
+class ReferenceCounter(ReferenceObject):
+    """A counter. Its `update` is "increment", which returns the new total, or "add", which does not."""
+
+    def __init__(self, update: str) -> None:
+        self.update = update
+        self.total = 0
+
+    def draw_request(self, random: Random) -> Request:
+        if random.random() < 0.6:
+            return Request(self.update, 1)
+        return Request("read")
+
+    def apply(self, request: Request) -> Response:
+        if request.f != "read":
+            self.total += 1
+        if request.f == "add":
+            return Response("ok", request.argument)
+        return Response("ok", self.total)
+
+
+class Recording:
+    """The events of the calls to one object. A call takes effect when it completes."""
+
+    def __init__(self, reference: ReferenceObject) -> None:
+        self.reference = reference
+        self.events: list[Op] = []
+        self.running: dict[int, Request] = {}  # by process
+
+    def run_clients(self, operations: int, clients: int) -> None:
+        """Record twice as many events as `operations`. A few calls stay open at the end."""
+        random = Random(1)
+        for step in range(2 * operations):
+            # At first every client invokes a call, and then they take turns at random.
+            process = step if step < clients else random.randrange(clients)
+            if process in self.running:
+                self._complete(process)
+            else:
+                self._invoke(process, self.reference.draw_request(random))
+
+    def drain(self, process: int) -> None:
+        """Dequeue until the queue is empty."""
+        while True:
+            self._invoke(process, Request("dequeue"))
+            if self._complete(process).value is None:
+                return
+
+    def read_once(self, process: int) -> None:
+        """Read the whole object. Without that, the last adds to a set cannot be judged."""
+        self._invoke(process, Request("read"))
+        self._complete(process)
+
+    def _invoke(self, process: int, request: Request) -> None:
+        self.running[process] = request
+        self._record(process=process, type="invoke", f=request.f, value=request.argument)
+
+    def _complete(self, process: int) -> Response:
+        request = self.running.pop(process)
+        response = self.reference.apply(request)
+        self._record(process=process, type=response.type, f=request.f, value=response.value, error=response.error)
+        return response
+
+    def _record(self, **fields: Any) -> None:
+        self.events.append(Op(index=len(self.events), **fields))
+
+
+@dataclass(frozen=True, kw_only=True)
 class Case:
-    """A history to be made, its judge, and how many operations of all it has."""
+    """How to generate and check one history.
+
+    Attributes:
+        share: The history's length, as a share of `--operations`.
+        finish: What one more process does after the clients have stopped.
+    """
 
     model: str
     checker: Any
-    make: Callable[[], tuple[Ask, Answer]]
+    make_object: Callable[[], ReferenceObject]
     share: float = 1.0
-    ending: Callable[[list[Op], Answer, int], list[Op]] | None = None
+    finish: Callable[[Recording, int], None] | None = None
+
+    def generate(self, operations: int, clients: int) -> list[Op]:
+        """Return the events of a valid history."""
+        recording = Recording(self.make_object())
+        recording.run_clients(int(operations * self.share), clients)
+        if self.finish:
+            unused_process = clients
+            self.finish(recording, unused_process)
+        return recording.events
 
 
-STALE = "staleness"
 CASES = {
-    "queue": Case("queue", FastPathChecker("queue"), lambda: pool("enqueue", "dequeue", False, 0.5)),
-    "queue, long": Case("queue", FastPathChecker("queue"), lambda: pool("enqueue", "dequeue", False, 0.6)),
-    "total queue": Case("total-queue", TotalQueue(), lambda: pool("enqueue", "dequeue", False, 0.5), ending=drained),
-    "stack": Case("stack", FastPathChecker("stack"), lambda: pool("push", "pop", True, 0.5)),
-    "stack, deep": Case("stack", FastPathChecker("stack"), lambda: pool("push", "pop", True, 0.6)),
-    "set by element": Case("set", FastPathChecker("set"), members),
-    "set, whole reads": Case("set", SetFull(), grown, 0.02, final_read),
-    "mutex": Case("mutex", FastPathChecker("mutex"), mutex),
-    "fenced lock": Case("fenced-lock", FencedLock(), fenced),
-    "counter, adds": Case("counter", LinearizableCounter(), lambda: counter("add")),
-    "counter, numbers": Case("counter", LinearizableCounter(), lambda: counter("increment")),
+    "queue": Case(model="queue", checker=FastPathChecker("queue"), make_object=lambda: ReferenceQueue(0.5)),
+    "queue, long": Case(model="queue", checker=FastPathChecker("queue"), make_object=lambda: ReferenceQueue(0.6)),
+    "total queue": Case(
+        model="total-queue", checker=TotalQueue(), make_object=lambda: ReferenceQueue(0.5), finish=Recording.drain
+    ),
+    "stack": Case(model="stack", checker=FastPathChecker("stack"), make_object=lambda: ReferenceStack(0.5)),
+    "stack, deep": Case(model="stack", checker=FastPathChecker("stack"), make_object=lambda: ReferenceStack(0.6)),
+    "set by element": Case(model="set", checker=FastPathChecker("set"), make_object=SetByElement),
+    "set, whole reads": Case(
+        model="set", checker=SetFull(), make_object=GrowingSet, share=0.02, finish=Recording.read_once
+    ),
+    "mutex": Case(model="mutex", checker=FastPathChecker("mutex"), make_object=ReferenceMutex),
+    "fenced lock": Case(model="fenced-lock", checker=FencedLock(), make_object=ReferenceFencedLock),
+    "counter, adds": Case(model="counter", checker=LinearizableCounter(), make_object=lambda: ReferenceCounter("add")),
+    "counter, numbers": Case(
+        model="counter", checker=LinearizableCounter(), make_object=lambda: ReferenceCounter("increment")
+    ),
 }
 
 
-def spoiled(events: list[Op]) -> list[Op]:
-    """The same with the answers of two operations of one kind exchanged, late in the history."""
-    events = list(events)
+def swap_two_results(events: list[Op]) -> list[Op]:
+    """Return a copy in which two calls of one function have swapped results, if the last quarter has such a pair."""
+    swapped = list(events)
     first = None
-    for place in range(len(events) * 3 // 4, len(events)):
-        op = events[place]
-        if op.type != "ok" or op.value is None or op.f in ("enqueue", "push", "add", "remove"):
+    for op in events[len(events) * 3 // 4 :]:
+        if op.type != "ok" or op.value is None or op.f in UPDATES:
             continue
-        if first is not None and events[first].f == op.f and events[first].value != op.value and place > first + 400:
-            for at, value in ((first, op.value), (place, events[first].value)):
-                old = events[at]
-                events[at] = Op(at, None, old.process, old.type, old.f, None, value)
+        if first is None:
+            first = op
+        elif op.f == first.f and op.value != first.value and op.index > first.index + SWAP_DISTANCE_MIN:
+            swapped[first.index] = msgspec.structs.replace(first, value=op.value)
+            swapped[op.index] = msgspec.structs.replace(op, value=first.value)
             break
-        first = place if first is None else first
-    return events
+    return swapped
 
 
-def written(path: Path, model: str, events: Iterable[Op]) -> None:
-    """Write a history file, with the fields that a recorder adds."""
+def write_history(path: Path, model: str, events: Iterable[Op]) -> None:
+    """Write a history file, with the times that a recorder would add."""
     encode = msgspec.json.Encoder().encode
     with path.open("wb") as file:
         file.write(encode(Header(splitbrain=1, model=model)) + b"\n")
-        file.writelines(encode(msgspec.structs.replace(op, time=op.index * 1000)) + b"\n" for op in events)
+        for op in events:
+            file.write(encode(msgspec.structs.replace(op, time=op.index * 1000)) + b"\n")
 
 
 def measure(checker: Any, path: Path) -> str:
-    """One row, but for the names."""
-    start = time.process_time()
+    """Check one file, and return the figures of its row."""
+    began_s = time.process_time()
     history = read_history(path)
     operations = len(history.operations)
-    read_s = time.process_time() - start
+    read_s = time.process_time() - began_s
+
     verdict = checker.check(history, Budget(600))
-    judged_s = time.process_time() - start
+    total_s = time.process_time() - began_s
+
     problems = verify(history, verdict, checker)
     assert not problems, problems[:3]
-    verify_s = time.process_time() - start - judged_s
-    peak_mb = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 10
+    verify_s = time.process_time() - began_s - total_s
+    peak_mb = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
     return (
-        f"{operations:>11,}{verdict.answer:>9}{read_s:>8.2f}{judged_s - read_s:>9.2f}"
-        f"{operations / judged_s:>11,.0f}{verify_s:>10.2f}{peak_mb:>7,}"
+        f"{operations:>11,}{verdict.answer:>9}{read_s:>8.2f}{total_s - read_s:>9.2f}"
+        f"{operations / total_s:>11,.0f}{verify_s:>10.2f}{peak_mb:>7,}"
     )
 
 
-def rows(name: str, events: list[Op]) -> None:
-    """Print the row of a history, and of the wrong one, each measured in a process of its own."""
-    for kind, these in (("", events), ("wrong", spoiled(events))):
+def print_rows(name: str, model: str, valid_events: list[Op]) -> None:
+    """Print the rows of a history and of its wrong copy. Each is measured in a new process."""
+    for label, events in (("", valid_events), ("wrong", swap_two_results(valid_events))):
         with tempfile.TemporaryDirectory() as folder:
             path = Path(folder) / "history.jsonl"
-            written(path, "register" if name == STALE else CASES[name].model, these)
-            row = [sys.executable, __file__, "--file", str(path), "--only", name]
-            output = subprocess.run(row, check=True, stdout=subprocess.PIPE, text=True).stdout
-            print(f"{name:18}{kind:7}{output}", end="", flush=True)
+            write_history(path, model, events)
+            command = [sys.executable, __file__, "--file", str(path), "--only", name]
+            figures = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+            print(f"{name:18}{label:7}{figures}", end="", flush=True)
 
 
 def main() -> None:
@@ -280,19 +378,19 @@ def main() -> None:
     parser.add_argument("--clients", type=int, default=10)
     parser.add_argument("--only", default="")
     parser.add_argument("--file", type=Path, help="measure one history")
-    given = parser.parse_args()
-    if given.file:
-        print(measure(Staleness() if given.only == STALE else CASES[given.only].checker, given.file))
+    options = parser.parse_args()
+    if options.file:
+        checker = Staleness() if options.only == STALENESS else CASES[options.only].checker
+        print(measure(checker, options.file))
         return
+
     figures = f"{'read s':>8}{'judge s':>9}{'ops/s':>11}{'verify s':>10}{'MB':>7}"
     print(f"{'object':25}{'operations':>11}{'answer':>9}{figures}")
     for name, case in CASES.items():
-        if given.only in name:
-            ask, answer = case.make()
-            events = made(ask, answer, int(given.operations * case.share), given.clients)
-            rows(name, events + case.ending(events, answer, given.clients) if case.ending else events)
-    if given.only in STALE:
-        rows(STALE, list(sessions.made(given.operations)))
+        if options.only in name:
+            print_rows(name, case.model, case.generate(options.operations, options.clients))
+    if options.only in STALENESS:
+        print_rows(STALENESS, "register", list(sessions.generate(options.operations)))
 
 
 if __name__ == "__main__":

@@ -19,14 +19,14 @@ import resource
 import sys
 import tempfile
 import time
-from bisect import bisect_left
+from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import partial
+from itertools import count
 from pathlib import Path
 from random import Random
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -42,79 +42,133 @@ from splitbrain.harness.history.reader import read_history
 
 SESSIONS = 50
 KEYS = 200
+NODES = 5
 LAG = 20
-WRITES = 0.4
+"""The number of log entries by which a replica can be behind."""
+WRITE_SHARE = 0.4
+CONCURRENCY = 8
+EVENT_NS = 1000
+"""The time from one event to the next."""
 SHAPES = ((5, 1), (50, 1), (50, 100))
 """The numbers of sessions and keys in the grids."""
 HEADER = Header(splitbrain=1, model="session")
-OWN = Sessions(("read-your-writes", "monotonic-reads"))
-"""Two guarantees that are often checked together."""
+TWO_GUARANTEES = Sessions(("read-your-writes", "monotonic-reads"))
+"""These two are often checked together."""
+DEFAULT_LENGTH = 100_000
 RECHECK_LENGTH = 100_000
 """Longer histories are not re-checked, because that would take minutes."""
+BUDGET_S = 600
+NAME_WIDTH = 58
 
 
-class Store:
-    """A log with versions that tracks how far each session has read."""
+class LogEntry(NamedTuple):
+    """A write to one key. Positions count the writes to all keys, from 1."""
 
-    def __init__(self, seed: int, stale: float) -> None:
-        self.random = Random(seed).random
-        self.stale = stale
-        self.place = 0
-        self.newest: dict[str, tuple[int, int | None]] = {}
-        self.replaced: deque[tuple[str, tuple[int, int | None]]] = deque(maxlen=LAG)
-        self.known = [0] * SESSIONS
-
-    def answer(self, begun: Op, index: int) -> Op:
-        """Carry an operation out; a read sees the log as it was up to LAG entries ago."""
-        key = begun.key
-        session = int(begun.process)
-        node = f"n{1 + session % 5}"
-        when = index * 1000
-        if begun.f == "write":
-            self.place += 1
-            self.replaced.append((key, self.newest.get(key, (0, None))))
-            self.newest[key] = self.place, begun.value
-            self.known[session] = self.place
-            return Op(index, when, session, "ok", "write", key, begun.value, node, None, (1, self.place))
-        least = 0 if self.random() < self.stale else self.known[session]
-        seen = max(least, self.place - int(self.random() * LAG))
-        version, value = self.newest.get(key, (0, None))
-        for other, before in reversed(self.replaced):
-            if version <= seen:
-                break
-            if other == key:
-                version, value = before
-        self.known[session] = max(self.known[session], seen)
-        return Op(index, when, session, "ok", "read", key, value, node, None, (1, version))
+    position: int
+    value: int | None
 
 
-def generate(operations: int, seed: int = 1, stale: float = 0.0) -> Iterator[Op]:
-    """Yield a history with versions. `stale` is the share of reads that may be behind their session."""
-    store = Store(seed, stale)
-    random = store.random
-    index = 0
-    written = 0
-    free = list(range(SESSIONS))
-    running = list[Op]()
-    for _ in range(operations):
-        session = free.pop(int(random() * len(free)))
-        key = f"k{int(random() * KEYS)}"
-        if random() < WRITES:
-            written += 1
-            begun = Op(index, index * 1000, session, "invoke", "write", key, written)
+UNWRITTEN = LogEntry(position=0, value=None)
+
+
+def make_invocation(index: int, session: int, key: Any, value: int | None) -> Op:
+    """Return the invocation of a write of `value`, or of a read if that is None."""
+    f = "read" if value is None else "write"
+    return Op(index=index, time=index * EVENT_NS, process=session, type="invoke", f=f, key=key, value=value)
+
+
+def make_completion(invocation: Op, index: int, **fields: Any) -> Op:
+    """Return the event that completes an operation successfully."""
+    return msgspec.structs.replace(invocation, index=index, time=index * EVENT_NS, type="ok", **fields)
+
+
+# ── histories with versions ──────────────────────────────────────────────────────────────────────────────────────────
+
+
+class VersionedStore:
+    """A log whose answers carry versions. An operation takes effect when it completes."""
+
+    def __init__(self, stale_share: float) -> None:
+        self.random = Random(1).random
+        self.stale_share = stale_share
+        self.length = 0
+        self.newest: dict[str, LogEntry] = {}
+        # For each of the last LAG writes, oldest first: its key, and the entry that it replaced.
+        self.replaced: deque[tuple[str, LogEntry]] = deque(maxlen=LAG)
+        self.seen = [0] * SESSIONS  # by session: the newest position that it has seen
+
+    def answer(self, invocation: Op, index: int) -> Op:
+        """Apply an operation, and return its completion."""
+        session = int(invocation.process)
+        if invocation.f == "write":
+            entry = self._write(session, invocation.key, invocation.value)
         else:
-            begun = Op(index, index * 1000, session, "invoke", "read", key)
-        yield begun
-        index += 1
-        running.append(begun)
-        while running and (len(running) > 8 or random() < 0.5):
-            begun = running.pop(int(random() * len(running)))
-            free.append(int(begun.process))
-            yield store.answer(begun, index)
-            index += 1
-    for begun in running:
-        yield store.answer(begun, index)
-        index += 1
+            entry = self._read(session, invocation.key)
+        node = f"n{1 + session % NODES}"
+        return make_completion(invocation, index, value=entry.value, node=node, version=(1, entry.position))
+
+    def _write(self, session: int, key: str, value: int) -> LogEntry:
+        self.length += 1
+        self.replaced.append((key, self.newest.get(key, UNWRITTEN)))
+        self.newest[key] = LogEntry(position=self.length, value=value)
+        self.seen[session] = self.length
+        return self.newest[key]
+
+    def _read(self, session: int, key: str) -> LogEntry:
+        """Read from a replica that is up to LAG entries behind."""
+        may_be_stale = self.random() < self.stale_share
+        required = 0 if may_be_stale else self.seen[session]
+        applied = max(required, self.length - int(self.random() * LAG))
+        self.seen[session] = max(self.seen[session], applied)
+
+        # Undo the writes to the key that the replica has not applied yet, newest first.
+        entry = self.newest.get(key, UNWRITTEN)
+        for written_key, previous in reversed(self.replaced):
+            if entry.position <= applied:
+                break
+            if written_key == key:
+                entry = previous
+        return entry
+
+
+def generate(operations: int, stale_share: float = 0.0) -> Iterator[Op]:
+    """Yield a history with versions. `stale_share` is the share of reads that may be behind their session."""
+    store = VersionedStore(stale_share)
+    random = store.random
+    indices = count()
+    values = count(1)
+    free_sessions = list(range(SESSIONS))
+    running: list[Op] = []
+    for _ in range(operations):
+        session = free_sessions.pop(int(random() * len(free_sessions)))
+        key = f"k{int(random() * KEYS)}"
+        value = next(values) if random() < WRITE_SHARE else None
+        running.append(make_invocation(next(indices), session, key, value))
+        yield running[-1]
+
+        while running and (len(running) > CONCURRENCY or random() < 0.5):
+            invocation = running.pop(int(random() * len(running)))
+            free_sessions.append(int(invocation.process))
+            yield store.answer(invocation, next(indices))
+    for invocation in running:
+        yield store.answer(invocation, next(indices))
+
+
+def generate_without_versions(operations: int) -> Iterator[Op]:
+    """Yield the history of `generate`, without its versions."""
+    for op in generate(operations):
+        yield msgspec.structs.replace(op, version=None)
+
+
+def generate_linearizable(operations: int) -> Iterator[Op]:
+    """Yield the history of `generate`, changed so that every read returns the value of the latest write."""
+    latest: dict[str, int] = {}
+    for op in generate(operations):
+        if op.type == "ok" and op.f == "write":
+            latest[op.key] = op.value
+        if op.type == "ok" and op.f == "read":
+            op = msgspec.structs.replace(op, value=latest.get(op.key))
+        yield op
 
 
 def write_file(path: Path, operations: int) -> None:
@@ -126,254 +180,284 @@ def write_file(path: Path, operations: int) -> None:
             file.write(encode(op) + b"\n")
 
 
-def timed(work: Callable[[], Any]) -> tuple[Any, float]:
-    """Call `work` and return its result and the processor seconds."""
+# ── histories without versions ───────────────────────────────────────────────────────────────────────────────────────
+
+
+@dataclass
+class OpenOperation:
+    """An operation that has not completed. `position` (in the log) and `value` are set when it takes effect."""
+
+    invocation: Op
+    has_taken_effect: bool = False
+    position: int = 0
+    value: int | None = None
+
+
+class UnversionedStore:
+    """A log whose answers carry no versions. An operation takes effect at some time between its two events."""
+
+    def __init__(self, sessions: int, keys: int, stale_share: float) -> None:
+        self.random = Random(1).random
+        self.stale_random = Random(2).random
+        self.stale_share = stale_share
+        self.length = 0
+        self.entries = [[UNWRITTEN] for _ in range(keys)]  # by key, oldest first
+        self.seen = [0] * sessions  # by session: the newest position that it has seen
+
+    def generate(self, operations: int) -> Iterator[Op]:
+        """Yield a history with up to CONCURRENCY open operations."""
+        random = self.random
+        indices = count()
+        values = count(1)
+        free_sessions = list(range(len(self.seen)))
+        running: list[OpenOperation] = []
+        unstarted = operations
+        while unstarted or running:
+            can_invoke = unstarted and free_sessions and len(running) < CONCURRENCY
+            if can_invoke and random() < 0.5:
+                unstarted -= 1
+                session = free_sessions.pop(int(random() * len(free_sessions)))
+                key = int(random() * len(self.entries))
+                value = next(values) if random() < WRITE_SHARE else None
+                invocation = make_invocation(next(indices), session, key, value)
+                running.append(OpenOperation(invocation))
+                yield invocation
+            elif running:
+                chosen = int(random() * len(running))
+                if not running[chosen].has_taken_effect:
+                    self._apply(running[chosen])
+                    continue
+                operation = running.pop(chosen)
+                session = int(operation.invocation.process)
+                self.seen[session] = max(self.seen[session], operation.position)
+                free_sessions.append(session)
+                yield make_completion(operation.invocation, next(indices), value=operation.value)
+
+    def _apply(self, operation: OpenOperation) -> None:
+        """A read lags by up to LAG entries, and a stale read by up to 20 times as many."""
+        invocation = operation.invocation
+        session = int(invocation.process)
+        operation.has_taken_effect = True
+        if invocation.f == "write":
+            self.length += 1
+            operation.position = self.length
+            operation.value = invocation.value
+            self.entries[invocation.key].append(LogEntry(position=self.length, value=invocation.value))
+        elif self.stale_random() < self.stale_share:
+            stale_position = max(0, self.length - int(self.random() * 20 * LAG))
+            operation.value = self._read_at(invocation.key, stale_position)
+        else:
+            operation.position = max(self.seen[session], self.length - int(self.random() * LAG))
+            self.seen[session] = operation.position
+            operation.value = self._read_at(invocation.key, operation.position)
+
+    def _read_at(self, key: int, position: int) -> int | None:
+        """Return the value that the key had when the log was `position` entries long."""
+        entries = self.entries[key]
+        applied = bisect_right(entries, position, key=lambda entry: entry.position)
+        return entries[applied - 1].value
+
+
+class CausalWrite(NamedTuple):
+    """A write, with the vector clock that its replica had just before it."""
+
+    key: int
+    value: int
+    dependencies: list[int]
+
+
+class CausalReplica:
+    """A replica that applies the writes of the others in any order that respects causality."""
+
+    def __init__(self, number: int, replicas: int) -> None:
+        self.number = number
+        self.own_writes: list[CausalWrite] = []
+        self.clock = [0] * replicas  # by replica: how many of its writes this one has applied
+        self.values: dict[int, int] = {}
+
+    def write(self, key: int, value: int) -> None:
+        """Apply a write here. The others pull it later."""
+        self.own_writes.append(CausalWrite(key=key, value=value, dependencies=list(self.clock)))
+        self.clock[self.number] += 1
+        self.values[key] = value
+
+    def pull(self, source: CausalReplica) -> None:
+        """Apply the next write of `source`, if there is one and all its dependencies are applied."""
+        applied = self.clock[source.number]
+        if applied == len(source.own_writes):
+            return
+        write = source.own_writes[applied]
+        if all(needed <= present for needed, present in zip(write.dependencies, self.clock, strict=True)):
+            self.clock[source.number] += 1
+            self.values[write.key] = write.value
+
+
+def generate_causal(sessions: int, keys: int, operations: int) -> Iterator[Op]:
+    """Yield a history in which each session has its own replica, which applies the writes in its own order."""
+    random = Random(1).random
+    replicas = [CausalReplica(session, sessions) for session in range(sessions)]
+    for number in range(operations):
+        session = int(random() * sessions)
+        replica = replicas[session]
+        for _ in range(3):
+            replica.pull(replicas[int(random() * sessions)])
+
+        key = int(random() * keys)
+        value = None
+        if random() < WRITE_SHARE:
+            value = number
+            replica.write(key, value)
+        invocation = make_invocation(2 * number, session, key, value)
+        yield invocation
+        yield msgspec.structs.replace(invocation, index=invocation.index + 1, type="ok", value=replica.values.get(key))
+
+
+# ── measuring ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def time_call(function: Callable[..., Any], *arguments: Any) -> tuple[Any, float]:
+    """Call a function, and return its result and the processor seconds."""
     gc.collect()
-    start = time.process_time()
-    result = work()
-    return result, time.process_time() - start
+    began_s = time.process_time()
+    result = function(*arguments)
+    return result, time.process_time() - began_s
 
 
-def named(checker: Any) -> str:
+def build_history(events: Iterable[Op]) -> History:
+    """Collect the events and pair them now, so that the first checker's time does not include that."""
+    history = History(HEADER, list(events))
+    _ = history.operations
+    return history
+
+
+def format_name(checker: Any) -> str:
     """Return the checker's name, with the number of guarantees for `sessions`."""
-    return f"{checker.info.name} ({len(checker.guarantees)})" if type(checker) is Sessions else str(checker.info.name)
-
-
-def row(name: str, history: History, checker: Any) -> None:
-    """Measure one checker and print its row."""
-    verdict, check_s = timed(lambda: checker.check(history, Budget(600)))
-    rate = len(history.operations) / check_s
-    recheck = time_recheck(history, verdict, checker)
-    print(f"{name:<58}{check_s:>8.2f}{rate:>12,.0f}{recheck:>10}  {verdict.answer}", flush=True)
+    if type(checker) is Sessions:
+        return f"{checker.info.name} ({len(checker.guarantees)})"
+    return str(checker.info.name)
 
 
 def time_recheck(history: History, verdict: Any, checker: Any) -> str:
     """Re-check a verdict and return the seconds as a table cell, which is empty for a long history."""
     if len(history.operations) > RECHECK_LENGTH:
         return ""
-    problems, seconds = timed(lambda: verify(history, verdict, checker))
+    problems, seconds = time_call(verify, history, verdict, checker)
     assert problems == [], problems
     return f"{seconds:.2f}"
 
 
-def without_versions(events: Sequence[Op]) -> list[Op]:
-    """Return the events without their versions."""
-    return [msgspec.structs.replace(op, version=None) for op in events]
+def print_row(name: str, history: History, checker: Any) -> None:
+    """Measure one checker and print its row of the main table."""
+    verdict, check_s = time_call(checker.check, history, Budget(BUDGET_S))
+    rate = len(history.operations) / check_s
+    recheck = time_recheck(history, verdict, checker)
+    name = name[: NAME_WIDTH - 1]
+    print(f"{name:<{NAME_WIDTH}}{check_s:>8.2f}{rate:>12,.0f}{recheck:>10}  {verdict.answer}", flush=True)
 
 
-@dataclass
-class Running:
-    """An open operation. `place` (in the log) and `value` are set when it takes effect."""
-
-    op: Op
-    number: int
-    done: bool = False
-    place: int = 0
-    value: int | None = None
+def print_streaming_row(checker: Any, events: Sequence[Op], operations: int) -> None:
+    """Measure one streaming checker and print its row of the main table."""
+    _, seconds = time_call(lambda: [checker.event(op) for op in events])
+    answers = ", ".join({verdict.answer for verdict in checker.verdicts()})
+    name = f"streaming {checker.info.name}, {checker.held():,} entries in memory"
+    print(f"{name:<{NAME_WIDTH}}{seconds:>8.2f}{operations / seconds:>12,.0f}{'':>10}  {answers}", flush=True)
 
 
-class Log:
-    """A log without versions. `stale` selects, by number, the reads that may be behind their session."""
+def print_main_table(path: Path, operations: int) -> None:
+    """Write a history to `path` and measure every checker. Events are loaded from that file on demand."""
+    write_file(path, operations)
+    history, read_s = time_call(read_history, path)
+    assert len(history.operations) == operations
+    print(f"{operations:,} operations: reading and pairing {read_s:.2f} s, {operations / read_s:,.0f}/s")
+    print(f"{'checker':<{NAME_WIDTH}}{'s':>8}{'ops/s':>12}{'re-check':>10}")
+    for checker in (ReadYourWrites(), TWO_GUARANTEES, Sessions(), Pram(), CausalConvergent()):
+        print_row(f"{format_name(checker)}, by versions", history, checker)
+    print_row("staleness, by versions", history, Staleness())
 
-    def __init__(self, sessions: int, keys: int, stale: Callable[[int], bool], seed: int = 1) -> None:
-        self.random = Random(seed).random
-        self.stale = stale
-        self.length = 0
-        self.written: list[list[tuple[int, int | None]]] = [[(0, None)] for _ in range(keys)]
-        self.known = [0] * sessions
+    # Histories with violations.
+    stale = build_history(generate(operations, stale_share=1 / 1000))
+    print_row("staleness, one read in 1,000 behind its session", stale, Staleness(k_max=2))
+    stale = build_history(generate(operations, stale_share=1 / 20))
+    for checker in (ReadYourWrites(), TWO_GUARANTEES, Sessions(), Pram()):
+        print_row(f"{format_name(checker)}, one read in 20 behind", stale, checker)
 
-    def apply(self, one: Running) -> None:
-        """Apply an operation. A read lags by up to LAG entries, and a stale read by up to 20 times as many."""
-        of_key = self.written[int(one.op.key)]
-        session = int(one.op.process)
-        one.done = True
-        if one.op.f == "write":
-            self.length += 1
-            one.place, one.value = self.length, one.op.value
-            of_key.append((self.length, one.value))
-        elif self.stale(one.number):
-            far = max(0, self.length - int(self.random() * 20 * LAG))
-            one.value = of_key[bisect_left(of_key, (far + 1,)) - 1][1]
-        else:
-            one.place = max(self.known[session], self.length - int(self.random() * LAG))
-            self.known[session] = one.place
-            one.value = of_key[bisect_left(of_key, (one.place + 1,)) - 1][1]
+    # Without versions the checkers are slower, so these histories are shorter.
+    tenth = operations // 10
+    unversioned = build_history(generate_without_versions(tenth))
+    for checker in (TWO_GUARANTEES, Sessions(), Causal()):
+        print_row(f"{format_name(checker)}, by values, {tenth:,} operations", unversioned, checker)
+    print_row(f"staleness, by values, {tenth:,} operations", unversioned, Staleness())
+    hundredth = operations // 100
+    shortest = History(HEADER, list(generate_without_versions(hundredth)))
+    print_row(f"sequential, {hundredth:,} operations", shortest, Sequential())
 
-    def events(self, operations: int) -> Iterator[Op]:
-        """Yield a history with up to eight concurrent operations."""
-        random = self.random
-        free = list(range(len(self.known)))
-        running = list[Running]()
-        index = number = written = 0
-        while number < operations or running:
-            if number < operations and free and len(running) < 8 and random() < 0.5:
-                session = free.pop(int(random() * len(free)))
-                key = int(random() * len(self.written))
-                f = "read"
-                value = None
-                if random() < WRITES:
-                    f = "write"
-                    value = written + 1
-                    written = written + 1
-                running.append(Running(Op(index, index * 1000, session, "invoke", f, key, value), number))
-                number += 1
-                yield running[-1].op
-                index += 1
-            elif running:
-                at = int(random() * len(running))
-                if not running[at].done:
-                    self.apply(running[at])
-                    continue
-                one = running.pop(at)
-                session = int(one.op.process)
-                self.known[session] = max(self.known[session], one.place)
-                free.append(session)
-                yield msgspec.structs.replace(one.op, index=index, time=index * 1000, type="ok", value=one.value)
-                index += 1
+    print_streaming_row(StreamingSessions(HEADER), history.events, operations)
+    register_header = Header(splitbrain=1, model="register")
+    print_streaming_row(StreamingRegister(register_header), list(generate_linearizable(operations)), operations)
 
 
-def grid(operations: int) -> None:
-    """Print each checker's operations per second without versions, and the time to re-check `causal`."""
-    checkers: tuple[Any, ...] = (OWN, Sessions(), Pram(), CausalConvergent(), Causal())
-    print(f"| {operations:,} operations, by values | " + " | ".join(map(named, checkers)) + " | re-check s |")
-    print("|---|" + "---:|" * (len(checkers) + 1))
-    for sessions, keys in SHAPES:
-        for name, stale in stale_reads():
-            history = History(HEADER, list(Log(sessions, keys, stale).events(operations)))
-            print(f"| {sessions} sessions, {keys} keys, {name} | {cells(history, checkers)} |", flush=True)
-
-
-def stale_reads() -> Iterator[tuple[str, Callable[[int], bool]]]:
-    """Yield named rules that select the reads that may be behind their session."""
-    random = Random(2).random
-    yield "valid", lambda _: False
-    yield "1 in 50 stale", lambda _: random() < 0.02
-
-
-def cells(history: History, checkers: Sequence[Any]) -> str:
+def measure_cells(history: History, checkers: Sequence[Any]) -> str:
     """Format each checker's operations per second (a star means invalid), and the re-check of the last one."""
     operations = len(history.operations)
-    rates = []
+    cells = []
     for checker in checkers:
-        verdict, check_s = timed(partial(checker.check, history, Budget(600)))
-        rates.append(f"{operations / check_s:,.0f}{'*' if verdict.answer == 'invalid' else ''}")
-    return " | ".join([*rates, time_recheck(history, verdict, checker)])
+        verdict, check_s = time_call(checker.check, history, Budget(BUDGET_S))
+        star = "*" if verdict.answer == "invalid" else ""
+        cells.append(f"{operations / check_s:,.0f}{star}")
+    cells.append(time_recheck(history, verdict, checkers[-1]))
+    return " | ".join(cells)
 
 
-def apart(sessions: int, keys: int, operations: int) -> Iterator[Op]:
-    """Yield a history of replicas that each apply the writes in a different causal order."""
-    random = Random(1).random
-    written: list[list[tuple[int, int, list[int]]]] = [[] for _ in range(sessions)]
-    took = [[0] * sessions for _ in range(sessions)]
-    holds: list[dict[int, int]] = [{} for _ in range(sessions)]
-    for number in range(operations):
-        mine = int(random() * sessions)
-        for other in (int(random() * sessions) for _ in range(3)):
-            if took[mine][other] < len(written[other]):
-                key, value, needs = written[other][took[mine][other]]
-                if all(needs[at] <= took[mine][at] for at in range(sessions) if at != other):
-                    took[mine][other] += 1
-                    holds[mine][key] = value
-        key = int(random() * keys)
-        f = "read"
-        argument = None
-        if random() < WRITES:
-            f = "write"
-            argument = number
-            written[mine].append((key, number, list(took[mine])))
-            took[mine][mine] += 1
-            holds[mine][key] = number
-        begun = Op(2 * number, 2000 * number, mine, "invoke", f, key, argument)
-        yield begun
-        yield msgspec.structs.replace(begun, index=begun.index + 1, type="ok", value=holds[mine].get(key))
+def print_unversioned_grid(operations: int) -> None:
+    """Print each checker's operations per second without versions, and the time to re-check `causal`."""
+    checkers = (TWO_GUARANTEES, Sessions(), Pram(), CausalConvergent(), Causal())
+    names = " | ".join(format_name(checker) for checker in checkers)
+    print(f"| {operations:,} operations, by values | {names} | re-check s |")
+    print("|---|" + "---:|" * (len(checkers) + 1))
+    for sessions, keys in SHAPES:
+        for name, stale_share in (("valid", 0.0), ("1 in 50 stale", 1 / 50)):
+            store = UnversionedStore(sessions, keys, stale_share)
+            history = History(HEADER, list(store.generate(operations)))
+            print(f"| {sessions} sessions, {keys} keys, {name} | {measure_cells(history, checkers)} |", flush=True)
 
 
-def without_order(operations: int) -> None:
+def print_causal_grid(operations: int) -> None:
     """Print the speed of the causal checker when no single order of writes explains the history."""
     print(f"{operations:,} operations, no order of writes: causal, operations/s; re-check, seconds")
     for sessions, keys in SHAPES:
-        history = History(HEADER, list(apart(sessions, keys, operations)))
-        print(f"| {sessions} sessions, {keys} keys | {cells(history, [Causal()])} |", flush=True)
+        history = History(HEADER, list(generate_causal(sessions, keys, operations)))
+        print(f"| {sessions} sessions, {keys} keys | {measure_cells(history, [Causal()])} |", flush=True)
 
 
-def table(operations: int) -> None:
-    """Write a history to a temporary file and print the main table."""
-    with tempfile.TemporaryDirectory() as folder:
-        path = Path(folder) / "history.jsonl"
-        write_file(path, operations)
-        _table(path, operations)
-
-
-def _table(path: Path, operations: int) -> None:
-    """Print the main table. The file must remain, because events are loaded from it on demand."""
-    history, read_s = timed(lambda: read_history(path))
-    assert len(history.operations) == operations
-    print(f"{operations:,} operations: reading and pairing {read_s:.2f} s, {operations / read_s:,.0f}/s")
-    print(f"{'checker':<58}{'s':>8}{'ops/s':>12}{'re-check':>10}")
-    for checker in (ReadYourWrites(), OWN, Sessions(), Pram(), CausalConvergent()):
-        row(f"{named(checker)}, by versions", history, checker)
-    row("staleness, by versions", history, Staleness())
-    few = operations // 10
-    broken = History(HEADER, list(generate(operations, stale=0.001)))
-    _ = broken.operations
-    row("staleness, one read in 1,000 behind its session", broken, Staleness(k_max=2))
-    broken = History(HEADER, list(generate(operations, stale=0.05)))
-    _ = broken.operations
-    for checker in (ReadYourWrites(), OWN, Sessions(), Pram()):
-        row(f"{named(checker)}, one read in 20 behind"[:57], broken, checker)
-    plain = History(HEADER, without_versions(list(generate(few))))
-    _ = plain.operations
-    for checker in (OWN, Sessions(), Causal()):
-        row(f"{named(checker)}, by values, {few:,} operations"[:57], plain, checker)
-    row(f"staleness, by values, {few:,} operations", plain, Staleness())
-    row(
-        f"sequential, {few // 10:,} operations",
-        History(HEADER, without_versions(list(generate(few // 10)))),
-        Sequential(),
-    )
-    for streaming in (StreamingSessions(HEADER), StreamingRegister(Header(1, "register"))):
-        events = history.events if streaming.info.name == "sessions" else linearizable(operations)
-        _, stream_s = timed(lambda streaming=streaming, events=events: [streaming.event(op) for op in events])  # type: ignore[misc]  # bound by defaults
-        answers = {verdict.answer for verdict in streaming.verdicts()}
-        name = f"streaming {streaming.info.name}, {streaming.held():,} entries in memory"
-        print(f"{name:<58}{stream_s:>8.2f}{operations / stream_s:>12,.0f}{'':>10}  {', '.join(answers)}", flush=True)
-
-
-def linearizable(operations: int) -> list[Op]:
-    """Return a history in which every read sees the latest write."""
-    state: dict[Any, Any] = {}
-    events = []
-    for op in generate(operations):
-        if op.type == "ok" and op.f == "write":
-            state[op.key] = op.value
-        if op.type == "ok" and op.f == "read":
-            op = msgspec.structs.replace(op, value=state.get(op.key))
-        events.append(op)
-    return events
-
-
-def stream(path: Path) -> None:
+def measure_stream(path: Path) -> None:
     """Check a file as a stream and print the time, peak memory and verdicts."""
-    result, seconds = timed(lambda: check_stream(path))
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
+    result, seconds = time_call(check_stream, path)
+    peak_mib = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
     operations = result.counts.operations
-    print(f"{operations:,} operations in {seconds:.1f} s CPU, {operations / seconds:,.0f}/s, peak {peak:,.0f} MiB")
+    print(f"{operations:,} operations in {seconds:.1f} s CPU, {operations / seconds:,.0f}/s, peak {peak_mib:,.0f} MiB")
     for verdict in result.verdicts:
         print(f"  {verdict.checker}: {verdict.answer}. {verdict.summary} {verdict.reason}")
 
 
+def parse_length(words: Sequence[str]) -> int:
+    """Return the number of operations that the first word gives, or the default."""
+    return int(words[0]) if words else DEFAULT_LENGTH
+
+
 def main(words: Sequence[str]) -> None:
     """Run the measurement that the command line selects."""
-    if words[:1] == ["write"]:
-        write_file(Path(words[1]), int(words[2]))
-    elif words[:1] == ["stream"]:
-        stream(Path(words[1]))
-    elif words[:1] == ["apart"]:
-        without_order(int(words[1]) if len(words) > 1 else 100_000)
-    elif words[:1] == ["values"]:
-        grid(int(words[1]) if len(words) > 1 else 100_000)
-    else:
-        table(int(words[0]) if words else RECHECK_LENGTH)
+    match words:
+        case ["write", path, operations]:
+            write_file(Path(path), int(operations))
+        case ["stream", path]:
+            measure_stream(Path(path))
+        case ["apart", *rest]:
+            print_causal_grid(parse_length(rest))
+        case ["values", *rest]:
+            print_unversioned_grid(parse_length(rest))
+        case _:
+            with tempfile.TemporaryDirectory() as folder:
+                print_main_table(Path(folder) / "history.jsonl", parse_length(words))
 
 
 if __name__ == "__main__":

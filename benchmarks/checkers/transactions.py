@@ -17,7 +17,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -38,88 +38,95 @@ HEADING = (
 )
 
 
-class Store:
+class ListStore:
     """A correct store of lists that also generates the clients' transactions."""
 
     def __init__(self, seed: int) -> None:
         self.random = Streams(seed).stream("transactions")
-        self.live = list(range(KEYS))
-        self.appended = dict.fromkeys(self.live, 0)
+        self.live_keys = list(range(KEYS))
+        self.appended = dict.fromkeys(self.live_keys, 0)  # by key, live or retired: the number of appends
         self.lists: dict[int, list[int]] = {}
 
-    def ask(self) -> list[list[Any]]:
+    def draw_steps(self) -> list[list[Any]]:
         """Generate the steps of a new transaction."""
         steps: list[list[Any]] = []
         for _ in range(1 + int(self.random.random() * STEPS_MAX)):
-            place = int(self.random.random() * KEYS)
-            key = self.live[place]
+            slot = int(self.random.random() * KEYS)
+            key = self.live_keys[slot]
             if self.random.random() < 0.5:
                 steps.append(["r", key, None])
                 continue
             self.appended[key] += 1
             steps.append(["append", key, self.appended[key]])
             if self.appended[key] == APPENDS_PER_KEY:
-                fresh = len(self.appended)
-                self.live[place] = fresh
-                self.appended[fresh] = 0
+                new_key = len(self.appended)
+                self.live_keys[slot] = new_key
+                self.appended[new_key] = 0
         return steps
 
-    def serve(self, steps: list[list[Any]]) -> list[list[Any]]:
+    def apply(self, steps: list[list[Any]]) -> list[list[Any]]:
         """Apply a transaction and return its steps with the values read."""
         results: list[list[Any]] = []
         for f, key, value in steps:
-            held = self.lists.setdefault(key, [])
+            elements = self.lists.setdefault(key, [])
             if f == "append":
-                held.append(value)
-            results.append([f, key, held[:] if f == "r" else value])
+                elements.append(value)
+                results.append([f, key, value])
+            else:
+                results.append([f, key, list(elements)])
         return results
 
 
-def lines(length: int) -> Iterator[bytes]:
-    """Yield the lines of a history with `length` transactions."""
-    store = Store(length)
-    encode = msgspec.json.encode
-    clients: list[tuple[list[list[Any]], bool] | None] = [None] * CLIENTS
-    asked = done = index = 0
-    yield b'{"splitbrain":1,"model":"list-append"}\n'
-    while done < length:
+class OpenTransaction(NamedTuple):
+    """A transaction that has not completed. Once it has taken effect, its steps hold the values read."""
+
+    steps: list[list[Any]]
+    has_taken_effect: bool
+
+
+def generate_events(length: int) -> Iterator[dict[str, Any]]:
+    """Yield the events of `length` transactions. Each takes effect at some time between its two events."""
+    store = ListStore(seed=length)
+    running: dict[int, OpenTransaction] = {}  # by process
+    unstarted = length
+    while unstarted or running:
         process = int(store.random.random() * CLIENTS)
-        held = clients[process]
-        if held is not None and not held[1]:
-            clients[process] = (store.serve(held[0]), True)
-            continue
-        if held is None and asked == length:
-            continue
-        steps = store.ask() if held is None else held[0]
-        kind = b"invoke" if held is None else b"ok"
-        yield b'{"index":%d,"time":%d,"process":%d,"type":"%b","f":"txn","value":%b}\n' % (
-            index,
-            index * 1000,
-            process,
-            kind,
-            encode(steps),
-        )
-        index += 1
-        asked += held is None
-        done += held is not None
-        clients[process] = (steps, False) if held is None else None
+        if process not in running:
+            if unstarted:
+                unstarted -= 1
+                steps = store.draw_steps()
+                running[process] = OpenTransaction(steps, has_taken_effect=False)
+                yield {"process": process, "type": "invoke", "f": "txn", "value": steps}
+        elif running[process].has_taken_effect:
+            yield {"process": process, "type": "ok", "f": "txn", "value": running.pop(process).steps}
+        else:
+            results = store.apply(running[process].steps)
+            running[process] = OpenTransaction(results, has_taken_effect=True)
+
+
+def write_history(path: Path, length: int) -> None:
+    """Write a history of `length` transactions without keeping its events in memory."""
+    with path.open("wb") as file:
+        file.write(b'{"splitbrain":1,"model":"list-append"}\n')
+        for index, event in enumerate(generate_events(length)):
+            file.write(msgspec.json.encode({"index": index, "time": index * 1000, **event}) + b"\n")
 
 
 def measure(path: Path) -> str:
     """Check one file and return its row of the table."""
-    start = time.process_time()
+    began_s = time.process_time()
     history = read_transactions(path)
     assert history is not None
-    read_s = time.process_time() - start
+    read_s = time.process_time() - began_s
     verdict = Transactions().check(history, Budget(600))
-    total_s = time.process_time() - start
+    total_s = time.process_time() - began_s
     length = len(history.table)
     peak_mb = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
     recheck = ""
     if length <= RECHECK_LENGTH:
         problems = verify(history, verdict, Transactions())
         assert not problems, problems
-        recheck = f"{time.process_time() - start - total_s:.2f}"
+        recheck = f"{time.process_time() - began_s - total_s:.2f}"
     return (
         f"{length:>12,}{path.stat().st_size / 1e6:>9,.0f}{read_s:>8.2f}{total_s - read_s:>9.2f}"
         f"{length / total_s:>10,.0f}{peak_mb:>7,}{recheck:>12}  {verdict.answer}"
@@ -133,13 +140,15 @@ def main() -> None:
         return
     longest = int(sys.argv[1]) if len(sys.argv) > 1 else LENGTHS[-1]
     print(HEADING)
-    for length in (length for length in LENGTHS if length <= longest):
+    for length in LENGTHS:
+        if length > longest:
+            break
         with tempfile.TemporaryDirectory() as folder:
             path = Path(folder) / "history.jsonl"
-            with path.open("wb") as file:
-                file.writelines(lines(length))
-            row = [sys.executable, __file__, "--file", str(path)]
-            print(subprocess.run(row, check=True, capture_output=True, text=True).stdout, end="", flush=True)
+            write_history(path, length)
+            command = [sys.executable, __file__, "--file", str(path)]
+            row = subprocess.run(command, check=True, capture_output=True, text=True).stdout
+            print(row, end="", flush=True)
 
 
 if __name__ == "__main__":

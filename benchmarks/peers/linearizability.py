@@ -28,7 +28,7 @@ sys.path.insert(0, str(HERE.parent / "checkers"))
 from _register_histories import Simulation  # noqa: E402 - it is found only after the line above
 
 SEED = 5
-HEADS = ("operations", "clients", "values", "indeterminate", "answer", "Porcupine 1.3.1", "splitbrain", "ratio")
+COLUMNS = ("operations", "clients", "values", "indeterminate", "answer", "Porcupine 1.3.1", "splitbrain", "ratio")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -69,20 +69,32 @@ class Measurement:
     output: str
 
 
-def measure(words: list[str]) -> Measurement:
+def measure(command: list[str]) -> Measurement:
     """Run a program to its end."""
     began = time.perf_counter()
-    with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
         assert process.stdout is not None
         output = process.stdout.read()
         _, _, usage = os.wait4(process.pid, 0)
     return Measurement(seconds=time.perf_counter() - began, megabytes=usage.ru_maxrss // 1024, output=output)
 
 
+def compute_median_s(measurements: list[Measurement]) -> float:
+    """Return the median wall time."""
+    return median(measurement.seconds for measurement in measurements)
+
+
+def format_ratio(speedup: float) -> str:
+    """Say how splitbrain compares with Porcupine."""
+    if speedup >= 1:
+        return f"{speedup:.1f} times as fast"
+    return f"{1 / speedup:.1f} times as slow"
+
+
 def summarize(measurements: list[Measurement]) -> str:
-    """The median time and the peak memory, as a cell of the table."""
-    seconds = median(each.seconds for each in measurements)
-    return f"{seconds:.2f} s, {max(each.megabytes for each in measurements):,} MB"
+    """Format the median time and the peak memory as a cell of the table."""
+    peak_mb = max(measurement.megabytes for measurement in measurements)
+    return f"{compute_median_s(measurements):.2f} s, {peak_mb:,} MB"
 
 
 def compare(row: Row, porcupine: Path, history: Path, rounds: int) -> list[str]:
@@ -97,14 +109,16 @@ def compare(row: Row, porcupine: Path, history: Path, rounds: int) -> list[str]:
         theirs.append(measure([str(porcupine), str(history)]))
         ours.append(measure([str(splitbrain), "check", str(history)]))
 
-    their_answer, our_answer = ("valid", "VALID") if row.is_valid else ("invalid", "VIOLATION")
+    their_answer = "valid" if row.is_valid else "invalid"
+    our_answer = "VALID" if row.is_valid else "VIOLATION"
     for answer, measurements in ((their_answer, theirs), (our_answer, ours)):
         for measurement in measurements:
             if not measurement.output.startswith(answer):
                 sys.exit(f"Expected {answer} for {row}, but got: {measurement.output[:200]!r}")
-    is_rechecked = not any("Not re-checked" in measurement.output for measurement in ours)
 
-    ratio = median(each.seconds for each in theirs) / median(each.seconds for each in ours)
+    our_cell = summarize(ours)
+    if any("Not re-checked" in measurement.output for measurement in ours):
+        our_cell += ", not re-checked"
     return [
         f"{row.operations:,}",
         str(row.clients),
@@ -112,8 +126,8 @@ def compare(row: Row, porcupine: Path, history: Path, rounds: int) -> list[str]:
         f"{row.indeterminate:.0%}",
         our_answer.lower(),
         summarize(theirs),
-        summarize(ours) + ("" if is_rechecked else ", not re-checked"),
-        f"{ratio:.1f} times as fast" if ratio >= 1 else f"{1 / ratio:.1f} times as slow",
+        our_cell,
+        format_ratio(compute_median_s(theirs) / compute_median_s(ours)),
     ]
 
 
@@ -127,8 +141,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         porcupine = Path(folder) / "porcupine"
         subprocess.run(["go", "build", "-o", str(porcupine), "."], cwd=HERE / "porcupine", check=True)
-        print("| " + " | ".join(HEADS) + " |")
-        print("|" + "---:|" * len(HEADS))
+        print("| " + " | ".join(COLUMNS) + " |")
+        print("|" + "---:|" * len(COLUMNS))
         for row in ROWS:
             cells = compare(row, porcupine, Path(folder) / "history.jsonl", rounds)
             print("| " + " | ".join(cells) + " |", flush=True)

@@ -1,4 +1,4 @@
-"""How long the index of a large store takes to make, to grow by a run, and to open in a browser.
+"""Measure how long it takes to build the index of a large store, to add a run to it, and to open it in a browser.
 
     .venv/bin/python benchmarks/reports/index.py [RUNS [FOLDER]]        default: 10,000 in a temporary folder
 
@@ -15,11 +15,13 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
+from itertools import product
 from pathlib import Path
 
+from msgspec.structs import replace
 from playwright.sync_api import sync_playwright
 
 from splitbrain.harness.archive import index
@@ -27,50 +29,76 @@ from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfig
 from splitbrain.harness.runs import overview
 
 NIGHTS = 30
-ADDED = 100
-COMBINATIONS = [
-    (RunConfiguration("leader-follower", workload, "sim", {"replication": replication}), fault)
-    for workload in ("register", "session", "queue", "lock")
-    for replication in ("quorum", "sync", "async")
-    for fault in ("partition", "kill", "pause", "power", "clock")
-]
+ADDED_RUNS = 100
+WORKLOADS = ("register", "session", "queue", "lock")
+REPLICATIONS = ("quorum", "sync", "async")
+FAULTS = ("partition", "kill", "pause", "power", "clock")
+COMBINATIONS = list(product(WORKLOADS, REPLICATIONS, FAULTS))
+REGRESSION_NIGHT = 23
+"""From this night on, one combination fails, and all are unavailable for longer."""
+
+
+def is_failing(number: int, night: int) -> bool:
+    """Decide whether a made-up run loses writes."""
+    workload, replication, fault = COMBINATIONS[number % len(COMBINATIONS)]
+    match workload, replication, fault:
+        case "register", "quorum", "power":  # new last night
+            return night == NIGHTS - 1
+        case "session", "quorum", "kill":  # failing for a week
+            return night >= REGRESSION_NIGHT
+        case "queue", "quorum", "pause":  # flaky
+            return number % 7 == 0
+        case "lock", "quorum", "partition":  # fixed long ago
+            return 4 < night < 12
+        case _, "async", "partition":  # expected, and seen in most runs
+            return number % 11 > 3
+        case _:
+            return False
 
 
 def make_record(number: int, night: int) -> Record:
     """Make up the record of a run."""
-    place = number % len(COMBINATIONS)
-    configuration, fault = COMBINATIONS[place]
-    promised = configuration.settings["replication"] != "async"
-    regressions = {3: night == NIGHTS - 1, 16: night > 22, 32: number % 7 == 0, 45: 4 < night < 12}
-    fails = regressions.get(place, not promised and fault == "partition" and number % 11 > 3)
+    workload, replication, fault = COMBINATIONS[number % len(COMBINATIONS)]
+    configuration = RunConfiguration(
+        system="leader-follower", workload=workload, on="sim", settings={"replication": replication}
+    )
+    unavailability_spread_s = number % 97 / 100
+    if night < REGRESSION_NIGHT:
+        unavailability_spread_s /= 2
     at = datetime.now(UTC) - timedelta(days=NIGHTS - 1 - night)
-    return Record(
-        run=f"leader-follower-{configuration.workload}/{at:%Y%m%dT%H%M%S}-{number:06x}",
+    record = Record(
+        run=f"leader-follower-{workload}/{at:%Y%m%dT%H%M%S}-{number:06x}",
         at=at.isoformat(timespec="seconds"),
         configuration=configuration,
         faults=(fault,),
-        outcome="violation" if fails else "valid",
-        headline="Acknowledged writes were lost" if fails else "Nothing found",
-        findings=(RecordedAnomaly("lost-write", "Acknowledged writes were lost", promised=promised),) if fails else (),
+        outcome="valid",
+        headline="Nothing found",
+        findings=(),
         seed=number,
         versions={"splitbrain": "0.1.0, commit 0123456789ab", "Python": "3.11.2"},
-        unavailable_s=0.3 + number % 97 / (100 if night > 22 else 200),
+        unavailable_s=0.3 + unavailability_spread_s,
     )
+    if not is_failing(number, night):
+        return record
+    headline = "Acknowledged writes were lost"
+    anomaly = RecordedAnomaly("lost-write", headline, promised=replication != "async")
+    return replace(record, outcome="violation", headline=headline, findings=(anomaly,))
 
 
 @contextmanager
-def measure(what: str, times: int = 1) -> Iterator[None]:
+def measure(label: str, times: int = 1) -> Iterator[None]:
     """Print the processor time, with that of child processes, and the wall time of one repetition."""
 
     def processor_s() -> float:
-        return time.process_time() + sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+        children = resource.getrusage(resource.RUSAGE_CHILDREN)
+        return time.process_time() + children.ru_utime + children.ru_stime
 
     used = processor_s()
     began = time.perf_counter()
     yield
     used_ms = 1000 * (processor_s() - used) / times
     wall_ms = 1000 * (time.perf_counter() - began) / times
-    print(f"{what:<36}{used_ms:9,.1f} ms of processor {wall_ms:9,.1f} ms of wall time")
+    print(f"{label:<36}{used_ms:9,.1f} ms of processor {wall_ms:9,.1f} ms of wall time")
 
 
 def measure_page(path: Path) -> None:
@@ -83,16 +111,16 @@ def measure_page(path: Path) -> None:
         page = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox"]).new_page()
         page.goto(path.as_uri())  # the first visit starts the process whose time is measured
         session = page.context.new_cdp_session(page)
-        for what, act in (("load the page", page.reload), ("filter", lambda: page.fill("#filter", "fault:kill"))):
+        for label, action in (("load the page", page.reload), ("filter", lambda: page.fill("#filter", "fault:kill"))):
             session.send("Performance.enable", {"timeDomain": "threadTicks"})
-            act()
-            shown = page.inner_text("#said")
-            metrics = {one["name"]: one["value"] for one in session.send("Performance.getMetrics")["metrics"]}
+            action()
+            status = page.inner_text("#said")
+            metrics = {metric["name"]: metric["value"] for metric in session.send("Performance.getMetrics")["metrics"]}
             session.send("Performance.disable")
-            print(f"{what:<36}{1000 * metrics['TaskDuration']:9,.1f} ms of processor   {shown}")
+            print(f"{label:<36}{1000 * metrics['TaskDuration']:9,.1f} ms of processor   {status}")
 
 
-def main(runs: int, store: Path) -> None:
+def measure_store(runs: int, store: Path) -> None:
     """Fill a new store, and measure."""
     store.mkdir()
     for number in range(runs):
@@ -103,16 +131,20 @@ def main(runs: int, store: Path) -> None:
         command = [Path(sys.executable).with_name("splitbrain"), "runs", "index", "--store", store]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     print(f"{'index.html':<36}{(store / overview.PAGE).stat().st_size / 1e6:9.1f} MB")
-    with measure(f"add a run, mean of {ADDED}", ADDED):
-        for number in range(runs, runs + ADDED):
+    with measure(f"add a run, mean of {ADDED_RUNS}", ADDED_RUNS):
+        for number in range(runs, runs + ADDED_RUNS):
             index.add(store, [make_record(number, NIGHTS - 1)])
             overview.refresh(store)
     measure_page(store / overview.PAGE)
 
 
+def main(arguments: Sequence[str]) -> None:
+    """Measure with the number of runs and the folder that the command line gives."""
+    runs = int(arguments[0]) if arguments else 10_000
+    with tempfile.TemporaryDirectory() as scratch:
+        store = arguments[1] if len(arguments) > 1 else f"{scratch}/store"
+        measure_store(runs, Path(store).resolve())
+
+
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as folder:
-        main(
-            int(sys.argv[1]) if sys.argv[1:] else 10_000,
-            Path(sys.argv[2] if sys.argv[2:] else f"{folder}/store").resolve(),
-        )
+    main(sys.argv[1:])

@@ -43,15 +43,15 @@ LESS_MONITORING = {
 """By default, 64 idle workers in one process use most of a core to watch themselves."""
 
 
-def duration_s(median_s, seed):
-    """How long the case with this seed sleeps."""
+def draw_duration_s(median_s, seed):
+    """Return how long the case with this seed sleeps."""
     return median_s * random.Random(seed).lognormvariate(0, SIGMA)
 
 
 def sleep(median_s, case, _store):
-    """Stands in for a run."""
+    """Sleep in place of a run."""
     seed = case.plan.seed
-    time.sleep(duration_s(median_s, seed))
+    time.sleep(draw_duration_s(median_s, seed))
     return CaseResult(outcome="valid", is_decided=True)
 
 
@@ -63,7 +63,8 @@ def measure(campaign, address, median_s, store):
         seconds = time.perf_counter() - began_s
     assert result.finish() == 0
     assert result.total.runs == campaign.size
-    return seconds, sum(duration_s(median_s, seed) for seed in range(campaign.size)) / seconds
+    slept_s = sum(draw_duration_s(median_s, seed) for seed in range(campaign.size))
+    return seconds, slept_s / seconds
 
 
 def main():
@@ -72,11 +73,11 @@ def main():
     parser.add_argument("--workers", type=int, default=64)
     parser.add_argument("--cases", type=int, default=960)
     parser.add_argument("--seconds", type=float, default=3.0, help="the median time of a case")
-    given = parser.parse_args()
+    options = parser.parse_args()
     plan = resolve({"seed": 0, "nemesis": ("partition", "kill", "pause")}).plan
     dask.config.set(LESS_MONITORING)
     cluster = LocalCluster(
-        n_workers=given.workers,
+        n_workers=options.workers,
         threads_per_worker=1,
         processes=False,
         protocol="tcp://",
@@ -92,13 +93,13 @@ def main():
         store = Path(folder)
         address = cluster.scheduler_address.replace("tcp://", "dask://")
         campaigns = {
-            "nightly": NightCampaign([plan], given.cases, WHOLE, store),
-            "hunt": Hunt({"seed": 0}, HuntOptions(rounds=given.cases)),
+            "nightly": NightCampaign([plan], options.cases, WHOLE, store),
+            "hunt": Hunt({"seed": 0}, HuntOptions(rounds=options.cases)),
         }
         for name, campaign in campaigns.items():
-            seconds, busy = measure(campaign, address, given.seconds, store)
-            print(f"{name:<8} {given.cases} cases in {seconds:.1f} s: {busy:.1f} of {given.workers} workers busy")
-            if busy < BUSY_SHARE_MIN * given.workers:
+            seconds, busy = measure(campaign, address, options.seconds, store)
+            print(f"{name:<8} {options.cases} cases in {seconds:.1f} s: {busy:.1f} of {options.workers} workers busy")
+            if busy < BUSY_SHARE_MIN * options.workers:
                 exit_code = 1
     return exit_code
 

@@ -28,11 +28,11 @@ PLAN = {
     "quiet_s": 0.3,
     "options": {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300},
 }
-AIM = ("target", "partition", "combine", "interval_s", "duration_s", "time_limit_s")
+AIMING_FIELDS = ("target", "partition", "combine", "interval_s", "duration_s", "time_limit_s")
 """The fields of a bug's setting that say where and when faults hit. The hunt must do without them."""
 
 
-def make_hunt(fields, rounds, jobs):
+def run_hunt(fields, rounds, jobs):
     """Hunt from seed 1 on, and return the report."""
     hunt = Hunt({**fields, "seed": 1}, HuntOptions(rounds=rounds))
     with open_workers(jobs, None, [hunt.swarm.plan]) as workers, tempfile.TemporaryDirectory() as store:
@@ -45,8 +45,8 @@ def hunt_planted_bugs(names, rounds, jobs):
     bugs = planted_bugs.load()
     for name in bugs.choose(names):
         setting = bugs.settings[bugs.bugs[name].setting]
-        fields = {field: value for field, value in setting.items() if field not in AIM}
-        report = make_hunt(merge_fields(fields, {"options": {"bug": name}}), rounds, jobs)
+        fields = {field: value for field, value in setting.items() if field not in AIMING_FIELDS}
+        report = run_hunt(merge_fields(fields, {"options": {"bug": name}}), rounds, jobs)
         outcome = f"not in {report.rounds} rounds"
         if report.findings:
             finding = report.findings[0]
@@ -57,15 +57,15 @@ def hunt_planted_bugs(names, rounds, jobs):
 def time_shrinking():
     """Shrink the first failure of a planted bug. Return the result and the processor seconds."""
     options = {**PLAN["options"], "bug": "no-fencing"}
-    data = {**PLAN, "options": options, "nemesis": ("partition",), "target": "leader", "time_limit_s": 6.0}
-    data |= {"interval_s": 0.2, "duration_s": 0.35}
+    fields = {**PLAN, "options": options, "nemesis": ("partition",), "target": "leader", "time_limit_s": 6.0}
+    fields |= {"interval_s": 0.2, "duration_s": 0.35}
     for seed in range(1, 100):
-        judged = run_plan({**data, "seed": seed})
+        judged = run_plan({**fields, "seed": seed})
         if judged.anomalies():
             break
     began = time.process_time()
-    found, _ = shrink_run(judged, choose_anomalies(judged.result), 60)
-    return found, time.process_time() - began
+    shrunk, _ = shrink_run(judged, choose_anomalies(judged.result), 60)
+    return shrunk, time.process_time() - began
 
 
 def main():
@@ -74,19 +74,19 @@ def main():
     parser.add_argument("--bugs", nargs="*", metavar="NAME")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument("--jobs", type=int, help="with --bugs (default: one per core)")
-    given = parser.parse_args()
-    if given.bugs is not None:
-        hunt_planted_bugs(given.bugs, given.rounds, given.jobs)
+    arguments = parser.parse_args()
+    if arguments.bugs is not None:
+        hunt_planted_bugs(arguments.bugs, arguments.rounds, arguments.jobs)
         return
     for jobs in (1, 2):
-        report = make_hunt(PLAN, given.rounds, jobs)
+        report = run_hunt(PLAN, arguments.rounds, jobs)
         print(f"{jobs} jobs  {report.rounds / report.seconds:6.1f} rounds/s")
-    found, seconds = time_shrinking()
-    before = found.before
-    after = found.after
+    shrunk, seconds = time_shrinking()
+    before = shrunk.before
+    after = shrunk.after
     print(
         f"shrunk  {before.operations} operations, {before.faults} faults → {after.operations}, {after.faults}"
-        f" in {found.runs} runs and {seconds:.1f} processor seconds"
+        f" in {shrunk.runs} runs and {seconds:.1f} processor seconds"
     )
 
 

@@ -35,7 +35,7 @@ class NoOpClient:
         """Do nothing: there is no connection."""
 
 
-async def through_interpreter(ops: int, workers: int, folder: Path) -> float:
+async def time_interpreter(ops: int, workers: int, folder: Path) -> float:
     """Return the processor seconds that the interpreter needs for `ops` operations."""
     recorder = Recorder(folder / f"history-{workers}-{ops}.jsonl", Header(splitbrain=1), clock.monotonic_ns)
     interpreter = Interpreter(
@@ -55,38 +55,55 @@ async def through_interpreter(ops: int, workers: int, folder: Path) -> float:
     return seconds
 
 
-async def through_futures(ops: int, workers: int) -> float:
-    """Return the processor seconds for `ops` bare task switches."""
+async def time_task_switches(ops: int, workers: int) -> float:
+    """Return the processor seconds for `ops` bare task switches.
+
+    The dispatcher wakes a worker through its inbox. The worker reports back at once, and wakes the dispatcher.
+    """
     loop = asyncio.get_running_loop()
     inboxes = [loop.create_future() for _ in range(workers)]
-    done: list[int] = []
+    finished: list[int] = []
     wake = loop.create_future()
 
     async def work(number: int) -> None:
         while True:
             await inboxes[number]
             inboxes[number] = loop.create_future()
-            done.append(number)
+            finished.append(number)
             if not wake.done():
                 wake.set_result(None)
 
     tasks = [loop.create_task(work(number)) for number in range(workers)]
     await asyncio.sleep(0)
     began = time.process_time()
-    left = ops
+    unstarted = ops
     free = list(range(workers))
-    while left or len(free) < workers:
-        while free and left:
+    while unstarted or len(free) < workers:
+        while free and unstarted:
             inboxes[free.pop()].set_result(None)
-            left -= 1
+            unstarted -= 1
         await wake
         wake = loop.create_future()
-        free.extend(done)
-        done.clear()
+        free.extend(finished)
+        finished.clear()
     seconds = time.process_time() - began
     for task in tasks:
         task.cancel()
     return seconds
+
+
+def measure_row(ops: int, workers: int, rounds: int, folder: Path) -> str:
+    """Return a row of the table, from the fastest of several rounds."""
+    baseline_s = min(asyncio.run(time_task_switches(ops, workers)) for _ in range(rounds))
+    times_s = []
+    for _ in range(rounds):
+        gc.collect()
+        round_folder = Path(tempfile.mkdtemp(dir=folder))
+        times_s.append(asyncio.run(time_interpreter(ops, workers, round_folder)))
+    interpreter_s = min(times_s)
+    rate = ops / interpreter_s
+    ratio = interpreter_s / baseline_s
+    return f"{workers:>7}  {rate:>9,.0f}  {1e6 / rate:>6.2f}  {ops / baseline_s:>17,.0f}  {ratio:>5.1f}"
 
 
 def main() -> None:
@@ -98,18 +115,9 @@ def main() -> None:
     arguments = parser.parse_args()
     print(f"{'workers':>7}  {'ops/s':>9}  {'µs/op':>6}  {'task switches/s':>17}  {'ratio':>5}")
     with tempfile.TemporaryDirectory() as folder:
-        asyncio.run(through_interpreter(10_000, 10, Path(folder)))  # warm up
+        asyncio.run(time_interpreter(10_000, 10, Path(folder)))  # warm up
         for workers in arguments.workers:
-            bare = min(asyncio.run(through_futures(arguments.ops, workers)) for _ in range(arguments.rounds))
-            ours = 1e9
-            for _ in range(arguments.rounds):
-                gc.collect()
-                into = Path(tempfile.mkdtemp(dir=folder))
-                ours = min(ours, asyncio.run(through_interpreter(arguments.ops, workers, into)))
-            rate = arguments.ops / ours
-            print(
-                f"{workers:>7}  {rate:>9,.0f}  {1e6 / rate:>6.2f}  {arguments.ops / bare:>17,.0f}  {ours / bare:>5.1f}"
-            )
+            print(measure_row(arguments.ops, workers, arguments.rounds, Path(folder)))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Compares the writes that splitbrain reports as lost with those that MongoDB says it has rolled back.
+"""Compare the writes that splitbrain reports as lost with those that MongoDB says it has rolled back.
 
     splitbrain demo anomalies mongodb-rollback
     python benchmarks/runs/mongodb_rollback.py RUN

@@ -24,14 +24,14 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.environments.docker.containers import OWNER_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 
-NO_PRODUCTS = ("leader-follower", "own")
+NOT_PRODUCTS = ("leader-follower", "own")
 VERDICTS = ("valid", "violation")
 SAMPLE_S = 3.0
 MIB = 1 << 20
 
 
 def measure_memory(client: DockerClient, pid: int) -> int:
-    """The bytes that the containers of a process use now, counted as `docker stats` does."""
+    """Return the bytes that the containers of a process use now, counted as `docker stats` does."""
     total = 0
     for container in client.api.containers(filters={"label": OWNER_LABEL}):
         if f"/{pid}/" not in container["Labels"][OWNER_LABEL]:
@@ -71,11 +71,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("products", nargs="*", metavar="PRODUCT")
     parser.add_argument("--store", default="store", help="where the runs are kept (default: store)")
-    given = parser.parse_args()
-    products = given.products or [name for name in registry.names("systems") if name not in NO_PRODUCTS]
+    options = parser.parse_args()
+    products = options.products or [name for name in registry.names("systems") if name not in NOT_PRODUCTS]
     print(f"{'product':<16} {'verdict':<14} {'faults':>6} {'seconds':>7} {'MiB':>6}", flush=True)
     with connect() as client:
-        have_verdicts = [run_product(client, product, given.store) for product in products]
+        have_verdicts = [run_product(client, product, options.store) for product in products]
     return 0 if all(have_verdicts) else 1
 
 

@@ -9,6 +9,7 @@ simloop requires Python 3.12 for `Handle.get_context`. This program adds that me
 
 import asyncio
 import time
+from functools import partial
 
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.loop import SimLoop
@@ -21,11 +22,12 @@ from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.testing import run_plan
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
-CLIENTS = 10
-OPS_PER_S = 200
 VIRTUAL_S = 10
 REPEATS = 3
-SHORT = {
+TASKS = 100
+WAKE_UPS_PER_TASK = 1000
+ECHOES = 20_000
+SHORT_PLAN = {
     "nodes": 3,
     "concurrency": 5,
     "rate": 100.0,
@@ -38,18 +40,17 @@ SHORT = {
 }
 
 
-def timed(act):
-    """Call `act` REPEATS times. Return its result and the shortest time in seconds."""
-    best = None
+def time_fastest(function, *arguments):
+    """Call a function REPEATS times. Return its last result and the shortest time in seconds."""
+    times_s = []
     for _ in range(REPEATS):
         started = time.process_time()
-        result = act()
-        seconds = time.process_time() - started
-        best = seconds if best is None else min(best, seconds)
-    return result, best
+        result = function(*arguments)
+        times_s.append(time.process_time() - started)
+    return result, min(times_s)
 
 
-def on_a_loop(main, scheduler="fifo"):
+def run_on_our_loop(main, scheduler="fifo"):
     """Run `main(loop)` and return the number of callbacks."""
     loop = SimLoop(Streams(1), World(scheduler=scheduler))
     loop.run_until_complete(main(loop))
@@ -57,7 +58,7 @@ def on_a_loop(main, scheduler="fifo"):
     return loop.steps
 
 
-def on_simloop(main):
+def run_on_simloop(main):
     """Run `main(loop)` on simloop."""
     import simloop
 
@@ -81,28 +82,28 @@ async def sleepers(_loop):
     """Timers: a hundred tasks that sleep a thousand times."""
 
     async def sleep(step_s):
-        for _ in range(1000):
+        for _ in range(WAKE_UPS_PER_TASK):
             await asyncio.sleep(step_s)
 
-    await asyncio.gather(*(sleep(0.001 + number / 1e6) for number in range(100)))
+    await asyncio.gather(*(sleep(0.001 + number / 1e6) for number in range(TASKS)))
 
 
 async def ring(_loop):
     """Ready callbacks: a hundred tasks that wake each other in turn."""
-    places = [asyncio.Event() for _ in range(100)]
+    turns = [asyncio.Event() for _ in range(TASKS)]
 
     async def hand_on(number):
-        for _ in range(1000):
-            await places[number].wait()
-            places[number].clear()
-            places[(number + 1) % 100].set()
+        for _ in range(WAKE_UPS_PER_TASK):
+            await turns[number].wait()
+            turns[number].clear()
+            turns[(number + 1) % TASKS].set()
 
-    tasks = [asyncio.ensure_future(hand_on(number)) for number in range(100)]
-    places[0].set()
+    tasks = [asyncio.ensure_future(hand_on(number)) for number in range(TASKS)]
+    turns[0].set()
     await asyncio.gather(*tasks)
 
 
-async def ping_pong(_loop, rounds=20_000):
+async def ping_pong(_loop):
     """Streams: one line at a time to a server and back."""
 
     async def serve(reader, writer):
@@ -112,14 +113,14 @@ async def ping_pong(_loop, rounds=20_000):
 
     await asyncio.start_server(serve, "localhost", 5)
     reader, writer = await asyncio.open_connection("localhost", 5)
-    for _ in range(rounds):
+    for _ in range(ECHOES):
         writer.write(b"ping\n")
         await reader.readline()
     writer.close()
     await asyncio.sleep(1)
 
 
-def store(nodes, ops_per_s=OPS_PER_S, clients=CLIENTS):
+def run_store(nodes, ops_per_s, clients):
     """Run the store under load. Return the numbers of successful operations, virtual seconds and callbacks."""
     environment = SimEnvironment(1)
     loop = environment.new_event_loop()
@@ -130,10 +131,14 @@ def store(nodes, ops_per_s=OPS_PER_S, clients=CLIENTS):
     async def work(cluster, number):
         client = SYSTEM.client(cluster, names[number % nodes], options, number)
         for count in range(ops_per_s // clients * VIRTUAL_S):
-            f = "read" if count % 2 else "write"
-            answer = await client.invoke(Op(process=number, f=f, key=count % 4, value=None if count % 2 else count))
+            key = count % 4
+            if count % 2:
+                op = Op(process=number, f="read", key=key)
+            else:
+                op = Op(process=number, f="write", key=key, value=count)
+            answer = await client.invoke(op)
             succeeded.append(answer.type == "ok")
-            await asyncio.sleep(max(0, clients / ops_per_s - 0.005))
+            await asyncio.sleep(max(0, clients / ops_per_s - 0.005))  # allow 5 ms for the operation itself
         await client.close()
 
     async def main():
@@ -153,60 +158,59 @@ class LoopFinder(Observer):
         self.loop = asyncio.get_running_loop()
 
 
-def short_runs(count=20):
-    """Run and check the SHORT plan. Return the processor seconds, callbacks and operations of one run."""
-    plan = resolve(SHORT).plan
+def time_short_runs(count=20):
+    """Run and check the SHORT_PLAN plan. Return the processor seconds, callbacks and operations of one run."""
+    plan = resolve(SHORT_PLAN).plan
     finder = LoopFinder()
     finished = execute_in_scratch(resolve(plan), [finder])
     started = time.process_time()
     for _ in range(count):
         run_plan(plan)
     seconds = (time.process_time() - started) / count
-    asked = [op for op in finished.history.events if op.type == "invoke" and op.process != NEMESIS]
-    return seconds, finder.loop.steps, len(asked)
+    invocations = [op for op in finished.history.events if op.type == "invoke" and op.process != NEMESIS]
+    return seconds, finder.loop.steps, len(invocations)
 
 
 PROGRAMS = (("100 tasks asleep", sleepers), ("a ring of 100 tasks", ring))
-WAKE_UPS = 100_000
-"""How often a task wakes, in either program."""
 
 
 def compare_with_simloop():
     """Print the time per wake-up on our loop and on simloop."""
+    runners = {
+        "splitbrain, fifo": run_on_our_loop,
+        "splitbrain, random": partial(run_on_our_loop, scheduler="random"),  # like simloop's default
+        "simloop": run_on_simloop,
+    }
+    wake_ups = TASKS * WAKE_UPS_PER_TASK
     for name, program in PROGRAMS:
-        for loop, run in (
-            ("splitbrain, fifo", on_a_loop),
-            ("splitbrain, random", random_order),
-            ("simloop", on_simloop),
-        ):
-            _, seconds = timed(lambda program=program, run=run: run(program))
-            print(f"{name:<22}{seconds * 1e6 / WAKE_UPS:8.2f} us per wake-up   ({loop})")
-
-
-def random_order(program):
-    """Run with the random scheduler, which matches simloop's default."""
-    return on_a_loop(program, "random")
+        for label, run in runners.items():
+            _, seconds = time_fastest(run, program)
+            print(f"{name:<22}{seconds * 1e6 / wake_ups:8.2f} us per wake-up   ({label})")
 
 
 def main():
     """Print the measurements."""
     for name, program in PROGRAMS:
         for scheduler in ("fifo", "random", "pct"):
-            events, seconds = timed(lambda program=program, scheduler=scheduler: on_a_loop(program, scheduler))
-            print(f"{name:<22}{events / seconds / 1000:8.0f} thousand callbacks/s   ({scheduler})")
+            callbacks, seconds = time_fastest(run_on_our_loop, program, scheduler)
+            print(f"{name:<22}{callbacks / seconds / 1000:8.0f} thousand callbacks/s   ({scheduler})")
     if has_simloop():
         compare_with_simloop()
-    _, seconds = timed(lambda: on_a_loop(ping_pong))
-    print(f"{'echo of one line':<22}{40 / seconds:8.0f} thousand messages/s")
+
+    _, seconds = time_fastest(run_on_our_loop, ping_pong)
+    messages = 2 * ECHOES
+    print(f"{'echo of one line':<22}{messages / seconds / 1000:8.0f} thousand messages/s")
+
     for nodes, rate, clients in ((3, 200, 10), (5, 200, 10), (7, 200, 10), (5, 1000, 50)):
-        (succeeded, virtual_s, events), seconds = timed(lambda of=(nodes, rate, clients): store(*of))
+        (succeeded, virtual_s, callbacks), seconds = time_fastest(run_store, nodes, rate, clients)
+        label = f"{nodes} nodes, {rate} ops/s"
         print(
-            f"{f'{nodes} nodes, {rate} ops/s':<22}{virtual_s / seconds:8.1f} virtual seconds/s   "
+            f"{label:<22}{virtual_s / seconds:8.1f} virtual seconds/s   "
             f"({succeeded} operations in {virtual_s:.1f} virtual and {seconds:.2f} processor seconds, "
-            f"{events / seconds / 1000:.0f} thousand callbacks/s)"
+            f"{callbacks / seconds / 1000:.0f} thousand callbacks/s)"
         )
 
-    seconds, steps, operations = short_runs()
+    seconds, steps, operations = time_short_runs()
     print(
         f"{'100 operations, judged':<22}{1 / seconds:8.1f} whole runs/s   "
         f"(3 nodes, kills, {seconds * 1000:.0f} ms each: {operations} operations, {steps} callbacks)"

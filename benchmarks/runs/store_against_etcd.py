@@ -17,13 +17,14 @@ import base64
 import itertools
 import json
 import os
+import re
 import statistics
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
@@ -36,6 +37,7 @@ NODES = ("n1", "n2", "n3")
 OPTIONS = {option.name: option.default for option in SYSTEM.options} | {"replication": "quorum", "fsync": "always"}
 VALUE = "v" * 64
 READY_S = 30.0
+CONTENT_LENGTH = re.compile(rb"content-length: *(\d+)", re.IGNORECASE)
 
 
 class EtcdClient:
@@ -47,7 +49,7 @@ class EtcdClient:
 
     async def put(self, key: str, value: str) -> None:
         """Write a value and wait for the acknowledgement."""
-        await self.post("/v3/kv/put", {"key": _encoded(key), "value": _encoded(value)})
+        await self.post("/v3/kv/put", {"key": _encode_base64(key), "value": _encode_base64(value)})
 
     async def post(self, path: str, body: Mapping[str, Any]) -> Any:
         """Send a request and return the decoded response."""
@@ -57,9 +59,7 @@ class EtcdClient:
         content = json.dumps(body).encode()
         writer.write(f"POST {path} HTTP/1.1\r\nHost: etcd\r\nContent-Length: {len(content)}\r\n\r\n".encode() + content)
         head = await reader.readuntil(b"\r\n\r\n")
-        length = next(
-            int(line.split(b":")[1]) for line in head.split(b"\r\n") if line.lower().startswith(b"content-le")
-        )
+        length = int(CONTENT_LENGTH.findall(head)[0])
         answer = json.loads(await reader.readexactly(length))
         if not head.startswith(b"HTTP/1.1 200"):
             raise ConnectionError(str(answer))
@@ -68,10 +68,11 @@ class EtcdClient:
     async def close(self) -> None:
         """Close the connection."""
         if self._streams is not None:
-            self._streams[1].close()
+            _, writer = self._streams
+            writer.close()
 
 
-def _encoded(text: str) -> str:
+def _encode_base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
@@ -85,7 +86,7 @@ class Contender:
 
 
 @asynccontextmanager
-async def ours(run: str) -> AsyncIterator[Contender]:
+async def start_store(run: str) -> AsyncIterator[Contender]:
     """Start the built-in store and wait for a leader."""
     async with DockerEnvironment(None).cluster(SYSTEM, NODES, OPTIONS, run) as cluster:
         await SYSTEM.wait_ready(cluster, OPTIONS, READY_S)
@@ -95,15 +96,15 @@ async def ours(run: str) -> AsyncIterator[Contender]:
         processes = itertools.count()
 
         async def write(client: Client, key: str) -> None:
-            done = await client.invoke(Op(process=next(processes), f="write", key=key, value=VALUE))
-            if done.type != "ok":
-                raise ConnectionError(f"{done.type}: {done.error}")
+            completion = await client.invoke(Op(process=next(processes), f="write", key=key, value=VALUE))
+            if completion.type != "ok":
+                raise ConnectionError(f"{completion.type}: {completion.error}")
 
-        yield Contender("store", lambda: SYSTEM.client(cluster, leader, OPTIONS, 1), write)
+        yield Contender(name="store", connect=lambda: SYSTEM.client(cluster, leader, OPTIONS, 1), write=write)
 
 
 @asynccontextmanager
-async def etcd(run: str) -> AsyncIterator[Contender]:
+async def start_etcd(run: str) -> AsyncIterator[Contender]:
     """Start etcd and wait for a leader."""
     async with DockerEnvironment(None).cluster(ETCD, NODES, {}, run) as cluster:
         await ETCD.wait_ready(cluster, {}, READY_S)
@@ -114,10 +115,10 @@ async def etcd(run: str) -> AsyncIterator[Contender]:
         async def write(client: EtcdClient, key: str) -> None:
             await client.put(key, VALUE)
 
-        yield Contender("etcd", lambda: EtcdClient(cluster.address(leader)), write)
+        yield Contender(name="etcd", connect=lambda: EtcdClient(cluster.address(leader)), write=write)
 
 
-async def load(contender: Contender, clients: int, seconds: float) -> list[float]:
+async def measure_latencies(contender: Contender, clients: int, seconds: float) -> list[float]:
     """Write for `seconds` and return the latency of each write in seconds."""
     latencies: list[float] = []
     end = time.perf_counter() + seconds
@@ -136,26 +137,50 @@ async def load(contender: Contender, clients: int, seconds: float) -> list[float
     return latencies
 
 
-async def compare(clients: list[int], seconds: float, rounds: int) -> None:
+class Figures(NamedTuple):
+    """The throughput and latency of one system."""
+
+    writes_per_s: float
+    p50_ms: float
+    p99_ms: float
+
+
+async def measure_round(contender: Contender, clients: int, seconds: float) -> Figures:
+    """Write for `seconds`, and summarize the latencies."""
+    latencies_s = sorted(await measure_latencies(contender, clients, seconds))
+    writes = len(latencies_s)
+    return Figures(
+        writes_per_s=writes / seconds,
+        p50_ms=1000 * latencies_s[writes // 2],
+        p99_ms=1000 * latencies_s[writes * 99 // 100],
+    )
+
+
+def compute_medians(rounds: list[Figures]) -> Figures:
+    """Return the median of each figure."""
+    return Figures(*(statistics.median(column) for column in zip(*rounds, strict=True)))
+
+
+def print_rows(clients: int, store: Figures, etcd: Figures) -> None:
+    """Print the figures of both systems, and their ratios."""
+    for name, figures in (("store", store), ("etcd", etcd)):
+        print(f"{clients:>7}  {name:<6}{figures.writes_per_s:>9,.0f}  {figures.p50_ms:>7.2f}  {figures.p99_ms:>7.2f}")
+    ratios = Figures(*(ours / theirs for ours, theirs in zip(store, etcd, strict=True)))
+    print(f"{'':>7}  {'ratio':<6}{ratios.writes_per_s:>9.2f}  {ratios.p50_ms:>7.2f}  {ratios.p99_ms:>7.2f}")
+
+
+async def compare(client_counts: list[int], seconds: float, rounds: int) -> None:
     """Print the table."""
-    async with ours(f"benchmark-{os.getpid()}-store") as store, etcd(f"benchmark-{os.getpid()}-etcd") as other:
+    run = f"benchmark-{os.getpid()}"
+    async with start_store(f"{run}-store") as store, start_etcd(f"{run}-etcd") as etcd:
         print(f"{'clients':>7}  {'':<6}{'writes/s':>9}  {'p50 ms':>7}  {'p99 ms':>7}")
-        for count in clients:
-            figures: dict[str, list[tuple[float, float, float]]] = {"store": [], "etcd": []}
+        for clients in client_counts:
+            store_rounds = []
+            etcd_rounds = []
             for _ in range(rounds):
-                for contender in (store, other):
-                    latencies = sorted(await load(contender, count, seconds))
-                    middle = latencies[len(latencies) // 2]
-                    tail = latencies[len(latencies) * 99 // 100]
-                    figures[contender.name].append((len(latencies) / seconds, middle * 1e3, tail * 1e3))
-            medians = {
-                name: [statistics.median(column) for column in zip(*rows, strict=True)]
-                for name, rows in figures.items()
-            }
-            for name, (rate, middle, tail) in medians.items():
-                print(f"{count:>7}  {name:<6}{rate:>9,.0f}  {middle:>7.2f}  {tail:>7.2f}")
-            ratios = [mine / theirs for mine, theirs in zip(medians["store"], medians["etcd"], strict=True)]
-            print(f"{'':>7}  {'ratio':<6}{ratios[0]:>9.2f}  {ratios[1]:>7.2f}  {ratios[2]:>7.2f}")
+                store_rounds.append(await measure_round(store, clients, seconds))
+                etcd_rounds.append(await measure_round(etcd, clients, seconds))
+            print_rows(clients, compute_medians(store_rounds), compute_medians(etcd_rounds))
 
 
 def main() -> int:
@@ -164,9 +189,9 @@ def main() -> int:
     parser.add_argument("--clients", type=int, nargs="+", default=[1, 8, 32])
     parser.add_argument("--seconds", type=float, default=5.0)
     parser.add_argument("--rounds", type=int, default=3)
-    given = parser.parse_args()
+    arguments = parser.parse_args()
     try:
-        asyncio.run(compare(given.clients, given.seconds, given.rounds))
+        asyncio.run(compare(arguments.clients, arguments.seconds, arguments.rounds))
     except InfrastructureError as error:
         print(error, file=sys.stderr)
         return 255

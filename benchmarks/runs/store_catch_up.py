@@ -27,7 +27,7 @@ from splitbrain.system_under_test.leader_follower.server.wire import Decoder, en
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 NODES = ("n1", "n2", "n3")
-ADDRESSES = {name: ("127.0.0.1", 17410 + place) for place, name in enumerate(NODES)}
+ADDRESSES = {name: ("127.0.0.1", 17410 + number) for number, name in enumerate(NODES)}
 VALUE = "v" * 64
 WINDOW = 256
 POLL_S = 0.005
@@ -62,10 +62,12 @@ def start(name: str, folder: Path, snapshot_entries: int) -> asyncio.Future[None
     return asyncio.ensure_future(SYSTEM.program(machine, ADDRESSES, options))
 
 
-async def status(node: str) -> dict[str, Any]:
+async def fetch_status(node: str) -> dict[str, Any]:
     """Return a node's status, or an empty dictionary if it does not answer."""
     answer = await ask_once(ADDRESSES[node], {"f": "status"}, 5.0)
-    return answer["value"] if answer is not None and answer.get("status") == "ok" else {}
+    if answer is None or answer.get("status") != "ok":
+        return {}
+    return answer["value"]
 
 
 async def fill(entries: int) -> None:
@@ -73,11 +75,11 @@ async def fill(entries: int) -> None:
     reader, writer = await asyncio.open_connection(*ADDRESSES["n1"])
     decoder = Decoder()
     for first in range(0, entries, WINDOW):
-        wanted = range(first, min(entries, first + WINDOW))
-        for number in wanted:
+        window = range(first, min(entries, first + WINDOW))
+        for number in window:
             writer.write(encode({"id": number, "f": "write", "key": number, "value": VALUE}))
         answered = 0
-        while answered < len(wanted):
+        while answered < len(window):
             for answer in decoder.feed(await reader.read(1 << 16)):
                 if answer["status"] != "ok":
                     raise SystemExit(f"a write was not acknowledged: {answer}")
@@ -85,25 +87,32 @@ async def fill(entries: int) -> None:
     writer.close()
 
 
-async def caught_up(node: str, index: int) -> None:
+async def wait_until_applied(node: str, index: int) -> None:
     """Return once this node has applied up to `index`."""
     async with asyncio.timeout(TIMEOUT_S):
-        while (await status(node)).get("applied", [0, 0])[1] < index:  # noqa: ASYNC110 - the node is asked over its socket
+        while True:
+            status = await fetch_status(node)
+            _generation, applied = status.get("applied", (0, 0))
+            if applied >= index:
+                return
             await asyncio.sleep(POLL_S)
 
 
 async def measure(entries: int, snapshot_entries: int) -> tuple[float, int]:
     """Return the seconds to catch up, and the last index in the follower's snapshot."""
-    with tempfile.TemporaryDirectory() as name:
-        tasks = [start(node, Path(name), snapshot_entries) for node in NODES[:2]]
+    with tempfile.TemporaryDirectory() as scratch:
+        folder = Path(scratch)
+        tasks = [start(node, folder, snapshot_entries) for node in NODES[:2]]
         try:
-            await caught_up("n2", 1)
+            await wait_until_applied("n2", 1)
             await fill(entries)
-            index = (await status("n1"))["last_index"]
+            leader = await fetch_status("n1")
             began_ns = monotonic_ns()
-            tasks.append(start("n3", Path(name), snapshot_entries))
-            await caught_up("n3", index)
-            return (monotonic_ns() - began_ns) / 1e9, (await status("n3"))["snapshot_index"]
+            tasks.append(start("n3", folder, snapshot_entries))
+            await wait_until_applied("n3", leader["last_index"])
+            seconds = (monotonic_ns() - began_ns) / 1e9
+            follower = await fetch_status("n3")
+            return seconds, follower["snapshot_index"]
         finally:
             for task in tasks:
                 task.cancel()
@@ -115,15 +124,16 @@ def main(words: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description="How fast a follower catches up.")
     parser.add_argument("--entries", type=int, default=20_000)
     parser.add_argument("--rounds", type=int, default=3)
-    chosen = parser.parse_args(words)
-    command_bytes = len(json.dumps(["write", chosen.entries, VALUE], separators=(",", ":")))
-    for name, snapshot_entries in (("entries", 0), ("snapshot", chosen.entries // 3)):
-        rounds = [asyncio.run(measure(chosen.entries, snapshot_entries)) for _ in range(chosen.rounds)]
+    arguments = parser.parse_args(words)
+    command_bytes = len(json.dumps(["write", arguments.entries, VALUE], separators=(",", ":")))
+    for name, snapshot_entries in (("entries", 0), ("snapshot", arguments.entries // 3)):
+        rounds = [asyncio.run(measure(arguments.entries, snapshot_entries)) for _ in range(arguments.rounds)]
         seconds = statistics.median(taken for taken, _ in rounds)
-        rate = chosen.entries / seconds
+        _, snapshot_index = rounds[-1]
+        rate = arguments.entries / seconds
         print(
-            f"{name}: {chosen.entries} entries in {seconds:.2f} s, {rate:,.0f} entries/s,"
-            f" {rate * command_bytes / 1e6:.2f} MB/s; the follower's snapshot ends at {rounds[-1][1]}"
+            f"{name}: {arguments.entries} entries in {seconds:.2f} s, {rate:,.0f} entries/s,"
+            f" {rate * command_bytes / 1e6:.2f} MB/s; the follower's snapshot ends at {snapshot_index}"
         )
 
 
