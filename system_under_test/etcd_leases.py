@@ -55,7 +55,7 @@ class Lease:
         self._ended_ns = clock.monotonic_ns()
 
     def _renew_until_expired(self, http: HTTPConnectionPool) -> None:
-        """Renew the lease through one member, until that says that it has expired. Raises if the member fails."""
+        """Renew the lease through one member, until it reports the lease as expired. Raises if the member fails."""
         while True:
             # etcd restarts the lease's time at some point after this, so the lease lasts at least `TTL_S` from here.
             sent_ns = clock.monotonic_ns()

@@ -219,7 +219,7 @@ class Galera(family.MysqlClients):
         ]
         if is_founder:
             arguments.append("--wsrep-new-cluster")
-        # Each node runs them for itself, without replication.
+        # Each node creates its own accounts, without replicating them.
         statements = ["SET wsrep_on = OFF", *family.create_accounts(cluster.password)]
         return sb.Start(
             command=family.format_command(node, "mariadbd", *arguments),

@@ -167,12 +167,12 @@ class KafkaClient:
         self._thread.submit(self._close_consumer)
         self._thread.shutdown(wait=False)
 
-    def _left_s(self) -> float:
+    def _remaining_s(self) -> float:
         """Return the time that the running operation has left. Raises TimeoutError if there is none."""
-        left_s = (self._deadline_ns - monotonic_ns()) / 1e9
-        if left_s <= 0:
+        remaining_s = (self._deadline_ns - monotonic_ns()) / 1e9
+        if remaining_s <= 0:
             raise TimeoutError
-        return left_s
+        return remaining_s
 
     # ── producing ────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -191,7 +191,10 @@ class KafkaClient:
             return answers
 
         records = self._take_for_transaction()
-        offsets = {key: batch[-1][0] + 1 for key, batch in records.items()}
+        offsets = {}  # by key: where the group resumes, which is after the last message taken
+        for key, batch in records.items():
+            last_offset, _value = batch[-1]
+            offsets[key] = last_offset + 1
         self._answer = [["poll", records], ["commit", offsets]]
         try:
             answers = self._prepare(sends, offsets)
@@ -212,13 +215,13 @@ class KafkaClient:
             if offsets:
                 # If the group's coordinator dies meanwhile, the driver may never return, despite its timeout.
                 send = partial(self._producer.send_offsets_to_transaction, list_partitions(offsets), member)
-                call_or_abandon(send, self._left_s())
+                call_or_abandon(send, self._remaining_s())
             if self._random.random() < ABORT_SHARE:
-                self._producer.abort_transaction(self._left_s())
+                self._producer.abort_transaction(self._remaining_s())
                 raise sb.Refused("aborted")
         except (KafkaException, TimeoutError):
             with suppress(KafkaException, TimeoutError):  # an open transaction holds up consumers
-                self._producer.abort_transaction(self._left_s())
+                self._producer.abort_transaction(self._remaining_s())
             self._close_producer()  # so that no later commit includes these messages
             raise
         return answers
@@ -226,7 +229,7 @@ class KafkaClient:
     def _commit_transaction(self) -> None:
         self._may_have_happened = True
         try:
-            self._producer.commit_transaction(self._left_s())
+            self._producer.commit_transaction(self._remaining_s())
         except (KafkaException, TimeoutError):
             self._close_producer()
             raise
@@ -241,7 +244,7 @@ class KafkaClient:
         for _, key, value in steps:
             self._producer.produce(TOPIC, str(value), partition=find_partition(key), on_delivery=note_delivery)
         while len(reports) < len(steps):
-            self._producer.flush(min(POLL_S, self._left_s()))  # the driver calls `note_delivery` in here
+            self._producer.flush(min(POLL_S, self._remaining_s()))  # the driver calls `note_delivery` in here
 
         # Reports come in any order. Key and value identify a message.
         offsets = {}
@@ -270,9 +273,9 @@ class KafkaClient:
             self._producer = Producer(settings)
         if not self._is_producer_ready:
             # While no broker answers, the operation can still fail instead of being indeterminate.
-            self._producer.list_topics(TOPIC, self._left_s())
+            self._producer.list_topics(TOPIC, self._remaining_s())
             if transactional:
-                self._producer.init_transactions(self._left_s())
+                self._producer.init_transactions(self._remaining_s())
             self._is_producer_ready = True
 
     def _close_producer(self) -> None:
@@ -297,7 +300,7 @@ class KafkaClient:
         """Start a new consumer as a member of the group, which decides what it reads."""
 
         def note_rebalance(_consumer: Any, partitions: Sequence[TopicPartition]) -> None:
-            self._rebalanced.update(KAFKA_KEYS[each.partition] for each in partitions)
+            self._rebalanced.update(KAFKA_KEYS[partition.partition] for partition in partitions)
 
         self._close_consumer()
         # A rebalance waits this long for a member that is stuck in an operation: by default, five minutes.
@@ -325,7 +328,8 @@ class KafkaClient:
             wait_s = POLL_S if count == 0 else 0
             message = self._consumer.poll(wait_s)  # the driver calls `note_rebalance` in here
             if message is not None and message.error() is None:  # the driver recovers from errors by itself
-                add_record(after_rebalance if self._rebalanced else records, message)
+                batch = after_rebalance if self._rebalanced else records
+                add_record(batch, message)
             if message is None or self._rebalanced:
                 break
         return records, after_rebalance
@@ -341,7 +345,8 @@ class KafkaClient:
 
     def _rewind(self, records: Records) -> None:
         """Go back to before these messages. Kafka does not do that when a transaction aborts."""
-        for partition in list_partitions({key: batch[0][0] for key, batch in records.items()}):
+        first_offsets = {key: batch[0][0] for key, batch in records.items()}
+        for partition in list_partitions(first_offsets):
             self._consumer.seek(partition)
         self._may_have_happened = False
 
@@ -353,9 +358,14 @@ class KafkaClient:
     def _committed(self, keys: Sequence[str]) -> dict[str, int | None]:
         """Ask for the group's offsets. At read-committed, the broker first waits for open transactions."""
         with closing(self._open_consumer({"isolation.level": "read_committed"})) as consumer:
-            partitions = consumer.committed(list_partitions(dict.fromkeys(keys, 0)), self._left_s())
+            partitions = consumer.committed(list_partitions(dict.fromkeys(keys, 0)), self._remaining_s())
         raise_first_error(partitions)
-        return {KAFKA_KEYS[each.partition]: each.offset if each.offset >= 0 else None for each in partitions}
+        offsets: dict[str, int | None] = {}
+        for partition in partitions:
+            key = KAFKA_KEYS[partition.partition]
+            # The driver reports a negative offset if the group has committed none.
+            offsets[key] = partition.offset if partition.offset >= 0 else None
+        return offsets
 
     def _drain(self, keys: Sequence[str]) -> Records:
         """Read up to the high watermarks. The driver reports an earlier end while a transaction is open."""
@@ -366,11 +376,11 @@ class KafkaClient:
             "fetch.wait.max.ms": 10,  # a broker that has nothing more says so at once, not after 500 ms
         }
         with closing(self._open_consumer(settings)) as consumer:
-            consumer.list_topics(TOPIC, self._left_s())
+            consumer.list_topics(TOPIC, self._remaining_s())
             consumer.assign([TopicPartition(TOPIC, partition, OFFSET_BEGINNING) for partition in ends])
             unfinished = set(ends)
             while unfinished:
-                message = consumer.poll(self._left_s())
+                message = consumer.poll(self._remaining_s())
                 if message is None:
                     continue
                 error = message.error()
@@ -390,13 +400,13 @@ class KafkaClient:
         """
         # A consumer of committed messages would be told where the first open transaction begins.
         with closing(self._open_consumer({"isolation.level": "read_uncommitted"})) as consumer:
-            topic = consumer.list_topics(TOPIC, self._left_s()).topics[TOPIC]
+            topic = consumer.list_topics(TOPIC, self._remaining_s()).topics[TOPIC]
             for state in topic.partitions.values():
                 if len(state.isrs) < len(state.replicas):
                     raise sb.Refused("not-in-sync")
             ends = {}
             for partition in partitions:
-                _low, high = consumer.get_watermark_offsets(TopicPartition(TOPIC, partition), self._left_s())
+                _low, high = consumer.get_watermark_offsets(TopicPartition(TOPIC, partition), self._remaining_s())
                 ends[partition] = high
             return ends
 

@@ -58,13 +58,13 @@ class LastReplica:
         await self._processes.start(old_leader)
         return await prove_state(self._processes, nodes, "running")
 
-    async def _wait_for(self, node: str, holds: Callable[[PartitionState], bool]) -> PartitionState | None:
+    async def _wait_for(self, node: str, condition: Callable[[PartitionState], bool]) -> PartitionState | None:
         """Return the first partition as a node sees it, once a condition holds; None if that takes too long."""
         with suppress(TimeoutError):
             async with asyncio.timeout(NOTICE_S):
                 while True:
                     partition = await self._ask_first_partition(node)
-                    if partition is not None and holds(partition):
+                    if partition is not None and condition(partition):
                         return partition
                     await asyncio.sleep(POLL_S)
         return None

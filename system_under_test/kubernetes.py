@@ -177,7 +177,8 @@ def read_lease(node: sb.Node) -> tuple[int, str]:
     with open_api(node, ASK_S) as api:
         lease = ask(api, "GET", f"{LEASE_PATH}?resourceVersion=0")["spec"]
     # A manager calls itself HOSTNAME_UUID, and a container's host name is that of its node.
-    return lease["leaseTransitions"], lease["holderIdentity"].partition("_")[0]
+    holder, _, _ = lease["holderIdentity"].partition("_")
+    return lease["leaseTransitions"], holder
 
 
 def find_missing(api: HTTPConnectionPool, *, is_new: bool) -> str:
@@ -282,10 +283,12 @@ class Kubernetes(sb.KeyValue):
         return dataclasses.replace(status, missing=missing, version=version)
 
     async def find_stalled(self, cluster: Cluster) -> str:
-        """Most workloads need no manager, and one that keeps exiting is restarted. So give them something to do."""
+        """Most workloads need no manager, and one that keeps exiting is restarted. So give the managers some work."""
         nodes = self.members_of(cluster).nodes
         answers = await asyncio.gather(*(call(has_working_manager, node) for node in nodes), return_exceptions=True)
-        return "" if True in answers else "no manager gave a new Node its pod network"
+        if True in answers:  # the others are False, or exceptions
+            return ""
+        return "no manager gave a new Node its pod network"
 
     async def situation(self, cluster: Cluster) -> Situation:
         """Find both leaders. Each program is asked by itself, since a fault may have hit only the other."""
@@ -294,8 +297,14 @@ class Kubernetes(sb.KeyValue):
             asyncio.gather(*(call(ask_etcd, node) for node in nodes), return_exceptions=True),
             asyncio.gather(*(call(read_lease, node) for node in nodes), return_exceptions=True),
         )
-        answers = {node.name: each for node, each in zip(nodes, statuses, strict=True) if isinstance(each, sb.Status)}
-        _, holder = max((lease for lease in leases if isinstance(lease, tuple)), default=(0, None))
+        # A program that did not answer has an exception in its place.
+        answers = {}
+        for node, status in zip(nodes, statuses, strict=True):
+            if isinstance(status, sb.Status):
+                answers[node.name] = status
+        # A cache may be stale, so believe the one that has seen the most transitions.
+        known_leases = [lease for lease in leases if isinstance(lease, tuple)]
+        _transitions, holder = max(known_leases, default=(0, None))
         return dataclasses.replace(self.find_leaders(answers), lease_holder=holder)
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KubernetesClient:

@@ -70,7 +70,7 @@ def encode_name(key: str) -> str:
 
 
 def select_key(key: str) -> dict[str, str]:
-    """The query that narrows a LIST or a watch to one key."""
+    """Return the query that narrows a LIST or a watch to one key."""
     return {"fieldSelector": f"metadata.name={encode_name(key)}"}
 
 
@@ -124,8 +124,8 @@ class ConfigMapStore:
             query["resourceVersionMatch"] = "NotOlderThan"
         answer = ask(self.api, "GET", f"{CONFIG_MAPS}?{urlencode(query)}")
         self.listed_at = parse_revision(answer)
-        items = answer["items"]
-        return self._parse(items[0] if items else None)
+        config_map = answer["items"][0] if answer["items"] else None
+        return self._parse(config_map)
 
     def get_latest(self, key: str) -> tuple[str | None, int]:
         """Read through a majority of etcd."""
@@ -184,7 +184,10 @@ class KubernetesClient(WatchingClient):
         resource = line["object"]
         if line["type"] == "ERROR":
             too_old = TOO_OLD.search(resource.get("message", ""))
-            raise sb.Refused(f"compacted: {int(too_old[1]) + 1}" if too_old else "closed")
+            if too_old is None:
+                raise sb.Refused("closed")
+            oldest_revision = int(too_old[1]) + 1
+            raise sb.Refused(f"compacted: {oldest_revision}")
         revision = parse_revision(resource)
         if line["type"] == "BOOKMARK":
             return revision
@@ -206,7 +209,8 @@ class KubernetesClient(WatchingClient):
             # A watch starts after its resourceVersion. With 0, it would start anywhere and invent events for the past.
             after = max(1, op.value["from"] - 1)
         else:
-            after = parse_revision(await self._call(ask, store.api, "GET", f"{CONFIG_MAPS}?limit=1"))
+            listing = await self._call(ask, store.api, "GET", f"{CONFIG_MAPS}?limit=1")
+            after = parse_revision(listing)
         query = {"watch": "true", "allowWatchBookmarks": "true", "timeoutSeconds": STREAM_S, "resourceVersion": after}
         if "key" in op.value:
             query |= select_key(op.value["key"])
@@ -217,11 +221,13 @@ class KubernetesClient(WatchingClient):
         return op.ok(version=(0, after))
 
     async def _put(self, op: Op, store: Any) -> Op:
-        return op.ok(version=(0, await self._save(store, op.key, op.value)))
+        revision = await self._save(store, op.key, op.value)
+        return op.ok(version=(0, revision))
 
     async def _delete(self, op: Op, store: Any) -> Op:
         self._is_writing = True
-        return op.ok(value=await self._call(store.delete, op.key))
+        has_existed = await self._call(store.delete, op.key)
+        return op.ok(value=has_existed)
 
     async def _generate(self, op: Op, store: Any) -> Op:
         """Create the Node that the key names unless it exists, and wait until a manager has given it a pod network."""
@@ -232,6 +238,6 @@ class KubernetesClient(WatchingClient):
         while True:
             await asyncio.sleep(NETWORK_POLL_S)
             with suppress(sb.Refused, ConnectionRefusedError):  # the Node exists, so the operation must not fail
-                found = await self._call(ask, store.api, "GET", path)
-                if "podCIDR" in found["spec"]:
-                    return op.ok(value=found["spec"]["podCIDR"])
+                stored_node = await self._call(ask, store.api, "GET", path)
+                if "podCIDR" in stored_node["spec"]:
+                    return op.ok(value=stored_node["spec"]["podCIDR"])

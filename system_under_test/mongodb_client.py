@@ -91,15 +91,15 @@ class MongodbStore:
 
     def put(self, key: str, text: str, version: str | None = None) -> bool | None:
         with self._visit(self._find_primary(), is_causal=self._is_causal) as session:
-            documents = _collection(session).with_options(write_concern=self._write_concern)
+            documents = _get_collection(session).with_options(write_concern=self._write_concern)
             try:
                 if version is None:
-                    documents.update_one({"_id": key}, _change_to(text), upsert=True, session=session)
+                    documents.update_one({"_id": key}, _build_update(text), upsert=True, session=session)
                     return True
                 if version == NO_DOCUMENT:
                     documents.insert_one({"_id": key, "text": text, "writes": 1}, session=session)
                     return True
-                result = documents.update_one({"_id": key, "text": version}, _change_to(text), session=session)
+                result = documents.update_one({"_id": key, "text": version}, _build_update(text), session=session)
             except errors.DuplicateKeyError:
                 if version is None:
                     raise
@@ -117,8 +117,11 @@ class MongodbStore:
         level = "snapshot" if self._read_concern == "linearizable" else self._read_concern
         with self._visit(self._find_primary(), is_causal=self._is_causal) as session:
             session.start_transaction(read_concern=ReadConcern(level), write_concern=self._write_concern)
+            results = []
             try:
-                results = [[f, key, _run_step(session, f, str(key), argument)] for f, key, argument in steps]
+                for f, key, argument in steps:
+                    value = _run_step(session, f, str(key), argument)
+                    results.append([f, key, value])
             except errors.PyMongoError as error:  # without a commit, nothing happened
                 raise sb.Refused(_describe(error)) from error
             # The driver may send a commit twice, so no error says that the first one did not happen.
@@ -131,7 +134,7 @@ class MongodbStore:
     def _read(self, node: str, key: str, level: str) -> tuple[str | None, str]:
         # The server refuses a linearizable read in a causal session. It sees all earlier writes anyway.
         with self._visit(node, is_causal=self._is_causal and level != "linearizable") as session:
-            documents = _collection(session).with_options(read_concern=ReadConcern(level))
+            documents = _get_collection(session).with_options(read_concern=ReadConcern(level))
             document = documents.find_one({"_id": key}, session=session)
         if document is None:
             return None, NO_DOCUMENT
@@ -145,7 +148,9 @@ class MongodbStore:
             yield session
 
     def _find_primary(self) -> str:
-        """Name a node that last said it takes writes. Its own comes first, so some clients stay with a cut-off primary.
+        """Name a node that last said it takes writes.
+
+        The client's own node comes first, so some clients stay with a primary that is cut off.
 
         Raises:
             Refused: There is none.
@@ -157,18 +162,18 @@ class MongodbStore:
         raise sb.Refused("no node takes writes")
 
 
-def _collection(session: ClientSession) -> Collection[Any]:
+def _get_collection(session: ClientSession) -> Collection[Any]:
     return session.client[DATABASE][COLLECTION]
 
 
-def _change_to(text: str) -> dict[str, Any]:
+def _build_update(text: str) -> dict[str, Any]:
     """Build an update. It counts the writes, because an update that changes nothing is not replicated."""
     return {"$set": {"text": text}, "$inc": {"writes": 1}}
 
 
 def _run_step(session: ClientSession, f: str, key: str, argument: Any) -> Any:
-    """Run one step of a transaction, and return the value to record for it."""
-    documents = _collection(session)
+    """Run one step of a transaction ("r", "w" or an append), and return the value to record for it."""
+    documents = _get_collection(session)
     value = argument
     if f != "w":
         document = documents.find_one({"_id": key}, session=session)
@@ -176,7 +181,7 @@ def _run_step(session: ClientSession, f: str, key: str, argument: Any) -> Any:
         if f == "r":
             return current
         value = [*(current or []), argument]
-    documents.update_one({"_id": key}, _change_to(json.dumps(value)), upsert=True, session=session)
+    documents.update_one({"_id": key}, _build_update(json.dumps(value)), upsert=True, session=session)
     return argument
 
 

@@ -85,7 +85,7 @@ async def operate(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
     async with asyncio.timeout(JOIN_S):
         while True:
             with suppress(pymysql.OperationalError):
-                await asyncio.to_thread(family.ask, node, "DO 0")
+                await asyncio.to_thread(family.ask, node, "DO 0")  # a statement that does nothing
                 break
             await asyncio.sleep(family.POLL_S)
     return await asyncio.to_thread(family.ask, node, *statements, timeout_s=JOIN_S)
@@ -197,7 +197,7 @@ class MysqlGroup(family.MysqlClients):
         await found_group(cluster.nodes[0], cluster)
 
     def status(self, node: sb.Node) -> sb.Status:
-        """Report the number of the member's view as its term. A node outside the majority has none."""
+        """Report the number of the member's view as its term. A node outside the majority has term 0."""
         server, *members = family.ask(node, "SELECT @@read_only AS read_only, @@version AS version", MEMBERS)
         version = family.drop_version_suffix(server["version"])
         own = next((member for member in members if member["is_self"]), None)
@@ -242,7 +242,8 @@ class MysqlGroup(family.MysqlClients):
             with suppress(pymysql.Error, TimeoutError):  # the next round tries again, or the wait says what is missing
                 async with asyncio.timeout_at(deadline_s):
                     await self.repair(members)
-        await super().wait_ready(cluster, options, timeout_s=max(round(deadline_s - loop.time()), 1))
+        remaining_s = round(deadline_s - loop.time())
+        await super().wait_ready(cluster, options, timeout_s=max(remaining_s, 1))
 
     async def repair(self, cluster: sb.Members) -> None:
         """Bring back the nodes that are outside the group. If no majority is left, found the group again.
@@ -254,7 +255,8 @@ class MysqlGroup(family.MysqlClients):
         self._staying_out.update(node.name for node in outside)
         await asyncio.gather(*(node.restart() for node in outside))
         if len(outside) == len(cluster.nodes):
-            await found_group(await find_most_advanced(cluster), cluster)
+            founder = await find_most_advanced(cluster)
+            await found_group(founder, cluster)
             return
         for node in outside:
             await operate(node, "START GROUP_REPLICATION")

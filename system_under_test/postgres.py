@@ -273,9 +273,11 @@ def hash_password(password: str) -> str:
     salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, iterations=1)
     stored_key = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
     server_key = hmac.digest(salted, b"Server Key", "sha256")
-    return (
-        f"SCRAM-SHA-256$1:{b64encode(salt).decode()}${b64encode(stored_key).decode()}:{b64encode(server_key).decode()}"
-    )
+
+    def encode(field: bytes) -> str:
+        return b64encode(field).decode()
+
+    return f"SCRAM-SHA-256$1:{encode(salt)}${encode(stored_key)}:{encode(server_key)}"
 
 
 def create_database(folder: str, password_file: str) -> list[str]:

@@ -240,13 +240,13 @@ class Redis(sb.KeyValue):
 
     def status(self, node: sb.Node) -> sb.Status:
         """Report what the server says about itself, and whether its Sentinel agrees."""
-        with dial(node, "client", 1) as server, dial(node, "sentinel", 1) as sentinel:
+        with dial(node, "client", timeout_s=1) as server, dial(node, "sentinel", timeout_s=1) as sentinel:
             info = server.info()
             group = sentinel.sentinel_master(GROUP)
         leads = info["role"] == "master"
         version = info["redis_version"]
 
-        # A primary names no other: it is the primary that it knows.
+        # A replica reports the primary that it follows. A primary lacks these fields, and stands for itself.
         known_host = info.get("master_host", node.host)
         known_port = info.get("master_port", node.ports["client"])
         if (group["ip"], group["port"]) != (known_host, known_port):

@@ -159,7 +159,7 @@ def write_page(folder: Path, count: int) -> tuple[Path, float]:
 # Zooms in for 36 frames, scrolls for 8 and zooms out for 36, repeatedly. Returns the milliseconds of each frame.
 ANIMATION = """([frames]) => new Promise((done) => {
   const canvas = document.getElementById("canvas"), box = canvas.getBoundingClientRect(), times = [];
-  const wheel = (options) => canvas.dispatchEvent(new WheelEvent("wheel", { bubbles: true, cancelable: true, ...options }));
+  const wheel = (init) => canvas.dispatchEvent(new WheelEvent("wheel", { bubbles: true, cancelable: true, ...init }));
   const zoom = (at, y) => wheel({ ctrlKey: true, deltaY: y, clientX: box.left + at, clientY: box.top + 200 });
   let before = performance.now(), number = 0;
   const next = () => {

@@ -33,7 +33,7 @@ def print_times(label: str, seconds: list[float]) -> None:
 
 
 async def time_calls(times: int, work: Callable[[], Awaitable[object]]) -> list[float]:
-    """Run `work` repeatedly and return the seconds of target run."""
+    """Run `work` repeatedly and return the seconds of each run."""
     seconds = []
     for _ in range(times):
         began = time.perf_counter()

@@ -16,7 +16,8 @@ from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.plan.plan import merge_fields
-from splitbrain.harness.shrink.shrinker import choose_anomalies, shrink_run
+from splitbrain.harness.shrink.candidates import choose_anomalies
+from splitbrain.harness.shrink.shrinker import shrink_run
 from splitbrain.harness.testing import run_plan
 
 ROUNDS = 300
@@ -64,7 +65,7 @@ def time_shrinking():
         if judged.anomalies():
             break
     began = time.process_time()
-    shrunk, _ = shrink_run(judged, choose_anomalies(judged.result), 60)
+    shrunk, _ = shrink_run(judged, choose_anomalies(judged.result), budget_s=60)
     return shrunk, time.process_time() - began
 
 
