@@ -20,6 +20,8 @@ from splitbrain.harness import products as sb
 
 GROUP = "splitbrain"
 """The name under which the Sentinels know the primary and its replicas."""
+STATUS_S = 1
+"""How long a program may take to report its status."""
 WAIT_MS = 1000
 """How long a write waits for replicas, with `--replication wait`."""
 SET_IF_SAME = """
@@ -240,7 +242,7 @@ class Redis(sb.KeyValue):
 
     def status(self, node: sb.Node) -> sb.Status:
         """Report what the server says about itself, and whether its Sentinel agrees."""
-        with dial(node, "client", timeout_s=1) as server, dial(node, "sentinel", timeout_s=1) as sentinel:
+        with dial(node, "client", STATUS_S) as server, dial(node, "sentinel", STATUS_S) as sentinel:
             info = server.info()
             group = sentinel.sentinel_master(GROUP)
         leads = info["role"] == "master"
