@@ -34,13 +34,13 @@ PLAN = {
 
 
 @pytest.fixture(scope="module")
-def valid(tmp_path_factory):
+def valid_run(tmp_path_factory):
     finished = execute(resolve(PLAN), tmp_path_factory.mktemp("valid"))
     finished.assert_valid()
     return finished
 
 
-class Copy:
+class RunCopy:
     """A copy of the run, with its events and its `servers.json` as data that a test changes."""
 
     def __init__(self, finished, folder):
@@ -51,8 +51,11 @@ class Copy:
         self.marker = next(event["index"] for event in self.events if event["f"] == FINAL_READS)
 
     def answers(self, *, final=None):
+        """Return the completions of clients: all of them, or only those after (or before) the final reads began."""
         completions = [event for event in self.events if event["process"] != NEMESIS and "type" in event]
-        return [event for event in completions if final in (None, event["index"] > self.marker)]
+        if final is None:
+            return completions
+        return [event for event in completions if (event["index"] > self.marker) == final]
 
     def faults(self, f=""):
         """The values of the nemesis' completions."""
@@ -62,6 +65,9 @@ class Copy:
     def remove(self, is_unwanted):
         """Remove events, as if they had never been recorded."""
         self.events = [event for event in self.events if not is_unwanted(event)]
+        self.renumber()
+
+    def renumber(self):
         for index, event in enumerate(self.events):
             event["index"] = index
         self.servers["events"] = len(self.events)
@@ -74,7 +80,13 @@ class Copy:
         history = read_history(self.run.history_path)
         _, unread = find_log_checkers(self.run, self.test.plan, self.test.system, history)
         untested = find_untested_promises(self.test)
-        return RecordedRun(history, self.test.plan, read_servers(self.run), unread, untested_promises=untested)
+        return RecordedRun(
+            history=history,
+            plan=self.test.plan,
+            servers=read_servers(self.run),
+            unread_logs=unread,
+            untested_promises=untested,
+        )
 
 
 def refuse(answers):
@@ -87,12 +99,24 @@ def change_all(values, **changes):
         value.update(changes)
 
 
+def refuse_all_reads(copy):
+    refuse(answer for answer in copy.answers(final=False) if answer["f"] == "read")
+
+
+def refuse_everything_after_3_s(copy):
+    refuse(answer for answer in copy.answers() if answer["time"] > 3e9)
+
+
+def remove_the_kill(copy):
+    copy.remove(lambda event: event["f"].endswith("-kill"))
+
+
 def garble_an_answer(copy):
     copy.answers()[-1].update(type="info", error=f"{MALFORMED}a list")
 
 
-def keep_only_the_partition_and_let_nothing_meet_it(copy):
-    copy.remove(lambda event: event["f"].endswith("-kill"))
+def keep_only_a_partition_that_affects_no_traffic(copy):
+    remove_the_kill(copy)
     change_all(copy.faults("stop-"), reached=None, unmet=True)
 
 
@@ -104,7 +128,7 @@ def move_the_faults_before_all_operations(copy):
     faults = [event for event in copy.events if event["f"].startswith(("start-", "stop-"))]
     change_all(faults, time=0)
     copy.events = faults + [event for event in copy.events if event not in faults]
-    copy.remove(lambda _: False)
+    copy.renumber()
 
 
 def let_one_node_answer(copy):
@@ -112,14 +136,14 @@ def let_one_node_answer(copy):
     copy.servers["only_leader_answers"] = False
 
 
-def let_the_cluster_stay_unwell(copy):
+def keep_the_cluster_unhealthy(copy):
     refuse(copy.answers(final=True))
     marker = copy.events[copy.marker]
     copy.events.insert(copy.marker, {**marker, "f": "not-well", "value": "no node leads"})
-    copy.remove(lambda _: False)
+    copy.renumber()
 
 
-def promise_what_no_checker_judges(copy):
+def add_a_promise_without_a_checker(copy):
     plan = structs.replace(copy.test.plan, promises=("read-your-writes", "serializable"))
     copy.test = replace(copy.test, plan=plan)
 
@@ -135,50 +159,57 @@ def upgrade_all_nodes_at_once(copy):
     for node in copy.test.plan.node_names():
         for step in ("confirmed", "started"):
             copy.events.insert(copy.marker, {**marker, "f": "upgrade", "value": {"node": node, "step": step}})
-    copy.remove(lambda _: False)
+    copy.renumber()
 
 
+# the name of a function in NEEDS: what takes away the evidence that it needs
 DAMAGES = {
     "_need_every_node_upgraded": ask_for_an_upgrade,
     "_need_service_with_mixed_versions": upgrade_all_nodes_at_once,
-    "_note_untested_promises": promise_what_no_checker_judges,
-    "_need_every_kind_of_operation": lambda copy: refuse(a for a in copy.answers(final=False) if a["f"] == "read"),
+    "_note_untested_promises": add_a_promise_without_a_checker,
+    "_need_every_kind_of_operation": refuse_all_reads,
     "_need_enough_successes": lambda copy: refuse(copy.answers()[19:]),
     "_need_fitting_answers": garble_an_answer,
-    "_need_service": lambda copy: refuse(answer for answer in copy.answers() if answer["time"] > 3e9),
-    "_need_every_kind_of_fault": lambda copy: copy.remove(lambda event: event["f"].endswith("-kill")),
+    "_need_service": refuse_everything_after_3_s,
+    "_need_every_kind_of_fault": remove_the_kill,
     "_need_proven_faults": lambda copy: change_all(copy.faults("start-kill"), proven=None),
     "_need_unrefuted_faults": let_a_killed_node_answer,
-    "_need_affected_traffic": keep_only_the_partition_and_let_nothing_meet_it,
+    "_need_affected_traffic": keep_only_a_partition_that_affects_no_traffic,
     "_need_operations_during_faults": move_the_faults_before_all_operations,
-    "_note_skipped_faults": lambda copy: copy.remove(lambda event: event["f"].endswith("-kill")),
+    "_note_skipped_faults": remove_the_kill,
     "_note_an_unchanged_leader": lambda copy: copy.servers.update(leaders=[]),
     "_need_several_nodes": let_one_node_answer,
     "_need_hops": let_one_node_answer,
     "_need_the_whole_history": lambda copy: copy.events.pop(),
     "_need_final_reads": lambda copy: refuse(copy.answers(final=True)),
-    "_need_a_healthy_cluster": let_the_cluster_stay_unwell,
+    "_need_a_healthy_cluster": keep_the_cluster_unhealthy,
     "_need_no_stalled_part": lambda copy: copy.servers.update(stalled="no manager works"),
     "_need_watched_servers": lambda copy: copy.servers["states"].pop("n2"),
     "_need_every_log": lambda copy: shutil.rmtree(copy.run.path / "nodes" / "n2"),
 }
 
 
-def test_the_undamaged_run_shows_every_claim(valid, tmp_path):
-    copy = Copy(valid, tmp_path / "run")
+def test_the_undamaged_run_shows_every_claim(valid_run, tmp_path):
+    copy = RunCopy(valid_run, tmp_path / "run")
     copy.save()
     result = judge(copy.test, copy.run.path)
-    assert (result.outcome, result.gaps) == ("valid", [])
-    assert result.claims == valid.result.claims
+    assert result.outcome == "valid"
+    assert result.gaps == []
+    assert result.claims == valid_run.result.claims
     assert {claim.name for claim in result.claims if claim.shown} == NEEDS.keys() - {"plan", "upgrade"}
 
 
-@pytest.mark.parametrize(
-    ("name", "need"), [pytest.param(name, need, id=need.__name__) for name, needs in NEEDS.items() for need in needs]
-)
-def test_a_claim_does_not_survive_the_loss_of_evidence_that_it_declares(valid, tmp_path, name, need):
-    copy = Copy(valid, tmp_path / "run")
-    DAMAGES[need.__name__](copy)  # a new need must bring its damage
+def list_needs():
+    cases = []
+    for name, needs in NEEDS.items():
+        cases += [pytest.param(name, need, id=need.__name__) for need in needs]
+    return cases
+
+
+@pytest.mark.parametrize(("name", "need"), list_needs())
+def test_a_claim_does_not_survive_the_loss_of_evidence_that_it_declares(valid_run, tmp_path, name, need):
+    copy = RunCopy(valid_run, tmp_path / "run")
+    DAMAGES[need.__name__](copy)  # a KeyError means that a new need has no entry in DAMAGES yet
     copy.save()
     [gap, *_] = need(copy.evidence())
     result = judge(copy.test, copy.run.path)
@@ -189,12 +220,13 @@ def test_a_claim_does_not_survive_the_loss_of_evidence_that_it_declares(valid, t
     if not gap.is_tolerated:
         assert result.outcome == "untested"
         assert gap.detail in result.reason
-        assert gap.advice and gap.advice in result.reason
+        assert gap.advice
+        assert gap.advice in result.reason
 
 
 @pytest.mark.parametrize("content", [None, b"", b"{}", b'{"exits": [], "states": {"n1": "runn', b"\xff\xfe"])
-def test_a_run_is_untested_without_a_readable_record_of_its_servers(valid, tmp_path, content):
-    copy = Copy(valid, tmp_path / "run")
+def test_a_run_is_untested_without_a_readable_record_of_its_servers(valid_run, tmp_path, content):
+    copy = RunCopy(valid_run, tmp_path / "run")
     file = copy.run.path / "servers.json"
     file.unlink()
     if content is not None:
@@ -205,16 +237,16 @@ def test_a_run_is_untested_without_a_readable_record_of_its_servers(valid, tmp_p
 
 
 @pytest.mark.parametrize("f", ["start-partition", "stop-partition", "start-kill", "stop-kill"])
-def test_a_run_is_untested_without_the_evidence_of_any_step_of_a_fault(valid, tmp_path, f):
-    copy = Copy(valid, tmp_path / "run")
+def test_a_run_is_untested_without_the_evidence_of_any_step_of_a_fault(valid_run, tmp_path, f):
+    copy = RunCopy(valid_run, tmp_path / "run")
     del copy.faults(f)[0]["proven"]
     copy.save()
     assert judge(copy.test, copy.run.path).outcome == "untested"
 
 
 @pytest.mark.parametrize("share", [0.01, 0.5, 0.9, 0.99])
-def test_a_history_that_was_cut_off_at_the_end_of_a_line_is_not_valid(valid, tmp_path, share):
-    copy = Copy(valid, tmp_path / "run")
+def test_a_history_that_was_cut_off_at_the_end_of_a_line_is_not_valid(valid_run, tmp_path, share):
+    copy = RunCopy(valid_run, tmp_path / "run")
     del copy.events[int(share * len(copy.events)) :]
     copy.save()
     assert judge(copy.test, copy.run.path).outcome == "untested"

@@ -1,4 +1,4 @@
-"""Several checkers over one history: in order, on one budget, and none can take the others down."""
+"""Several checkers judge one history in order and share one budget. One that fails does not stop the others."""
 
 from dataclasses import dataclass, field
 
@@ -11,7 +11,7 @@ HISTORY = History(Header(), ())
 
 
 @dataclass
-class Fake:
+class FakeChecker:
     name: str
     error: Exception | None = None
     seen: list = field(default_factory=list)
@@ -28,23 +28,29 @@ class Fake:
 
 
 def test_verdicts_come_in_the_order_of_their_checkers():
-    assert [verdict.checker for verdict in check_all(HISTORY, [Fake("b"), Fake("a")], Budget(1))] == ["b", "a"]
+    assert [verdict.checker for verdict in check_all(HISTORY, [FakeChecker("b"), FakeChecker("a")], Budget(1))] == [
+        "b",
+        "a",
+    ]
 
 
 def test_all_share_one_history_and_one_budget():
-    fakes = [Fake("a"), Fake("b")]
+    fakes = [FakeChecker("a"), FakeChecker("b")]
     budget = Budget(1)
     check_all(HISTORY, fakes, budget)
     assert [fake.seen for fake in fakes] == [[(HISTORY, budget)]] * 2
 
 
 def test_a_checker_that_raises_is_unknown_and_the_others_go_on():
-    broken, after = check_all(HISTORY, [Fake("broken", ValueError("two\nlines")), Fake("after")], Budget(1))
-    assert (broken.checker, broken.answer) == ("broken", "unknown")
+    broken, after = check_all(
+        HISTORY, [FakeChecker("broken", ValueError("two\nlines")), FakeChecker("after")], Budget(1)
+    )
+    assert broken.checker == "broken"
+    assert broken.answer == "unknown"
     assert broken.reason == "the checker failed with ValueError: two lines."
     assert after.answer == "valid"
 
 
 def test_a_recursion_error_gets_a_readable_reason():
-    (verdict,) = check_all(HISTORY, [Fake("deep", RecursionError())], Budget(1))
+    (verdict,) = check_all(HISTORY, [FakeChecker("deep", RecursionError())], Budget(1))
     assert verdict.reason == "a value of the history is nested too deeply to be compared."

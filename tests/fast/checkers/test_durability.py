@@ -18,9 +18,11 @@ def judge(story, truncated=""):
     return verdict
 
 
-def lost(story):
+def find_lost_writes(story):
+    """Return the index of each write that the checker calls lost."""
     verdict = judge(story)
-    assert verdict.answer == ("invalid" if verdict.anomalies else "valid"), verdict.reason
+    expected = "invalid" if verdict.anomalies else "valid"
+    assert verdict.answer == expected, verdict.reason
     return [anomaly.ops[0] for anomaly in verdict.anomalies]
 
 
@@ -32,12 +34,14 @@ def test_an_acknowledged_write_that_no_final_read_shows_is_lost():
     finals = [story.read(1, 12, (1, 4), node="n1"), story.read(2, 12, (1, 4), node="n2")]
     verdict = judge(story)
     (anomaly,) = verdict.anomalies
-    assert (anomaly.name, anomaly.guarantee, anomaly.key) == ("lost-write", "durability", "k")
-    assert (anomaly.ops, anomaly.culprit) == ((write, finals[0]), finals[0])
+    assert anomaly.name == "lost-write"
+    assert anomaly.guarantee == "durability"
+    assert anomaly.key == "k"
+    assert anomaly.ops == (write, finals[0])
+    assert anomaly.culprit == finals[0]
     assert anomaly.sentence == (
         "p4's write of 17 (version 1.9) to k was acknowledged at 0.003 s, then lost. All later reads return older "
-        "values,"
-        " at best 12 (version 1.4) from n1."
+        "values, at best 12 (version 1.4) from n1."
     )
     assert verdict.counts == {
         "anomalies": 1,
@@ -59,7 +63,7 @@ def test_a_write_is_not_lost_if_one_final_read_shows_it():
     story.write(4, 17, (1, 9))
     story.read(1, 12, (1, 4))
     story.read(2, 17, (1, 9))
-    assert lost(story) == []
+    assert find_lost_writes(story) == []
 
 
 def test_an_overwritten_write_is_not_lost():
@@ -67,7 +71,7 @@ def test_an_overwritten_write_is_not_lost():
     story.write(4, 17, (1, 9))
     story.write(4, 23, (2, 1))
     story.read(1, 23, (2, 1))
-    assert lost(story) == []
+    assert find_lost_writes(story) == []
 
 
 def test_without_versions_a_write_after_what_is_shown_is_lost():
@@ -75,7 +79,7 @@ def test_without_versions_a_write_after_what_is_shown_is_lost():
     story.write(1, 12)
     write = story.write(4, 17)
     story.read(1, 12)
-    assert lost(story) == [write]
+    assert find_lost_writes(story) == [write]
 
 
 def test_without_versions_concurrent_writes_explain_each_other():
@@ -84,7 +88,7 @@ def test_without_versions_concurrent_writes_explain_each_other():
     story.write(4, 17)
     story.event(1, "ok", "write", 12)
     story.read(1, 12)
-    assert lost(story) == []
+    assert find_lost_writes(story) == []
 
 
 def test_a_value_read_before_a_write_began_is_older_than_that_write():
@@ -93,7 +97,7 @@ def test_a_value_read_before_a_write_began_is_older_than_that_write():
     story.read(2, 12)
     write = story.write(4, 17)
     story.read(2, 12)
-    assert lost(story) == [write]
+    assert find_lost_writes(story) == [write]
 
 
 def test_an_indeterminate_write_may_have_come_last():
@@ -101,7 +105,7 @@ def test_an_indeterminate_write_may_have_come_last():
     story.write(1, 12, end="info")
     story.write(4, 17)
     story.read(2, 12)
-    assert lost(story) == []
+    assert find_lost_writes(story) == []
 
 
 def test_an_indeterminate_write_cannot_be_lost():
@@ -116,14 +120,14 @@ def test_the_initial_value_came_before_every_write():
     story = Story(initial=0)
     write = story.write(1, 12)
     story.read(2, 0)
-    assert lost(story) == [write]
+    assert find_lost_writes(story) == [write]
 
 
 def test_a_value_that_nobody_wrote_may_be_anything():
     story = Story()
     story.write(1, 12)
     story.read(2, 99)
-    assert lost(story) == []
+    assert find_lost_writes(story) == []
 
 
 def test_a_value_written_twice_may_come_from_either_write():
@@ -133,27 +137,27 @@ def test_a_value_written_twice_may_come_from_either_write():
     story.write(1, 7)
     story.event(2, "ok", "write", 5)
     story.read(3, 5)
-    assert lost(story) == []
+    assert find_lost_writes(story) == []
 
 
 def test_versions_tell_apart_writes_of_one_value():
     story = Story()
     story.write(1, 5, (1, 1))
-    story.event(2, "invoke", "write", 5)
+    concurrent = story.event(2, "invoke", "write", 5)
     write = story.write(1, 7, (1, 2))
     story.event(2, "ok", "write", 5, version=(1, 3))
     story.read(3, 5, (1, 1))
-    assert lost(story) == [write - 1, write]
+    assert find_lost_writes(story) == [concurrent, write]
 
 
 def test_versions_against_real_time_are_not_believed():
     story = Story()
     story.write(1, 12, (2, 1))
-    story.event(2, "invoke", "write", 9)
+    concurrent = story.event(2, "invoke", "write", 9)
     write = story.write(4, 17, (1, 30))
     story.event(2, "ok", "write", 9, version=(1, 31))
     story.read(1, 12, (2, 1))
-    assert lost(story) == [write - 1, write]
+    assert find_lost_writes(story) == [concurrent, write]
     assert {anomaly.certificate["by"] for anomaly in judge(story).anomalies} == {"real-time"}
 
 
@@ -164,7 +168,7 @@ def test_a_value_that_a_cas_observed_is_older_than_later_writes():
     story.write(2, 3, (1, 50))
     story.event(1, "ok", "write", 1, version=(1, 53))
     story.read(3, 3, (1, 50))
-    assert lost(story) == []
+    assert find_lost_writes(story) == []
 
 
 def test_a_lost_cas_is_a_lost_write():
@@ -173,7 +177,7 @@ def test_a_lost_cas_is_a_lost_write():
     cas = story.cas(2, 12, 17, (1, 9))
     story.cas(3, 99, 100, (1, 9), "fail", current=[17])
     story.read(1, 12, (1, 4))
-    assert lost(story) == [cas]
+    assert find_lost_writes(story) == [cas]
 
 
 def test_reads_while_writes_go_on_are_not_final():
@@ -184,7 +188,7 @@ def test_reads_while_writes_go_on_are_not_final():
     story.write(1, 3, key="other")
     story.read(1, 17)
     story.read(1, 3, key="other")
-    assert lost(story) == []
+    assert find_lost_writes(story) == []
 
 
 def test_reads_before_the_last_fault_was_lifted_are_not_final():
@@ -234,7 +238,7 @@ def test_a_lost_write_counts_although_another_key_is_undecided():
     story.write(4, 17)
     story.read(1, None, key="other")
     story.read(1, None, end="fail")
-    assert lost(story) == [write]
+    assert find_lost_writes(story) == [write]
 
 
 def test_a_history_without_writes_does_not_show_durability():
@@ -247,8 +251,8 @@ def test_a_spent_budget_leaves_the_rest_undecided():
     story = Story()
     story.write(1, 3)
     story.read(1, 3)
-    late = Budget(1.0, now_ns=lambda: 2_000_000_000, started_ns=0)
-    assert Durability().check(story.history(), late).reason.startswith("the time ran out after 0 of 1 keys")
+    spent = Budget(1.0, now_ns=lambda: 2_000_000_000, started_ns=0)
+    assert Durability().check(story.history(), spent).reason.startswith("the time ran out after 0 of 1 keys")
 
 
 def test_a_hundred_lost_writes_are_reported_and_all_are_counted():
@@ -257,7 +261,8 @@ def test_a_hundred_lost_writes_are_reported_and_all_are_counted():
         story.write(1, value, (1, value + 1))
     story.read(1, None, (0, 0))
     verdict = judge(story)
-    assert (len(verdict.anomalies), verdict.counts["anomalies"]) == (100, 150)
+    assert len(verdict.anomalies) == 100
+    assert verdict.counts["anomalies"] == 150
 
 
 @pytest.mark.parametrize("by", ["versions", "real-time"])
@@ -271,7 +276,9 @@ def test_the_verifier_refuses_a_false_loss(by):
     history = story.history()
 
     def problems(**certificate):
-        anomaly = Anomaly("lost-write", "durability", "", "k", rule="lost-write", certificate=certificate)
+        anomaly = Anomaly(
+            name="lost-write", guarantee="durability", sentence="", key="k", rule="lost-write", certificate=certificate
+        )
         return verify(history, Verdict("durability", "invalid", anomalies=(anomaly,)))
 
     assert f"may show {write}" in problems(write=write, final=final, by=by)[0]
@@ -280,7 +287,7 @@ def test_the_verifier_refuses_a_false_loss(by):
     assert "is not an acknowledged write" in problems(write=indeterminate, final=final, by=by)[0]
 
 
-def test_the_verifier_refuses_a_valid_verdict_that_a_final_read_does_not_bear_out():
+def test_the_verifier_refuses_a_valid_verdict_that_its_final_read_does_not_support():
     story = Story()
     story.write(1, 12, (1, 4))
     story.write(4, 17, (1, 9))
@@ -305,38 +312,51 @@ def test_the_number_of_lost_writes_is_a_lower_bound_if_a_write_was_overwritten()
     assert verdict.summary == "At least 1 of 3 acknowledged writes were lost; 1 was verified."
 
 
-def missed_by(node, *, seen_later=False, other_key_lags=False, fails_over=False, forwards=False):
-    """n1 acknowledges 1 and 2. Then `node` returns 1, and 3 overwrites the key."""
+def judge_miss_by(node, *, seen_later=False, other_key_lags=False, fails_over=False, forwards=False):
+    """Judge a story in which n1 acknowledges 1 and 2, then `node` returns 1, and then 3 overwrites the key.
+
+    Args:
+        node: The node that misses the write of 2.
+        seen_later: That node returns 2 afterwards.
+        other_key_lags: n3 misses a write of another key, which shows that followers lag.
+        fails_over: That node acknowledges a write before its read, so it is the new leader.
+        forwards: All three nodes acknowledge writes at the start.
+    """
     story = Story()
-    for number in range(12 if forwards else 0):
-        story.write(1, 100 + number, node=f"n{1 + number % 3}")
+    if forwards:
+        for number in range(12):
+            story.write(1, 100 + number, node=f"n{1 + number % 3}")
     story.write(1, 1, node="n1")
     story.write(1, 2, node="n1")
+    other_value = None
     if other_key_lags:
-        story.write(1, 7, key="other", node="n1")
+        other_value = 7
+        story.write(1, other_value, key="other", node="n1")
         story.read(2, None, key="other", node="n3")
     if fails_over:
-        story.write(1, 8, key="other", node=node)
+        other_value = 8
+        story.write(1, other_value, key="other", node=node)
     story.read(2, 1, node=node)
     if seen_later:
         story.read(2, 2, node=node)
     story.write(1, 3, node="n1")
     story.read(2, 3, node="n1")
-    story.read(2, 8 if fails_over else 7 if other_key_lags else None, key="other", node="n1")
+    story.read(2, other_value, key="other", node="n1")
     return judge(story)
 
 
 @pytest.mark.parametrize("node", ["n1", "n2", None])
 def test_a_write_that_was_missed_never_seen_and_overwritten_leaves_durability_undecided(node):
-    verdict = missed_by(node)
-    assert (verdict.answer, verdict.counts["missed_writes"]) == ("unknown", 1)
+    verdict = judge_miss_by(node)
+    assert verdict.answer == "unknown"
+    assert verdict.counts["missed_writes"] == 1
     assert verdict.reason.startswith("1 acknowledged write was missed, never seen again and then overwritten")
-    assert missed_by(node, seen_later=True).answer == "valid"
+    assert judge_miss_by(node, seen_later=True).answer == "valid"
 
 
 def test_where_followers_are_known_to_lag_only_a_miss_of_the_leader_counts():
-    assert missed_by("n2", other_key_lags=True).answer == "valid"
-    assert missed_by("n1", other_key_lags=True).answer == "unknown"
+    assert judge_miss_by("n2", other_key_lags=True).answer == "valid"
+    assert judge_miss_by("n1", other_key_lags=True).answer == "unknown"
 
 
 @pytest.mark.parametrize(("applied", "answer"), [((1, 1), "valid"), ((2, 3), "unknown")])
@@ -352,12 +372,12 @@ def test_a_follower_that_says_it_is_behind_has_only_lagged(applied, answer):
 
 
 def test_where_every_node_takes_writes_an_acknowledgement_shows_no_leader():
-    assert missed_by("n1", forwards=True, other_key_lags=True).answer == "valid"
-    assert missed_by("n1", forwards=True).answer == "unknown"
+    assert judge_miss_by("n1", forwards=True, other_key_lags=True).answer == "valid"
+    assert judge_miss_by("n1", forwards=True).answer == "unknown"
 
 
 def test_a_miss_of_a_new_leader_counts():
-    assert missed_by("n2", fails_over=True).answer == "unknown"
+    assert judge_miss_by("n2", fails_over=True).answer == "unknown"
 
 
 def test_a_compare_and_set_that_replaces_an_older_value_misses_a_write():
@@ -369,7 +389,7 @@ def test_a_compare_and_set_that_replaces_an_older_value_misses_a_write():
     assert judge(story).counts["missed_writes"] == 1
 
 
-def read_back_in_part(*reads, cut):
+def judge_partial_read_back(*reads, cut):
     """Two write-once keys, a and b, and these final reads of a."""
     story = Story()
     story.write(1, 1, key="a")
@@ -382,14 +402,16 @@ def read_back_in_part(*reads, cut):
     return judge(story)
 
 
-def test_what_the_time_was_too_short_to_read_back_is_counted_as_not_verified():
-    verdict = read_back_in_part(1, cut=True)
-    assert (verdict.answer, verdict.counts["verified_writes"], verdict.counts["unread_writes"]) == ("valid", 1, 1)
+def test_writes_that_there_was_no_time_to_read_back_count_as_not_verified():
+    verdict = judge_partial_read_back(1, cut=True)
+    assert verdict.answer == "valid"
+    assert verdict.counts["verified_writes"] == 1
+    assert verdict.counts["unread_writes"] == 1
     assert verdict.summary == "No loss found; 1 of 2 writes were verified. The time was too short to read back 1."
-    assert read_back_in_part(cut=True).answer == "unknown", "nothing was verified"
-    assert read_back_in_part(1, cut=False).answer == "unknown", "nothing explains why b was not read"
+    assert judge_partial_read_back(cut=True).answer == "unknown", "nothing was verified"
+    assert judge_partial_read_back(1, cut=False).answer == "unknown", "nothing explains why b was not read"
 
 
 @pytest.mark.parametrize("cut", [True, False])
 def test_a_loss_counts_although_other_keys_were_not_read_back(cut):
-    assert read_back_in_part(None, cut=cut).summary.startswith("At least 1 of 2 acknowledged writes were lost")
+    assert judge_partial_read_back(None, cut=cut).summary.startswith("At least 1 of 2 acknowledged writes were lost")

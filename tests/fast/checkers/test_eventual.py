@@ -17,11 +17,16 @@ SECOND_NS = 10**9
 
 
 def history_of(model, *calls):
-    """One operation after another, each by a new process and a second long: (f, value) or (f, value, outcome)."""
+    """Build a history from (f, value) or (f, value, outcome). The f "final" stands for a final read.
+
+    Each operation has a process of its own and takes a second. The next one begins a second later.
+    """
     events = []
-    for process, (f, value, *outcome) in enumerate(calls):
-        op = Op(process=process, f="add" if f == "add" else "read", value=value, final=f == "final")
-        for kind in ("invoke", outcome[0] if outcome else "ok"):
+    for process, (name, value, *outcomes) in enumerate(calls):
+        f = "add" if name == "add" else "read"
+        outcome = outcomes[0] if outcomes else "ok"
+        op = Op(process=process, f=f, value=value, final=name == "final")
+        for kind in ("invoke", outcome):
             events.append(msgspec.structs.replace(op, type=kind, index=len(events), time=len(events) * SECOND_NS))
     return History(Header(model=model), events)
 
@@ -54,11 +59,12 @@ def test_the_checker_agrees_with_the_definition_on_100_000_histories(model):
     ],
 )
 def test_each_way_to_break_a_set_has_its_name(calls, name):
-    assert [anomaly.name for anomaly in judge(history_of("eventual-set", *calls)).anomalies] == [name]
+    verdict = judge(history_of("eventual-set", *calls))
+    assert [anomaly.name for anomaly in verdict.anomalies] == [name]
 
 
 @pytest.mark.parametrize(("value", "answer"), [(3, "valid"), (8, "valid"), (4, "invalid"), ("3", "invalid")])
-def test_a_counter_has_an_indeterminate_addition_whole_or_not_at_all(value, answer):
+def test_an_indeterminate_addition_counts_in_full_or_not_at_all(value, answer):
     assert judge(history_of("eventual-counter", ("add", 3), ("add", 5, "info"), ("final", value))).answer == answer
 
 
@@ -106,5 +112,6 @@ def test_the_verifier_refutes_the_verdict_of_another_history(model, right, wrong
 def test_set_final_judges_every_read_that_is_marked():
     history = history_of("set-final", ("add", 1), ("final", []), ("final", []), ("final", [1]))
     verdict = FinalSet().check(history, Budget(60))
-    assert (verdict.answer, verdict.counts["lost"]) == ("invalid", 1)
+    assert verdict.answer == "invalid"
+    assert verdict.counts["lost"] == 1
     assert verify(history, verdict) == []

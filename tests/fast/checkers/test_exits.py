@@ -1,4 +1,4 @@
-"""A server that exits unasked, or does not come back, is a finding, unless a fault or the system excuses it."""
+"""A server that exits by itself or does not come back is a violation, unless a fault or the system excuses it."""
 
 import asyncio
 
@@ -12,12 +12,19 @@ from splitbrain.harness.runs.judge import judge
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
-SECOND = 10**9
+SECOND_NS = 10**9
 
 
 def fault(kind, node="n2"):
-    """In force from 10 s to 20 s."""
-    return FaultWindow(f"{kind}-1", kind, (node,), start_ns=10 * SECOND, lifting_ns=19 * SECOND, stop_ns=20 * SECOND)
+    """Return a fault that is in force from 10 s to 20 s."""
+    return FaultWindow(
+        id=f"{kind}-1",
+        kind=kind,
+        nodes=(node,),
+        start_ns=10 * SECOND_NS,
+        lifting_ns=19 * SECOND_NS,
+        stop_ns=20 * SECOND_NS,
+    )
 
 
 @pytest.mark.parametrize(
@@ -36,15 +43,15 @@ def fault(kind, node="n2"):
         ([fault("disk-full")], 19.5, 21, True),
     ],
 )
-def test_only_a_fault_that_the_server_has_met_excuses_its_exit(faults, started_s, noticed_s, is_finding):
-    ending = ServerExit(node="n2", code=1, last_lines="oh", started_s=started_s, noticed_s=noticed_s)
-    verdict = check_servers(Servers(exits=(ending,), states={"n2": "stopped"}, events=1), faults)
+def test_only_a_fault_that_affected_the_server_excuses_its_exit(faults, started_s, noticed_s, is_finding):
+    server_exit = ServerExit(node="n2", code=1, last_lines="oh", started_s=started_s, noticed_s=noticed_s)
+    verdict = check_servers(Servers(exits=(server_exit,), states={"n2": "stopped"}, events=1), faults)
     assert (verdict is not None) == is_finding
 
 
 def test_a_server_may_stop_after_a_random_failure_of_its_simulated_disk():
-    ending = ServerExit(node="n2", code=1, last_lines="oh", has_bad_disk=True, started_s=0, noticed_s=15)
-    assert check_servers(Servers(exits=(ending,), states={"n2": "stopped"}, events=1), []) is None
+    server_exit = ServerExit(node="n2", code=1, last_lines="oh", has_bad_disk=True, started_s=0, noticed_s=15)
+    assert check_servers(Servers(exits=(server_exit,), states={"n2": "stopped"}, events=1), []) is None
 
 
 def test_a_server_with_damaged_files_need_not_listen():
@@ -53,7 +60,7 @@ def test_a_server_with_damaged_files_need_not_listen():
     assert check_servers(servers, [fault("kill")]).answer == "invalid"
 
 
-class Fragile(LeaderFollower):
+class CrashingSystem(LeaderFollower):
     """The first server of n3 crashes after two seconds."""
 
     def __init__(self):
@@ -70,7 +77,7 @@ class Fragile(LeaderFollower):
         raise IndexError("list index out of range")
 
 
-class Sleepy(LeaderFollower):
+class HangingSystem(LeaderFollower):
     """After a restart, a server hangs before it listens."""
 
     def __init__(self):
@@ -91,9 +98,10 @@ def run(system, folder, *faults):
 
 
 def test_a_crash_is_a_finding_with_status_and_last_lines_also_when_judged_again(tmp_path):
-    finished = run(Fragile(), tmp_path)
+    finished = run(CrashingSystem(), tmp_path)
     [anomaly] = finished.anomalies()
-    assert (finished.result.outcome, anomaly.name) == ("violation", "server-exit")
+    assert finished.result.outcome == "violation"
+    assert anomaly.name == "server-exit"
     assert anomaly.sentence.startswith("n3: the server exited with code 1 at ")
     assert anomaly.sentence.endswith("IndexError: list index out of range")
     assert judge(finished.test, tmp_path).to_json() == finished.result.to_json()
@@ -101,14 +109,14 @@ def test_a_crash_is_a_finding_with_status_and_last_lines_also_when_judged_again(
 
 def test_a_kill_of_a_dead_server_is_not_proven_and_its_restart_hides_nothing(tmp_path):
     kill = {"kind": "kill", "at_s": 3.0, "duration_s": 0.3, "target": "n3"}
-    result = run(Fragile(), tmp_path, kill).result
+    result = run(CrashingSystem(), tmp_path, kill).result
     assert result.outcome == "violation"
     assert not result.faults[0].proven
     assert result.faults[0].evidence[0] == "n3 had exited already"
 
 
 def test_an_exit_that_the_system_declares_is_only_reported(tmp_path):
-    system = Fragile()
+    system = CrashingSystem()
     system.normal_exits = (1,)
     finished = run(system, tmp_path)
     finished.assert_valid()
@@ -116,7 +124,8 @@ def test_an_exit_that_the_system_declares_is_only_reported(tmp_path):
 
 
 def test_a_server_that_hangs_after_a_restart_did_not_come_back(tmp_path):
-    finished = run(Sleepy(), tmp_path, {"kind": "kill", "at_s": 1.0, "duration_s": 0.3, "target": "n3"})
+    finished = run(HangingSystem(), tmp_path, {"kind": "kill", "at_s": 1.0, "duration_s": 0.3, "target": "n3"})
     [anomaly] = finished.anomalies()
     assert anomaly.name == "server-not-back"
-    assert anomaly.sentence.startswith("n3: ") and anomaly.sentence.endswith("waiting for the lock")
+    assert anomaly.sentence.startswith("n3: ")
+    assert anomaly.sentence.endswith("waiting for the lock")

@@ -44,8 +44,11 @@ class NoSevens:
 
     def check(self, history, budget):
         sevens = [op.index - 1 for op in history.events if op.f == "read" and op.value == 7]
-        anomalies = tuple(Anomaly("seven", "no-sevens", "It was 7.", ops=(index,)) for index in sevens)
-        return Verdict(self.info.name, "invalid" if anomalies else "valid", anomalies=anomalies)
+        anomalies = tuple(
+            Anomaly(name="seven", guarantee="no-sevens", sentence="It was 7.", ops=(index,)) for index in sevens
+        )
+        answer = "invalid" if anomalies else "valid"
+        return Verdict(self.info.name, answer, anomalies=anomalies)
 
 
 @pytest.fixture
@@ -66,7 +69,8 @@ def history_of(model, *calls, **header):
 
 def check_read_of(value, tmp_path, *options):
     path = tmp_path / "history.jsonl"
-    path.write_bytes(msgspec.json.Encoder().encode_lines(history_of("", (0, "read", None, value)).events))
+    history = history_of("", (0, "read", None, value))
+    path.write_bytes(msgspec.json.Encoder().encode_lines(history.events))
     return main(["check", str(path), "--model", "register", *options])
 
 
@@ -76,7 +80,7 @@ def test_the_list_shows_the_role_cost_and_source_of_a_plugin(installed, capsys):
     assert "no-sevens No read returns 7. role: guarantee; cost: O(n); source: Lucky, 2007" in listed
 
 
-def test_a_plugin_words_and_ranks_its_anomalies_even_after_it_is_uninstalled(installed, tmp_path, capsys):
+def test_a_plugin_keeps_its_wording_and_ranking_after_it_is_uninstalled(installed, tmp_path, capsys):
     assert check_read_of(7, tmp_path, "--checkers", "linearizability,no-sevens", "--json") == 1
     printed = capsys.readouterr().out
     assert json.loads(printed)["story"]["headline"] == "Sevens were read"
@@ -84,7 +88,7 @@ def test_a_plugin_words_and_ranks_its_anomalies_even_after_it_is_uninstalled(ins
     result = msgspec.json.decode(printed, type=Result)
     story = build_story(result, StorySources())
     assert [group.text for group in story.groups] == ["1 read saw a 7", "1 read shows a value that was never written"]
-    assert "Sevens were read" in render_html(Content(result, story, None, ""))
+    assert "Sevens were read" in render_html(Content(result=result, story=story, trouble=""))
 
 
 def test_a_plugin_names_what_held_and_the_models_that_it_can_judge(installed, tmp_path, capsys):
@@ -100,7 +104,7 @@ def test_a_plugin_without_info_is_told_what_to_add(installed, tmp_path, capsys):
     assert "info = CheckerInfo('no-sevens')" in capsys.readouterr().err
 
 
-def answering(answer, **info):
+def make_fake_checker(answer, **info):
     return SimpleNamespace(
         info=CheckerInfo("mine", polls_budget=True, **info), check=lambda *_: Verdict("mine", answer)
     )
@@ -119,15 +123,15 @@ def test_the_role_says_what_an_answer_means(role, valid_alone, unknown_beside_a_
     def outcome(*checkers):
         return judge_history(history_of("register", (0, "read", None, 1)), checkers, Budget(), "").outcome
 
-    assert outcome(answering("valid", role=role)) == valid_alone
-    assert outcome(answering("unknown", role=role), NoSevens()) == unknown_beside_a_valid_one
-    assert outcome(answering("invalid", role=role)) == "violation"
+    assert outcome(make_fake_checker("valid", role=role)) == valid_alone
+    assert outcome(make_fake_checker("unknown", role=role), NoSevens()) == unknown_beside_a_valid_one
+    assert outcome(make_fake_checker("invalid", role=role)) == "violation"
 
 
 @pytest.mark.parametrize(("needs_real_time", "answer"), [(True, "unknown"), (False, "invalid")])
 def test_a_plugin_says_whether_it_needs_real_time(needs_real_time, answer):
     history = history_of("register", order="session")
-    checker = adapt_to_event_order(answering("invalid", needs_real_time=needs_real_time), history.header)
+    checker = adapt_to_event_order(make_fake_checker("invalid", needs_real_time=needs_real_time), history.header)
     assert checker.check(history, Budget()).answer == answer
 
 
@@ -159,15 +163,16 @@ CASES = {
 }
 
 
-def reworded(verdict):
-    """The verdict with other words for all that it says. They would mislead code that searches them."""
+def reword(verdict):
+    """Replace every sentence of a verdict with one that would mislead code that searches it for words."""
     words = "Judged by one order. Either read-uncommitted: or not."
     anomalies = tuple(replace(anomaly, sentence=words) for anomaly in verdict.anomalies)
-    parts = tuple(replace(reworded(part), checker=f"part {number}") for number, part in enumerate(verdict.parts))
-    return replace(verdict, summary=words, reason=verdict.reason and words, anomalies=anomalies, parts=parts)
+    parts = tuple(replace(reword(part), checker=f"part {number}") for number, part in enumerate(verdict.parts))
+    reason = words if verdict.reason else ""
+    return replace(verdict, summary=words, reason=reason, anomalies=anomalies, parts=parts)
 
 
-class Disguised:
+class DisguisedChecker:
     """A checker under another name, with other sentences."""
 
     def __init__(self, checker, name):
@@ -175,26 +180,27 @@ class Disguised:
         self.info = dataclasses.replace(checker.info, name=name)
 
     def check(self, history, budget):
-        return reworded(self.checker.check(history, budget))
+        return reword(self.checker.check(history, budget))
 
 
 def structure_of(history, checkers):
-    """All of a result and its reports but the words."""
+    """Return everything about a result and its reports except the wording."""
     checkers = [adapt_to_event_order(checker, history.header) for checker in checkers]
     result = judge_history(history, checkers, Budget(), "")
     result = judge.verify_certificates(history, result, checkers, Budget(), "all")
     story = build_story(result, StorySources(history))
-    page = render_html(Content(result, story, history, ""))
+    page = render_html(Content(result=result, story=story, history=history, trouble=""))
+    page_without_scripts = re.sub(r"(?s)<script.*?</script>", "", page)
     return {
         "outcome": result.outcome,
-        "verdicts": [(each.answer, each.role, each.guarantees, each.not_rechecked) for each in flat(result.verdicts)],
+        "verdicts": [(part.answer, part.role, part.guarantees, part.not_rechecked) for part in flat(result.verdicts)],
         "levels": find_level_states(result.verdicts),
         "headline": story.headline,
         "groups": [replace(group, checker="") for group in story.groups],
         "moments": story.moments,
         "has a conclusion": bool(story.conclusion),
         "passed": len(story.tested),
-        "page": re.findall(r"<(\w+)", re.sub(r"(?s)<script.*?</script>", "", page)),
+        "page": re.findall(r"<(\w+)", page_without_scripts),
         "junit": re.findall(rb"<(\w+)", render_junit(result, story)),
     }
 
@@ -204,5 +210,5 @@ def test_other_sentences_and_names_change_no_outcome_and_no_structure(case):
     history, names = CASES[case]
     checkers = suites.create_checkers(names)
     misleading = ("coverage", "transactions")
-    disguised = [Disguised(checker, name) for checker, name in zip(checkers, misleading, strict=False)]
+    disguised = [DisguisedChecker(checker, name) for checker, name in zip(checkers, misleading, strict=False)]
     assert structure_of(history, disguised) == structure_of(history, checkers)

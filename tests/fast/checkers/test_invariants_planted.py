@@ -22,14 +22,19 @@ OPEN = object()
 
 
 def history_of(story, initial=None):
-    """Build a sequential history from (process, f, argument, answer). The answer OPEN leaves an operation running."""
+    """Build a sequential history from (process, f, argument, answer).
+
+    The answer is a value, "info", "fail", or OPEN for an operation that never completes.
+    """
     events = []
     for process, f, argument, answer in story:
-        events.append(Op(len(events), None, process, "invoke", f, None, argument))
-        if answer is not OPEN:
-            kind = answer if answer in ("info", "fail") else "ok"
-            value = argument if kind != "ok" else answer
-            events.append(Op(len(events), None, process, kind, f, None, value, error=None if kind == "ok" else "x"))
+        events.append(Op(index=len(events), process=process, type="invoke", f=f, value=argument))
+        if answer is OPEN:
+            continue
+        if answer in ("info", "fail"):
+            events.append(Op(index=len(events), process=process, type=answer, f=f, value=argument, error="x"))
+        else:
+            events.append(Op(index=len(events), process=process, type="ok", f=f, value=answer))
     return History(Header(initial=initial), events)
 
 
@@ -39,6 +44,7 @@ def judge(checker, history):
     return verdict
 
 
+# name: (checker, story, anomaly)
 DAMAGE = {
     "lost": (FinalSet(), [(0, "add", 1, 1), (0, "add", 2, 2), (0, "read", None, [1])], "lost"),
     "all lost": (FinalSet(), [(0, "add", 1, 1), (0, "read", None, None)], "lost"),
@@ -88,8 +94,8 @@ def test_damage_is_found_and_named(checker, story, name):
 
 
 VALID = {
-    "in doubt, there": (FinalSet(), [(0, "add", 1, "info"), (1, "read", None, [1])]),
-    "in doubt, not there": (FinalSet(), [(0, "add", 1, "info"), (1, "read", None, [])]),
+    "indeterminate and present": (FinalSet(), [(0, "add", 1, "info"), (1, "read", None, [1])]),
+    "indeterminate and absent": (FinalSet(), [(0, "add", 1, "info"), (1, "read", None, [])]),
     "nothing there": (FinalSet(), [(1, "read", None, None)]),
     "ids": (UniqueIds(), [(0, "generate", None, 1), (1, "generate", None, "1"), (2, "generate", None, "info")]),
     "within bounds": (CounterBounds(), [(0, "add", 5, 5), (1, "add", -2, OPEN), (0, "read", None, 4)]),
@@ -116,29 +122,34 @@ def test_an_empty_history_is_unknown(checker):
     assert judge(checker, history_of([])).answer == "unknown"
 
 
+def find_valid_story(checker):
+    """Return the first story in VALID for this kind of checker."""
+    return next(story for other, story in VALID.values() if other.info.name == checker.info.name)
+
+
 @pytest.mark.parametrize(("checker", "story", "name"), DAMAGE.values(), ids=DAMAGE)
 def test_the_verifier_refuses_verdicts_that_the_history_does_not_support(checker, story, name):
     history = history_of(story)
-    right = history_of(VALID_BY_CHECKER.get(checker.info.name, []))
+    valid_history = history_of(find_valid_story(checker))
     verdict = judge(checker, history)
     forged = msgspec.structs.replace(
-        verdict, answer="valid", anomalies=(), counts={**verdict.counts, "acknowledged": 2}
+        verdict,
+        answer="valid",
+        anomalies=(),
+        counts={**verdict.counts, "acknowledged": 2},
+        certificate={"total": 10, "overdraft": False},
     )
-    forged = msgspec.structs.replace(forged, certificate={"total": 10, "overdraft": False})
     assert verify(history, forged)
-    assert verify(right, verdict)
-
-
-VALID_BY_CHECKER = {checker.info.name: story for checker, story in reversed(list(VALID.values()))}
+    assert verify(valid_history, verdict)
 
 
 @pytest.mark.parametrize("checker", [FinalSet(), SetFull()])
 def test_every_lost_element_counts_even_if_the_whole_set_is_gone(checker):
     """A product answers null where a key is gone; after a fail-over, most losses look like that."""
     story = [(0, "add", number, number) for number in range(10)]
-    half = history_of([*story, (1, "read", None, [0, 1, 2])])
-    none = history_of([*story, (1, "read", None, None)])
-    for history, lost in ((half, 7), (none, 10)):
+    three_left = history_of([*story, (1, "read", None, [0, 1, 2])])
+    none_left = history_of([*story, (1, "read", None, None)])
+    for history, lost in ((three_left, 7), (none_left, 10)):
         verdict = judge(checker, history)
         assert verdict.summary == f"{lost} of 10 acknowledged elements were lost."
         assert verdict.counts["lost"] == lost
@@ -170,26 +181,33 @@ def test_a_set_counts_each_kind_of_damage_once():
 def test_a_null_dequeue_means_empty_and_an_indeterminate_enqueue_can_be_recovered():
     story = [(0, "enqueue", 1, "info"), (1, "dequeue", None, 1), (1, "enqueue", 2, 2), (1, "dequeue", None, 2)]
     counts = judge(TotalQueue(), history_of([*story, (1, "dequeue", None, None)])).counts
-    assert (counts["recovered"], counts["lost"]) == (1, 0)
+    assert counts["recovered"] == 1
+    assert counts["lost"] == 0
     lost = judge(TotalQueue(), history_of([(0, "enqueue", 1, 1), (1, "dequeue", None, None)]))
-    assert (lost.answer, lost.counts["lost"]) == ("invalid", 1)
+    assert lost.answer == "invalid"
+    assert lost.counts["lost"] == 1
 
 
 # ── availability ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-S = 1_000_000_000
+SECOND_NS = 1_000_000_000
 
 
-def timed(*rows):
-    """(seconds, process, type, f, value)."""
+def timed_history(*rows):
+    """Build a history from (seconds, process, type, f, value)."""
     events = [
-        Op(index, int(at * S), process, type_, f, "k", value)
-        for index, (at, process, type_, f, value) in enumerate(rows)
+        Op(index=index, time=int(at_s * SECOND_NS), process=process, type=event_type, f=f, key="k", value=value)
+        for index, (at_s, process, event_type, f, value) in enumerate(rows)
     ]
     return History(Header(), events)
 
 
-OUTAGE = timed(
+def measure_each_fault(history, measure):
+    return [fault[measure] for fault in measure_faults(history, fault_windows(history.events))]
+
+
+# The read of process 1 is still running when the kill ends.
+UNTIL_THE_KILL_ENDS = (
     (0.0, 0, "invoke", "read", None),
     (0.1, 0, "ok", "read", 1),
     (1.0, NEMESIS, "invoke", "start-kill", None),
@@ -199,6 +217,9 @@ OUTAGE = timed(
     (2.0, 1, "invoke", "read", None),
     (3.5, NEMESIS, "invoke", "stop-kill", None),
     (4.0, NEMESIS, "ok", "stop-kill", {"fault": "kill-1", "kind": "kill"}),
+)
+OUTAGE = timed_history(
+    *UNTIL_THE_KILL_ENDS,
     (4.2, 1, "ok", "read", 1),
     (4.5, 0, "invoke", "read", None),
     (4.75, 0, "ok", "read", 1),
@@ -216,7 +237,9 @@ def test_outages_failover_and_recovery_are_measured():
     assert measures["recovery_s_max"] == 0.75
     assert verdict.certificate["outages_s"] == [[1.2, 4.2]]
     [fault] = verdict.certificate["faults"]
-    assert (fault["fault"], fault["start_s"], fault["stop_s"]) == ("kill-1", 1.0, 4.0)
+    assert fault["fault"] == "kill-1"
+    assert fault["start_s"] == 1.0
+    assert fault["stop_s"] == 4.0
 
 
 def test_availability_is_checked_against_the_promised_bounds():
@@ -233,7 +256,8 @@ def test_each_promise_has_its_guarantee_and_a_sentence_with_both_figures():
         "After kill-1 was lifted, the first operation was served only 0.75 s later; at most 0.5 s were promised."
     )
     outage = Availability(unavailable_s_max=2.9).check(OUTAGE, Budget(10)).anomalies[0]
-    assert (outage.name, outage.guarantee) == ("long-outage", "availability")
+    assert outage.name == "long-outage"
+    assert outage.guarantee == "availability"
     assert outage.sentence.startswith("From 1.20 s on nothing succeeded for 3.00 s")
     assert Availability(unavailable_s_max=3.0).check(OUTAGE, Budget(10)).answer == "valid"
 
@@ -242,28 +266,29 @@ def test_a_fault_has_its_outage_and_its_dip():
     [fault] = measure_faults(OUTAGE, fault_windows(OUTAGE.events))
     assert fault["unavailable_s"] == 3.0
     assert fault["dip"] == 1.0
-    half = timed(
-        *[
-            row
-            for at in (0.0, 0.5, 1.0, 1.5, 3.0)
-            for row in ((at, 0, "invoke", "read", None), (at, 0, "ok", "read", 1))
-        ],
-        (2.0, NEMESIS, "invoke", "start-kill", None),
-        (4.0, NEMESIS, "ok", "stop-kill", None),
+
+    reads = []
+    for at_s in (0.0, 0.5, 1.0, 1.5, 3.0):  # four reads in the 2 s before the fault, and one in its 2 s
+        reads += [(at_s, 0, "invoke", "read", None), (at_s, 0, "ok", "read", 1)]
+    slowed = timed_history(
+        *reads, (2.0, NEMESIS, "invoke", "start-kill", None), (4.0, NEMESIS, "ok", "stop-kill", None)
     )
-    assert [entry["dip"] for entry in measure_faults(half, fault_windows(half.events))] == [0.75]
+    assert measure_each_fault(slowed, "dip") == [0.75]
 
 
 def test_idle_time_does_not_count_as_slow_recovery():
-    quiet = [row for row in rows_of(OUTAGE) if row[0] < 4.15]
-    ended = timed(*quiet, (4.0, 1, "info", "read", None), (9.0, 0, "invoke", "read", None), (9.25, 0, "ok", "read", 1))
-    assert [entry["recovery_s"] for entry in measure_faults(ended, fault_windows(ended.events))] == [0.25]
-    assert Availability(recovery_s_max=0.5).check(ended, Budget(10)).answer == "valid"
+    idle = timed_history(
+        *UNTIL_THE_KILL_ENDS,
+        (4.0, 1, "info", "read", None),
+        (9.0, 0, "invoke", "read", None),
+        (9.25, 0, "ok", "read", 1),
+    )
+    assert measure_each_fault(idle, "recovery_s") == [0.25]
+    assert Availability(recovery_s_max=0.5).check(idle, Budget(10)).answer == "valid"
 
 
 def test_a_recovery_that_never_comes_is_too_slow_once_clients_asked_for_longer():
-    silent = [row for row in rows_of(OUTAGE) if row[0] < 4.15]
-    unanswered = timed(*silent, (4.1, 0, "invoke", "read", None), (4.9, 0, "info", "read", None))
+    unanswered = timed_history(*UNTIL_THE_KILL_ENDS, (4.1, 0, "invoke", "read", None), (4.9, 0, "info", "read", None))
     [slow] = Availability(recovery_s_max=0.5).check(unanswered, Budget(10)).anomalies
     assert "was served never, in 0.90 s" in slow.sentence
     assert Availability(recovery_s_max=1.0).check(unanswered, Budget(10)).answer == "valid"
@@ -271,16 +296,16 @@ def test_a_recovery_that_never_comes_is_too_slow_once_clients_asked_for_longer()
 
 def test_a_system_that_was_not_ready_in_time_recovered_too_slowly_even_with_few_requests():
     gave_up = (14.0, NEMESIS, "info", NOT_WELL, "n1 does not answer.")
-    silent = [*(row for row in rows_of(OUTAGE) if row[0] < 4.15), (4.0, 1, "info", "read", None), gave_up]
-    dead = timed(*silent, (16.0, 0, "invoke", "read", None), (16.1, 0, "fail", "read", None))
+    silent = [*UNTIL_THE_KILL_ENDS, (4.0, 1, "info", "read", None), gave_up]
+    dead = timed_history(*silent, (16.0, 0, "invoke", "read", None), (16.1, 0, "fail", "read", None))
     [slow] = Availability(recovery_s_max=5.0).check(dead, Budget(10)).anomalies
     assert "was served never, in 10.00 s" in slow.sentence
-    back = timed(*silent, (16.0, 0, "invoke", "read", None), (16.1, 0, "ok", "read", 1))
+    back = timed_history(*silent, (16.0, 0, "invoke", "read", None), (16.1, 0, "ok", "read", 1))
     assert Availability(recovery_s_max=5.0).check(back, Budget(10)).answer == "valid"
 
 
 def test_a_recovery_is_not_judged_while_another_fault_is_in_force():
-    """The second is lifted at 6.0 s, and only then could the system recover."""
+    """The second fault is lifted at 6.0 s, and only then can the system recover."""
     rows = [
         (0.0, 0, "invoke", "read", None),
         (1.0, NEMESIS, "ok", "start-kill", {"fault": "kill-1", "kind": "kill"}),
@@ -291,17 +316,13 @@ def test_a_recovery_is_not_judged_while_another_fault_is_in_force():
         (6.95, 0, "invoke", "read", None),
         (7.0, 0, "ok", "read", 1),
     ]
-    both = timed(*rows)
-    assert [entry["recovery_s"] for entry in measure_faults(both, fault_windows(both.events))] == [4.0, 1.0]
+    both = timed_history(*rows)
+    assert measure_each_fault(both, "recovery_s") == [4.0, 1.0]
     [slow] = Availability(recovery_s_max=0.9).check(both, Budget(10)).anomalies
     assert "After pause-2 was lifted" in slow.sentence
     assert Availability(recovery_s_max=1.0).check(both, Budget(10)).answer == "valid"
-    soon = timed(*rows[:5], (6.5, NEMESIS, "ok", "start-kill", {"fault": "kill-3", "kind": "kill"}), *rows[5:])
+    soon = timed_history(*rows[:5], (6.5, NEMESIS, "ok", "start-kill", {"fault": "kill-3", "kind": "kill"}), *rows[5:])
     assert Availability(recovery_s_max=0.9).check(soon, Budget(10)).answer == "valid"
-
-
-def rows_of(history):
-    return [((op.time or 0) / S, op.process, op.type, op.f, op.value) for op in history.events]
 
 
 def test_a_history_without_times_has_shares_only():
@@ -334,7 +355,8 @@ def test_a_panic_in_a_node_log_is_found_with_its_line(tmp_path):
     assert verdict.answer == "invalid"
     [anomaly] = verdict.anomalies
     assert anomaly.certificate["line"] == 2
-    assert "Node n2" in anomaly.sentence and "runtime error: index out of range" in anomaly.sentence
+    assert "Node n2" in anomaly.sentence
+    assert "runtime error: index out of range" in anomaly.sentence
     assert is_line_in_log(tmp_path, anomaly)
     (tmp_path / "n2" / "deep" / "err.log").write_bytes(b"\n\nfine\n")
     assert not is_line_in_log(tmp_path, anomaly)
@@ -374,7 +396,7 @@ def test_a_word_in_a_log_is_no_crash(tmp_path, line):
     assert search_logs(tmp_path).answer == "valid"
 
 
-def test_the_log_of_a_node_that_was_right_to_stop_is_not_searched(tmp_path):
+def test_the_log_of_an_excused_node_is_not_searched(tmp_path):
     (tmp_path / "n1").mkdir()
     (tmp_path / "n1" / "out.log").write_text("thread 'wal' panicked at src/wal.rs:7: no space left\n")
     assert search_logs(tmp_path, excused=frozenset({"n2"})).answer == "invalid"
@@ -386,7 +408,8 @@ def test_the_log_of_a_node_that_was_right_to_stop_is_not_searched(tmp_path):
 def test_a_very_long_line_counts_as_one_line(tmp_path):
     (tmp_path / "n1.log").write_bytes(b"x" * 300_000 + b"\nSegmentation fault\n")
     verdict = search_logs(tmp_path)
-    assert (verdict.counts["lines"], verdict.anomalies[0].certificate["line"]) == (2, 2)
+    assert verdict.counts["lines"] == 2
+    assert verdict.anomalies[0].certificate["line"] == 2
 
 
 def test_without_logs_nothing_is_claimed(tmp_path):

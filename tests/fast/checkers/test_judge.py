@@ -40,30 +40,50 @@ class RaisingChecker:
 
 VALID = FixedChecker(Verdict("says", "valid"))
 UNKNOWN = FixedChecker(Verdict("doubts", "unknown", reason="out of time"))
-INVALID = FixedChecker(Verdict("accuses", "invalid", anomalies=(Anomaly("stale-read", "linearizability", "It lied."),)))
-OTHER = FixedChecker(Verdict("accuses", "invalid", anomalies=(Anomaly("lost-write", "durability", "It forgot."),)))
+INVALID = FixedChecker(
+    Verdict(
+        "accuses", "invalid", anomalies=(Anomaly(name="stale-read", guarantee="linearizability", sentence="It lied."),)
+    )
+)
+OTHER_INVALID = FixedChecker(
+    Verdict(
+        "accuses", "invalid", anomalies=(Anomaly(name="lost-write", guarantee="durability", sentence="It forgot."),)
+    )
+)
 
 
-def history(*events):
+def history_of(*events):
     return History(Header(splitbrain=1, model="register"), list(events), "")
 
 
-def busy_history(count=20):
+def busy_history():
+    """Return 20 successful operations: process 0 writes a number, process 1 reads it, and so on."""
     events = []
-    for i in range(count):
-        f, value = ("write", i) if i % 2 == 0 else ("read", None)
-        events.append(Op(len(events), i * 10, i % 2, "invoke", f, "k", value))
-        events.append(Op(len(events), i * 10 + 5, i % 2, "ok", f, "k", i - i % 2))
-    return history(*events)
+    for number in range(20):
+        process = number % 2
+        if process == 0:
+            f = "write"
+            argument = result = number
+        else:
+            f = "read"
+            argument = None
+            result = number - 1
+        events.append(
+            Op(index=len(events), time=number * 10, process=process, type="invoke", f=f, key="k", value=argument)
+        )
+        events.append(
+            Op(index=len(events), time=number * 10 + 5, process=process, type="ok", f=f, key="k", value=result)
+        )
+    return history_of(*events)
 
 
-def judge_as_run(recorded, plan, checkers, repeat="", **options):
+def judge_as_run(history, plan, checkers, repeat="", **options):
     """Judge a history as that of a run which reached its end, and whose servers all ran."""
-    events = list(recorded.events)
+    events = list(history.events)
     if all(op.f != "final-reads" for op in events):
-        events.append(Op(len(events), events[-1].time, NEMESIS, "info", "final-reads"))
+        events.append(Op(index=len(events), time=events[-1].time, process=NEMESIS, type="info", f="final-reads"))
     servers = Servers(exits=(), states=dict.fromkeys(plan.node_names(), "running"), events=len(events))
-    return judge_run(history(*events), plan, checkers, Budget(10), repeat, servers=servers, **options)
+    return judge_run(history_of(*events), plan, checkers, Budget(10), repeat, servers=servers, **options)
 
 
 def judge(*checkers):
@@ -82,44 +102,53 @@ def judge(*checkers):
 )
 def test_the_worst_answer_decides(checkers, outcome, code):
     result = judge(*checkers)
-    assert (result.outcome, result.exit_code) == (outcome, code)
+    assert result.outcome == outcome
+    assert result.exit_code == code
 
 
 @pytest.mark.parametrize("checker", [VALID, UNKNOWN])
 def test_a_history_without_operations_judges_nothing(checker):
-    result = judge_history(history(), [checker], Budget(10), "a file")
-    assert (result.outcome, result.exit_code) == ("untested", 2)
+    result = judge_history(history_of(), [checker], Budget(10), "a file")
+    assert result.outcome == "untested"
+    assert result.exit_code == 2
     assert result.reason.startswith("The history has no operation.")
 
 
 def test_a_history_without_a_success_proves_nothing():
-    events = [op if op.type == "invoke" else op.fail("unreachable") for op in busy_history().events]
-    result = judge_history(history(*events), [VALID], Budget(10), "a file")
-    assert (result.outcome, result.exit_code) == ("untested", 2)
+    events = []
+    for op in busy_history().events:
+        if op.type == "invoke":
+            events.append(op)
+        else:
+            events.append(op.fail("unreachable"))
+    result = judge_history(history_of(*events), [VALID], Budget(10), "a file")
+    assert result.outcome == "untested"
+    assert result.exit_code == 2
     assert result.reason.startswith('None of the 20 operations succeeded. Commonest errors: "unreachable" (20).')
-    assert judge_history(history(*events), [INVALID], Budget(10), "a file").outcome == "violation"
+    assert judge_history(history_of(*events), [INVALID], Budget(10), "a file").outcome == "violation"
 
 
 def test_an_element_that_nobody_read_afterwards_may_be_lost():
     events = [
-        Op(0, 1, 0, "invoke", "add", "k", 1),
-        Op(1, 2, 0, "ok", "add", "k", 1),
-        Op(2, 3, 0, "invoke", "read", "k"),
-        Op(3, 4, 0, "ok", "read", "k", [1]),
-        Op(4, 5, 0, "invoke", "add", "k", 2),
-        Op(5, 6, 0, "ok", "add", "k", 2),
-        Op(6, 7, 0, "invoke", "read", "k"),
-        Op(7, 8, 0, "fail", "read", "k"),
+        Op(index=0, time=1, process=0, type="invoke", f="add", key="k", value=1),
+        Op(index=1, time=2, process=0, type="ok", f="add", key="k", value=1),
+        Op(index=2, time=3, process=0, type="invoke", f="read", key="k"),
+        Op(index=3, time=4, process=0, type="ok", f="read", key="k", value=[1]),
+        Op(index=4, time=5, process=0, type="invoke", f="add", key="k", value=2),
+        Op(index=5, time=6, process=0, type="ok", f="add", key="k", value=2),
+        Op(index=6, time=7, process=0, type="invoke", f="read", key="k"),
+        Op(index=7, time=8, process=0, type="fail", f="read", key="k"),
     ]
-    result = judge_history(history(*events), [SetFull()], Budget(10), "a file")
-    assert (result.outcome, result.exit_code) == ("inconclusive", 2)
+    result = judge_history(history_of(*events), [SetFull()], Budget(10), "a file")
+    assert result.outcome == "inconclusive"
+    assert result.exit_code == 2
     assert "was not read after an acknowledged element" in result.reason
-    assert judge_history(history(*events[:4]), [SetFull()], Budget(10), "a file").outcome == "valid"
+    assert judge_history(history_of(*events[:4]), [SetFull()], Budget(10), "a file").outcome == "valid"
 
 
 def test_the_headline_names_what_was_broken():
     assert judge(INVALID).headline == "Linearizability was broken."
-    assert judge(INVALID, OTHER).headline == "Linearizability and durability were broken."
+    assert judge(INVALID, OTHER_INVALID).headline == "Linearizability and durability were broken."
     assert judge(VALID).headline == "Says held."
 
 
@@ -129,28 +158,31 @@ def test_an_undecided_check_says_why():
 
 def test_a_run_without_its_faults_is_untested_not_valid():
     result = judge_as_run(busy_history(), Plan(nemesis=("kill",)), [VALID], "again")
-    assert (result.outcome, result.exit_code) == ("untested", 2)
+    assert result.outcome == "untested"
+    assert result.exit_code == 2
     assert result.reason == "No kill was injected. Raise --time-limit, or try another --target."
 
 
 def test_a_listed_fault_that_waits_for_an_event_need_not_happen_where_others_do():
     fault = {"fault": "kill-1", "kind": "kill", "nodes": ["n1"], "proven": True}
     events = list(busy_history().events)
-    for place, verb in ((10, "start"), (30, "stop")):
-        events[place:place] = [
-            Op(0, 0, NEMESIS, "invoke", f"{verb}-kill"),
-            Op(0, 0, NEMESIS, "ok", f"{verb}-kill", None, fault),
+    for position, verb in ((10, "start"), (30, "stop")):
+        events[position:position] = [
+            Op(index=0, time=0, process=NEMESIS, type="invoke", f=f"{verb}-kill"),
+            Op(index=0, time=0, process=NEMESIS, type="ok", f=f"{verb}-kill", value=fault),
         ]
-    happened = history(*(replace(op, index=index) for index, op in enumerate(events)))
+    with_a_kill = history_of(*(replace(op, index=index) for index, op in enumerate(events)))
     kill = PlannedFault(kind="kill", at_s=1.0)
     pause = PlannedFault(kind="pause", at_s=1.0)
-    late = PlannedFault(kind="pause", after=Trigger(event="elected", count=99))
+    never_triggered = PlannedFault(kind="pause", after=Trigger(event="elected", count=99))
 
     def outcome(*faults):
-        return judge_as_run(happened, Plan(faults=faults), [VALID], "").outcome
+        return judge_as_run(with_a_kill, Plan(faults=faults), [VALID], "").outcome
 
-    assert (outcome(kill), outcome(kill, late), outcome(kill, pause)) == ("valid", "valid", "untested")
-    assert outcome(late) == "untested", "then nothing happened that the plan asks for"
+    assert outcome(kill) == "valid"
+    assert outcome(kill, never_triggered) == "valid"
+    assert outcome(kill, pause) == "untested"
+    assert outcome(never_triggered) == "untested", "none of the plan's faults happened"
 
 
 def test_a_violation_counts_even_in_an_untested_run():
@@ -168,21 +200,25 @@ def test_the_result_lists_faults_with_their_evidence():
         "evidence": "n1 stopped",
     }
     events = list(busy_history().events)
-    for f, type_, value in (
-        ("start-kill", "invoke", None),
-        ("start-kill", "ok", fault),
-        ("stop-kill", "invoke", None),
-        ("stop-kill", "ok", {**fault, "evidence": "n1 running"}),
+    for process, event_type, f, key, value in (
+        (NEMESIS, "invoke", "start-kill", None, None),
+        (NEMESIS, "ok", "start-kill", None, fault),
+        (7, "invoke", "read", "k", None),
+        (7, "ok", "read", "k", 1),
+        (NEMESIS, "invoke", "stop-kill", None, None),
+        (NEMESIS, "ok", "stop-kill", None, {**fault, "evidence": "n1 running"}),
     ):
-        events.append(Op(len(events), 1000 + len(events), NEMESIS, type_, f, None, value))
-        if (f, type_) == ("start-kill", "ok"):
-            events.append(Op(len(events), 1000 + len(events), 7, "invoke", "read", "k"))
-            events.append(Op(len(events), 1000 + len(events), 7, "ok", "read", "k", 1))
-    result = judge_as_run(history(*events), Plan(nemesis=("kill",)), [VALID], "again")
+        events.append(
+            Op(index=len(events), time=1000 + len(events), process=process, type=event_type, f=f, key=key, value=value)
+        )
+    result = judge_as_run(history_of(*events), Plan(nemesis=("kill",)), [VALID], "again")
     (proof,) = result.faults
-    assert (proof.fault, proof.nodes, proof.proven) == ("kill-1", ("n1",), True)
+    assert proof.fault == "kill-1"
+    assert proof.nodes == ("n1",)
+    assert proof.proven is True
     assert proof.evidence == ("n1 stopped", "n1 running")
-    assert (result.outcome, result.headline) == ("valid", "Says held under 1 kill.")
+    assert result.outcome == "valid"
+    assert result.headline == "Says held under 1 kill."
 
 
 def test_the_headline_says_when_there_were_no_faults_and_what_was_not_checked():
@@ -194,30 +230,32 @@ def test_the_headline_says_when_there_were_no_faults_and_what_was_not_checked():
 
 def test_a_log_that_could_not_be_read_leaves_a_run_untested():
     result = judge_as_run(busy_history(), Plan(nemesis=()), [VALID], "again", unread_logs=["n2"])
-    assert (result.outcome, result.reason) == (
-        "untested",
-        "The log of n2 could not be read. Run it again and let it finish.",
-    )
+    assert result.outcome == "untested"
+    assert result.reason == "The log of n2 could not be read. Run it again and let it finish."
 
 
 def test_operations_are_counted_by_how_they_ended():
-    op = Op(0, 0, 0, "invoke", "read", "k")
     events = [
-        op,
-        Op(1, 1, 0, "ok", "read", "k", 1),
-        Op(2, 2, 1, "invoke", "read", "k"),
-        Op(3, 3, 1, "fail", "read", "k"),
-        Op(4, 4, 2, "invoke", "read", "k"),
-        Op(5, 5, 2, "info", "read", "k"),
-        Op(6, 6, 3, "invoke", "read", "k"),
+        Op(index=0, time=0, process=0, type="invoke", f="read", key="k"),
+        Op(index=1, time=1, process=0, type="ok", f="read", key="k", value=1),
+        Op(index=2, time=2, process=1, type="invoke", f="read", key="k"),
+        Op(index=3, time=3, process=1, type="fail", f="read", key="k"),
+        Op(index=4, time=4, process=2, type="invoke", f="read", key="k"),
+        Op(index=5, time=5, process=2, type="info", f="read", key="k"),
+        Op(index=6, time=6, process=3, type="invoke", f="read", key="k"),
     ]
-    counts = count_outcomes(history(*events).operations)
-    assert (counts.operations, counts.ok, counts.fail, counts.info, counts.running) == (4, 1, 1, 1, 1)
+    counts = count_outcomes(history_of(*events).operations)
+    assert counts.operations == 4
+    assert counts.ok == 1
+    assert counts.fail == 1
+    assert counts.info == 1
+    assert counts.running == 1
 
 
 def test_a_run_that_recorded_nothing_still_has_a_result():
     result = failed_result(Plan(), "infrastructure", "No engine.", "again")
-    assert (result.exit_code, result.reason) == (255, "No engine.")
+    assert result.exit_code == 255
+    assert result.reason == "No engine."
 
 
 def test_judging_twice_gives_the_same_bytes():
@@ -226,24 +264,36 @@ def test_judging_twice_gives_the_same_bytes():
 
 def test_an_interrupted_run_says_so():
     events = [*busy_history().events]
-    events.append(Op(len(events), 2_500_000_000, NEMESIS, "info", "interrupted", None, "the main phase ended early"))
-    events.append(Op(len(events), 2_600_000_000, NEMESIS, "info", "final-reads"))
-    result = judge_as_run(history(*events), Plan(nemesis=()), [VALID], "again")
+    events.append(
+        Op(
+            index=len(events),
+            time=2_500_000_000,
+            process=NEMESIS,
+            type="info",
+            f="interrupted",
+            value="the main phase ended early",
+        )
+    )
+    events.append(Op(index=len(events), time=2_600_000_000, process=NEMESIS, type="info", f="final-reads"))
+    result = judge_as_run(history_of(*events), Plan(nemesis=()), [VALID], "again")
     assert result.truncated == "The run was interrupted after 2.5 s. The verdict covers the operations up to then."
-    assert (result.outcome, result.exit_code) == ("valid", 130)
-    broken = judge_as_run(history(*events), Plan(nemesis=()), [INVALID], "again")
-    assert (broken.outcome, broken.exit_code) == ("violation", 1)
+    assert result.outcome == "valid"
+    assert result.exit_code == 130
+    broken = judge_as_run(history_of(*events), Plan(nemesis=()), [INVALID], "again")
+    assert broken.outcome == "violation"
+    assert broken.exit_code == 1
 
 
 def test_an_undecided_extra_checker_does_not_change_the_outcome():
     result = judge(VALID, Extra(UNKNOWN))
-    assert (result.outcome, result.exit_code, result.headline) == ("valid", 0, "Says held.")
+    assert result.outcome == "valid"
+    assert result.exit_code == 0
+    assert result.headline == "Says held."
     assert [verdict.answer for verdict in result.verdicts[:2]] == ["valid", "unknown"]
     assert judge(VALID, Extra(INVALID)).outcome == "violation"
-    assert (judge(Extra(UNKNOWN)).outcome, judge(Extra(UNKNOWN)).headline) == (
-        "untested",
-        "No guarantee was checked.",
-    )
+    alone = judge(Extra(UNKNOWN))
+    assert alone.outcome == "untested"
+    assert alone.headline == "No guarantee was checked."
 
 
 def test_staleness_is_a_measure_until_a_bound_is_asked_for():
@@ -259,6 +309,9 @@ def test_a_write_of_an_unknown_value_may_explain_a_read_when_guarantees_are_judg
         (1, "invoke", "read", None),
         (1, "ok", "read", 5),
     ]
-    events = [Op(index, index, process, kind, f, "k", value) for index, (process, kind, f, value) in enumerate(steps)]
-    recorded = History(Header(splitbrain=1, model="session"), events, unknown=unknown)
-    assert judge_history(recorded, [Sessions()], Budget(10), "a file").outcome == outcome
+    events = [
+        Op(index=index, time=index, process=process, type=kind, f=f, key="k", value=value)
+        for index, (process, kind, f, value) in enumerate(steps)
+    ]
+    history = History(Header(splitbrain=1, model="session"), events, unknown=unknown)
+    assert judge_history(history, [Sessions()], Budget(10), "a file").outcome == outcome

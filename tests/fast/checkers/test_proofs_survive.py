@@ -1,4 +1,4 @@
-"""A violation that a checker has found counts, wherever its time runs out afterwards."""
+"""A violation that a checker has found counts, even if its time runs out afterwards."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ FRACTURED: list[Operation] = [
 def make_history(model: str, operations: Sequence[Operation]) -> History:
     events: list[Op] = []
     for f, value in operations:
-        events.append(Op(len(events), len(events), 0, "invoke", f, None, value))
-        events.append(Op(len(events), len(events), 0, "ok", f, None, value))
+        events.append(Op(index=len(events), time=len(events), process=0, type="invoke", f=f, value=value))
+        events.append(Op(index=len(events), time=len(events), process=0, type="ok", f=f, value=value))
     return History(Header(model=model), events)
 
 
@@ -56,10 +56,10 @@ def test_a_violation_stands_if_the_time_ends_right_after_it_was_found(
     now_ns = 0
     find = getattr(owner, step)
 
-    def find_slowly(*arguments: Any, **named: Any) -> Any:
+    def find_slowly(*arguments: Any, **keywords: Any) -> Any:
         nonlocal now_ns
-        found = find(*arguments, **named)
-        now_ns = now_ns or 10**15
+        found = find(*arguments, **keywords)
+        now_ns = 10**15  # far past the budget
         return found
 
     monkeypatch.setattr(owner, step, find_slowly)

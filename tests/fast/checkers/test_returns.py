@@ -36,10 +36,15 @@ class FastLoop(asyncio.SelectorEventLoop):
         return self.now_s
 
 
-def tell(readers, refusing=("n2", "n3"), end="fail", error="unavailable", *, is_sharded=False, not_well=False):
+def make_story(readers, refusing=("n2", "n3"), end="fail", error="unavailable", *, is_sharded=False, not_well=False):
+    """Return a run in which `readers` serve reads, a node is killed and restarted, and each node gets two final reads.
+
+    The final reads of the nodes in `refusing` have the outcome `end`.
+    """
     story = Story()
     for node in readers:
-        story.read(1, None, node=node, key=node if is_sharded else "k")
+        key = node if is_sharded else "k"
+        story.read(1, None, node=node, key=key)
     story.fault("start", "kill")
     story.fault("stop", "kill")
     if not_well:
@@ -54,14 +59,15 @@ def tell(readers, refusing=("n2", "n3"), end="fail", error="unavailable", *, is_
     return story
 
 
-def judge(
+def watch_servers(
     story, monkeypatch, *, back_after_s=1000, first_start_s=0, error="unavailable", are_nodes_assumed=False, stalls_s=0
 ):
-    """Watch servers that serve again after some time. Returns the accused nodes, and the claims by name."""
+    """Watch fake servers that serve again after `back_after_s`. Returns the blamed nodes, and the claims by name."""
     written = []
+    stalled_until_s = 0
 
     async def find_stalled(_cluster):
-        return "no manager works" if asyncio.get_running_loop().time() < works_s else ""
+        return "no manager works" if asyncio.get_running_loop().time() < stalled_until_s else ""
 
     system = SimpleNamespace(
         name="own",
@@ -70,7 +76,6 @@ def judge(
         are_nodes_assumed=lambda: are_nodes_assumed,
         find_stalled=find_stalled,
     )
-    works_s = 0
 
     async def state(_node):
         return "running"
@@ -84,13 +89,13 @@ def judge(
     )
 
     async def watch():
-        nonlocal works_s
+        nonlocal stalled_until_s
         loop = asyncio.get_running_loop()
         servers = server_watch.ServerWatch(system, cluster)
         await asyncio.sleep(first_start_s)
         servers.begin()
         back_s = loop.time() + back_after_s
-        works_s = loop.time() + stalls_s
+        stalled_until_s = loop.time() + stalls_s
 
         async def is_listening(_host, _port):
             return loop.time() >= back_s
@@ -106,56 +111,67 @@ def judge(
         runner.run(watch())
     servers = parse_servers(written[0])
     verdict = check_servers(servers, [])
-    claims = weigh_claims(RecordedRun(story.history(), Plan(system="own", nodes=3), servers))
-    return [anomaly.key for anomaly in verdict.anomalies] if verdict else [], {claim.name: claim for claim in claims}
+    claims = weigh_claims(RecordedRun(history=story.history(), plan=Plan(system="own", nodes=3), servers=servers))
+    blamed_nodes = [anomaly.key for anomaly in verdict.anomalies] if verdict else []
+    return blamed_nodes, {claim.name: claim for claim in claims}
 
 
 @pytest.mark.parametrize(("end", "error"), [("fail", "unavailable"), ("fail", "timeout"), ("info", "timeout")])
 def test_followers_that_never_serve_again_did_not_come_back(monkeypatch, end, error):
-    accused, claims = judge(tell(IN_TURNS, end=end, error=error), monkeypatch)
-    assert accused == ["n2", "n3"]
+    blamed, claims = watch_servers(make_story(IN_TURNS, end=end, error=error), monkeypatch)
+    assert blamed == ["n2", "n3"]
     assert not claims["recovery"].shown
 
 
-def test_a_follower_that_is_only_slow_is_not_accused(monkeypatch):
-    accused, claims = judge(tell(IN_TURNS), monkeypatch, back_after_s=40)
+def test_a_follower_that_is_only_slow_is_not_blamed(monkeypatch):
+    blamed, claims = watch_servers(make_story(IN_TURNS), monkeypatch, back_after_s=40)
     [gap] = claims["recovery"].gaps
-    assert (accused, gap.is_tolerated, gap.detail) == ([], True, "n2, n3 served again only after the final reads.")
+    assert blamed == []
+    assert gap.is_tolerated is True
+    assert gap.detail == "n2, n3 served again only after the final reads."
 
 
 def test_a_broken_client_leaves_the_run_untested(monkeypatch):
-    accused, claims = judge(tell(IN_TURNS), monkeypatch, error="exit: the client program ended with status 1")
-    assert (accused, [gap.is_tolerated for gap in claims["recovery"].gaps]) == ([], [False])
+    blamed, claims = watch_servers(
+        make_story(IN_TURNS), monkeypatch, error="exit: the client program ended with status 1"
+    )
+    assert blamed == []
+    assert [gap.is_tolerated for gap in claims["recovery"].gaps] == [False]
 
 
-@pytest.mark.parametrize("story", [tell(["n1"] * 6), tell(ONE_AFTER_ANOTHER), tell(IN_TURNS, is_sharded=True)])
+@pytest.mark.parametrize(
+    "story", [make_story(["n1"] * 6), make_story(ONE_AFTER_ANOTHER), make_story(IN_TURNS, is_sharded=True)]
+)
 def test_nodes_that_served_only_as_leaders_may_refuse(monkeypatch, story):
-    accused, claims = judge(story, monkeypatch)
-    assert (accused, claims["recovery"].shown) == ([], "The cluster served at the end, but not at n2, n3.")
+    blamed, claims = watch_servers(story, monkeypatch)
+    assert blamed == []
+    assert claims["recovery"].shown == "The cluster served at the end, but not at n2, n3."
 
 
 @pytest.mark.parametrize("end", ["fail", "info"])
 def test_a_node_that_lets_every_read_time_out_is_never_healthy(monkeypatch, end):
-    accused, claims = judge(tell(["n1"] * 6, end=end, error="timeout"), monkeypatch)
-    assert (accused, [gap.is_tolerated for gap in claims["recovery"].gaps]) == ([], [False])
+    blamed, claims = watch_servers(make_story(["n1"] * 6, end=end, error="timeout"), monkeypatch)
+    assert blamed == []
+    assert [gap.is_tolerated for gap in claims["recovery"].gaps] == [False]
 
 
 @pytest.mark.parametrize(("back_after_s", "expected"), [(1000, list(NODES)), (40, [])])
 def test_a_cluster_that_is_dead_for_good_did_not_come_back(monkeypatch, back_after_s, expected):
-    assert judge(tell(["n1"] * 6, refusing=NODES), monkeypatch, back_after_s=back_after_s)[0] == expected
+    blamed, _ = watch_servers(make_story(["n1"] * 6, refusing=NODES), monkeypatch, back_after_s=back_after_s)
+    assert blamed == expected
 
 
 @pytest.mark.parametrize(
-    ("first_start_s", "back_after_s", "is_accused"), [(1, 50, False), (1, 80, True), (50, 80, False), (50, 120, True)]
+    ("first_start_s", "back_after_s", "is_blamed"), [(1, 50, False), (1, 80, True), (50, 80, False), (50, 120, True)]
 )
-def test_a_restart_may_take_as_long_as_a_first_start(monkeypatch, first_start_s, back_after_s, is_accused):
-    story = tell(IN_TURNS, refusing=(), not_well=True)
-    accused, _ = judge(story, monkeypatch, first_start_s=first_start_s, back_after_s=back_after_s)
-    assert bool(accused) is is_accused
+def test_a_restart_may_take_as_long_as_a_first_start(monkeypatch, first_start_s, back_after_s, is_blamed):
+    story = make_story(IN_TURNS, refusing=(), not_well=True)
+    blamed, _ = watch_servers(story, monkeypatch, first_start_s=first_start_s, back_after_s=back_after_s)
+    assert bool(blamed) is is_blamed
 
 
 def test_nodes_that_the_client_does_not_name_were_only_asked(monkeypatch):
-    _, claims = judge(tell(IN_TURNS, refusing=()), monkeypatch, are_nodes_assumed=True)
+    _, claims = watch_servers(make_story(IN_TURNS, refusing=()), monkeypatch, are_nodes_assumed=True)
     assert claims["nodes"].shown == "The client was told to ask all 3 nodes, and does not say which answered."
 
 
@@ -164,10 +180,13 @@ def test_followers_that_pass_writes_on_need_not_serve_reads():
     for leader in ("n2", "n1"):
         for node in NODES:
             story.write(1, len(story.events), node=node)
-            story.read(1, None, node=node, end="ok" if node == leader else "fail")
-    events = [*story.events, *(replace(op, index=op.index + len(story.events)) for op in tell([]).events)]
+            end = "ok" if node == leader else "fail"
+            story.read(1, None, node=node, end=end)
+    ending = [replace(op, index=op.index + len(story.events)) for op in make_story([]).events]
+    events = [*story.events, *ending]
     answers = find_final_answers(events)
-    assert (list(answers.refusals), find_lapsed(events, answers)) == (["n2", "n3"], [])
+    assert list(answers.refusals) == ["n2", "n3"]
+    assert find_lapsed(events, answers) == []
 
 
 @pytest.mark.parametrize(("stalls_s", "is_gap"), [(0, False), (150, False), (1000, True)])
@@ -175,7 +194,8 @@ def test_a_part_that_does_no_work_at_the_end_leaves_the_run_untested_unless_it_i
     story = Story()
     story.event(NEMESIS, "info", FINAL_READS)
     story.read(1, None, node="n1")
-    accused, claims = judge(story, monkeypatch, first_start_s=100, stalls_s=stalls_s)
+    blamed, claims = watch_servers(story, monkeypatch, first_start_s=100, stalls_s=stalls_s)
     gaps = [gap.detail for gap in claims["recovery"].gaps if not gap.is_tolerated]
-    assert not accused
-    assert gaps == ["The cluster served at the end, but no manager works."] * is_gap
+    assert not blamed
+    expected = ["The cluster served at the end, but no manager works."] if is_gap else []
+    assert gaps == expected

@@ -15,13 +15,18 @@ def weigh(story, *, faults=(), nodes=1, workload="register", only_leader_answers
     plan = Plan(nemesis=faults, nodes=nodes, workload=workload, time_limit_s=1000)
     states = dict.fromkeys(plan.node_names(), "running")
     servers = Servers(exits=(), states=states, events=len(story.events), only_leader_answers=only_leader_answers)
-    return {claim.name: claim for claim in weigh_claims(RecordedRun(story.history(), plan, servers, **evidence))}
+    return {
+        claim.name: claim
+        for claim in weigh_claims(RecordedRun(history=story.history(), plan=plan, servers=servers, **evidence))
+    }
 
 
-def lacks(name, story, **expected):
-    """What keeps the run from being valid, as far as one claim goes."""
-    claim = weigh(story, **expected).get(name)
-    return "" if claim is None else " ".join(gap.detail for gap in claim.gaps if not gap.is_tolerated)
+def describe_gaps(claim_name, story, **options):
+    """Return the gaps in one claim's evidence that keep the run from being valid, or "" if there are none."""
+    claim = weigh(story, **options).get(claim_name)
+    if claim is None:
+        return ""
+    return " ".join(gap.detail for gap in claim.gaps if not gap.is_tolerated)
 
 
 def add_writes(story, seconds, end="ok"):
@@ -62,13 +67,13 @@ def test_a_run_with_all_its_evidence_says_how_strong_it_is():
 
 
 def test_a_history_without_operations_proves_nothing():
-    assert lacks("operations", Story()) == "The history has no operation."
+    assert describe_gaps("operations", Story()) == "The history has no operation."
 
 
 def test_a_history_without_a_success_proves_nothing():
     story = Story()
     add_writes(story, 1, end="fail")
-    assert lacks("operations", story, faults=("kill",)) == "None of the 10 operations succeeded."
+    assert describe_gaps("operations", story, faults=("kill",)) == "None of the 10 operations succeeded."
 
 
 @pytest.mark.parametrize("end", ["fail", "info"])
@@ -77,11 +82,11 @@ def test_a_kind_of_operation_that_never_succeeded_was_not_tested(end):
     add_writes(story, 2)
     story.event(1, "invoke", "cas", [1, 2])
     story.event(1, end, "cas", [1, 2])
-    assert lacks("operations", story) == "No cas operation succeeded (1 tried)."
+    assert describe_gaps("operations", story) == "No cas operation succeeded (1 tried)."
 
 
-def test_the_floor_is_twenty_successes_before_the_final_reads_and_a_scenario_has_none():
-    def run(seconds):
+def test_a_run_needs_twenty_successes_before_the_final_reads_unless_it_is_a_scenario():
+    def make_story(seconds):
         story = Story()
         add_writes(story, seconds)
         story.event(NEMESIS, "info", FINAL_READS)
@@ -89,9 +94,12 @@ def test_the_floor_is_twenty_successes_before_the_final_reads_and_a_scenario_has
             story.read(1, 5)
         return story
 
-    assert lacks("operations", run(1.9)) == "Only 19 operations succeeded before the final reads; a run needs 20."
-    assert lacks("operations", run(2.0)) == ""
-    assert lacks("operations", run(0.1), is_scenario=True) == ""
+    assert (
+        describe_gaps("operations", make_story(1.9))
+        == "Only 19 operations succeeded before the final reads; a run needs 20."
+    )
+    assert describe_gaps("operations", make_story(2.0)) == ""
+    assert describe_gaps("operations", make_story(0.1), is_scenario=True) == ""
 
 
 NO_READ = "No read succeeded (1 tried)."
@@ -121,11 +129,14 @@ NO_WRITE = "No write succeeded or was seen (1 tried)."
     ],
 )
 def test_a_history_must_have_read_and_written_if_it_tried(operations, reason):
-    story = Story(model={"increment": "counter", "transfer": "bank"}.get(operations[0][0], "register"))
+    first_f, _, _ = operations[0]
+    story = Story(model={"increment": "counter", "transfer": "bank"}.get(first_f, "register"))
     for process, (f, value, end) in enumerate(operations):
         story.event(process, "invoke", f, value)
         story.event(process, end, f, value)
-    assert Coverage().check(story.history(), Budget(10)).reason.partition(" Remove")[0] == reason
+    verdict = Coverage().check(story.history(), Budget(10))
+    without_advice = verdict.reason.partition(" Remove")[0]
+    assert without_advice == reason
 
 
 def test_an_untested_history_quotes_its_three_commonest_errors():
@@ -147,20 +158,21 @@ def test_under_faults_more_than_one_node_must_answer_unless_only_the_leader_does
     story = Story()
     story.write(1, 5, node="n1")
     story.read(1, 5, node="n2", end="fail")
-    assert lacks("nodes", story, faults=("kill",), nodes=3) == "Only n1 of the 3 nodes ever answered."
-    assert lacks("nodes", story, nodes=3) == ""
-    assert lacks("nodes", story, faults=("kill",), nodes=1) == ""
+    assert describe_gaps("nodes", story, faults=("kill",), nodes=3) == "Only n1 of the 3 nodes ever answered."
+    assert describe_gaps("nodes", story, nodes=3) == ""
+    assert describe_gaps("nodes", story, faults=("kill",), nodes=1) == ""
     [gap] = weigh(story, faults=("kill",), nodes=3, only_leader_answers=True)["nodes"].gaps
-    assert (gap.is_tolerated, gap.caveat) == (True, "no change of leader was tested")
+    assert gap.is_tolerated is True
+    assert gap.caveat == "no change of leader was tested"
 
 
 # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_each_kind_of_fault_that_was_asked_for_must_happen():
-    assert lacks("faults", covered_story(), faults=("partition", "kill")) == "No kill was injected."
-    assert lacks("faults", covered_story(), faults=("partition",)) == ""
-    assert lacks("faults", covered_story()) == ""
+    assert describe_gaps("faults", covered_story(), faults=("partition", "kill")) == "No kill was injected."
+    assert describe_gaps("faults", covered_story(), faults=("partition",)) == ""
+    assert describe_gaps("faults", covered_story()) == ""
 
 
 def test_a_fault_without_a_target_does_not_count():
@@ -168,7 +180,7 @@ def test_a_fault_without_a_target_does_not_count():
     story.read(1, 5)
     story.event("nemesis", "invoke", "start-kill")
     story.event("nemesis", "info", "start-kill", error="no-target: nobody is leader now")
-    assert lacks("faults", story, faults=("kill",)) == "No kill was injected (no-target: nobody is leader now)."
+    assert describe_gaps("faults", story, faults=("kill",)) == "No kill was injected (no-target: nobody is leader now)."
 
 
 def test_an_unproven_fault_does_not_count():
@@ -176,7 +188,7 @@ def test_an_unproven_fault_does_not_count():
     story.fault("start", proven=False)
     story.read(1, 5)
     story.fault("stop")
-    assert lacks("faults", story, faults=("partition",)) == "There is no evidence that partition-1 took effect."
+    assert describe_gaps("faults", story, faults=("partition",)) == "There is no evidence that partition-1 took effect."
 
 
 def test_an_unproven_lifting_does_not_count():
@@ -184,11 +196,11 @@ def test_an_unproven_lifting_does_not_count():
     story.fault("start")
     story.read(1, 5)
     story.fault("stop", proven=False)
-    assert lacks("faults", story, faults=("partition",)) == "There is no evidence that partition-1 was lifted."
+    assert describe_gaps("faults", story, faults=("partition",)) == "There is no evidence that partition-1 was lifted."
 
 
 def test_one_unproven_fault_among_many_does_not_make_a_run_untested():
-    def run(proven):
+    def make_story(proven):
         story = Story()
         for is_proven in [False] + [True] * proven:
             story.fault("start", proven=is_proven)
@@ -196,8 +208,11 @@ def test_one_unproven_fault_among_many_does_not_make_a_run_untested():
             story.fault("stop")
         return story
 
-    assert lacks("faults", run(8), faults=("partition",)) == "There is no evidence that partition-1 took effect."
-    assert weigh(run(9), faults=("partition",))["faults"].shown.startswith("9 of 10 faults took effect")
+    assert (
+        describe_gaps("faults", make_story(8), faults=("partition",))
+        == "There is no evidence that partition-1 took effect."
+    )
+    assert weigh(make_story(9), faults=("partition",))["faults"].shown.startswith("9 of 10 faults took effect")
 
 
 def test_a_fault_during_which_no_operation_ran_tested_nothing():
@@ -206,7 +221,7 @@ def test_a_fault_during_which_no_operation_ran_tested_nothing():
     story.fault("start")
     story.fault("stop")
     story.read(1, 5)
-    assert lacks("faults", story, faults=("partition",)) == "No operation ran during a fault."
+    assert describe_gaps("faults", story, faults=("partition",)) == "No operation ran during a fault."
 
 
 def test_an_operation_that_spans_a_fault_counts_as_running_during_it():
@@ -215,13 +230,13 @@ def test_an_operation_that_spans_a_fault_counts_as_running_during_it():
     story.event(2, "invoke", "read")
     story.fault("start")
     story.fault("stop")
-    assert lacks("faults", story, faults=("partition",)) == ""
+    assert describe_gaps("faults", story, faults=("partition",)) == ""
 
 
 # ── service ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def outage(before_s, down_s, after_s):
+def story_with_outage(before_s, down_s, after_s):
     """A cluster that is killed and started again, with final reads that succeed."""
     story = Story()
     add_writes(story, before_s)
@@ -235,36 +250,38 @@ def outage(before_s, down_s, after_s):
 
 
 def test_a_cluster_that_is_dead_until_the_final_reads_was_not_tested():
-    reason = lacks("operations", outage(0.5, 20, 0), faults=("kill",), nodes=1)
+    reason = describe_gaps("operations", story_with_outage(0.5, 20, 0), faults=("kill",), nodes=1)
     assert reason.endswith("No operation succeeded in the last 20.4 of the 20.8 s before the final reads.")
 
 
 def test_a_cluster_that_serves_for_a_moment_between_long_outages_was_not_tested():
-    story = outage(0.2, 9, 0.2)
+    story = story_with_outage(0.2, 9, 0.2)
     story.events = [op for op in story.events if op.f != FINAL_READS]
     add_writes(story, 9, end="fail")
     add_writes(story, 0.2)
     story.event(NEMESIS, "info", FINAL_READS)
-    assert "The cluster was unavailable for 18." in lacks("operations", story)
+    assert "The cluster was unavailable for 18." in describe_gaps("operations", story)
 
 
 @pytest.mark.parametrize("lengths", [(2, 9, 0), (12, 11, 0), (3, 6, 3), (1, 4, 1)])
 def test_a_cluster_that_is_down_for_a_while_was_tested(lengths):
-    assert lacks("operations", outage(*lengths), faults=("kill",), nodes=1) == ""
+    assert describe_gaps("operations", story_with_outage(*lengths), faults=("kill",), nodes=1) == ""
 
 
 def test_a_majority_that_is_left_alone_must_serve():
     reason = "No operation succeeded in 12.2 s of faults that left a majority of the nodes alone."
-    assert lacks("operations", outage(8, 12, 8), nodes=3) == reason
-    assert lacks("operations", outage(8, 12, 8), nodes=2) == ""
-    assert lacks("operations", outage(8, 4, 8), nodes=3) == "", "it may take some time to replace a leader"
+    assert describe_gaps("operations", story_with_outage(8, 12, 8), nodes=3) == reason
+    assert describe_gaps("operations", story_with_outage(8, 12, 8), nodes=2) == ""
+    assert describe_gaps("operations", story_with_outage(8, 4, 8), nodes=3) == "", (
+        "it may take some time to replace a leader"
+    )
 
 
 # ── recovery ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def final_reads(*ends, not_well=False):
-    """Writes to as many keys, and one final read of each."""
+def story_with_final_reads(*ends, not_well=False):
+    """Write one key for each outcome in `ends`. Each key gets one final read with that outcome, and one that fails."""
     story = Story()
     for number in range(len(ends)):
         story.write(1, number, key=number)
@@ -278,10 +295,14 @@ def final_reads(*ends, not_well=False):
 
 
 def test_each_key_must_be_read_at_the_end():
-    assert lacks("recovery", final_reads("ok", "ok")) == ""
-    assert lacks("recovery", final_reads("ok", "fail", "info")) == "2 of 3 final reads never succeeded."
-    assert lacks("recovery", final_reads("fail", "fail")).endswith("None of the 2 final reads succeeded.")
-    assert lacks("recovery", final_reads("ok", not_well=True)) == "", "it was slow to recover, and did"
+    assert describe_gaps("recovery", story_with_final_reads("ok", "ok")) == ""
+    assert (
+        describe_gaps("recovery", story_with_final_reads("ok", "fail", "info")) == "2 of 3 final reads never succeeded."
+    )
+    assert describe_gaps("recovery", story_with_final_reads("fail", "fail")).endswith(
+        "None of the 2 final reads succeeded."
+    )
+    assert describe_gaps("recovery", story_with_final_reads("ok", not_well=True)) == "", "it recovered, although slowly"
 
 
 def test_a_cluster_that_never_recovered_was_not_tested():
@@ -292,13 +313,13 @@ def test_a_cluster_that_never_recovered_was_not_tested():
     story.event(NEMESIS, "info", FINAL_READS)
     story.event(1, "invoke", "acquire")
     story.event(1, "fail", "acquire", error="unreachable")
-    assert lacks("recovery", story) == "The cluster did not recover."
+    assert describe_gaps("recovery", story) == "The cluster did not recover."
 
 
 def test_a_run_that_was_interrupted_twice_has_no_final_reads():
     story = covered_story()
     story.event(NEMESIS, "info", INTERRUPTED, "the main phase ended early")
-    assert lacks("recovery", story) == "The run ended before the final reads."
+    assert describe_gaps("recovery", story) == "The run ended before the final reads."
 
 
 # ── sessions and logs ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -310,7 +331,7 @@ def test_sessions_that_never_change_nodes_test_nothing():
     story.read(1, 5, node="n1")
     story.read(1, 5, node="n1")
     story.read(2, 5, node="n2")
-    assert lacks("sessions", story, nodes=3, workload="session") == (
+    assert describe_gaps("sessions", story, nodes=3, workload="session") == (
         "No session read its own write from a different node. No session read one key from two different nodes."
     )
 
@@ -320,18 +341,18 @@ def test_where_nodes_are_unknown_every_read_counts_as_a_hop():
     story.write(1, 5)
     story.read(1, 5)
     story.read(1, 5)
-    assert lacks("sessions", story, nodes=3, workload="session") == ""
+    assert describe_gaps("sessions", story, nodes=3, workload="session") == ""
 
 
 def test_a_log_that_could_not_be_read_is_named():
-    assert lacks("servers", covered_story(), unread_logs=("n2", "n3")) == "The log of n2, n3 could not be read."
+    assert describe_gaps("servers", covered_story(), unread_logs=("n2", "n3")) == "The log of n2, n3 could not be read."
 
 
 def test_a_run_of_reads_alone_proves_nothing():
     story = Story()
     story.read(1, None)
     story.event(NEMESIS, "info", FINAL_READS, None)
-    assert lacks("operations", story).startswith("Nothing was written.")
+    assert describe_gaps("operations", story).startswith("Nothing was written.")
 
 
 def test_empty_polls_do_not_hide_a_dead_cluster():
@@ -345,12 +366,12 @@ def test_empty_polls_do_not_hide_a_dead_cluster():
     story.event(NEMESIS, "info", FINAL_READS)
     story.event(2, "invoke", "drain", ["k"])
     story.event(2, "fail", "drain", ["k"])
-    reason = lacks("operations", story)
+    reason = describe_gaps("operations", story)
     assert "No operation succeeded in the last 20" in reason
-    assert "None of the 1 final reads succeeded." in lacks("recovery", story)
+    assert "None of the 1 final reads succeeded." in describe_gaps("recovery", story)
 
 
-def test_a_workload_that_rests_between_bursts_meets_no_outage():
+def test_the_pauses_of_a_workload_between_bursts_are_no_outage():
     story = Story()
     for _ in range(5):
         for _ in range(10):
@@ -358,4 +379,4 @@ def test_a_workload_that_rests_between_bursts_meets_no_outage():
         story.wait(2)
     story.event(NEMESIS, "info", FINAL_READS)
     story.read(1, None)
-    assert "unavailable" not in lacks("operations", story)
+    assert "unavailable" not in describe_gaps("operations", story)

@@ -1,6 +1,7 @@
 """Counts, latencies and outages as the clients saw them."""
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.statistics import Statistics
@@ -15,18 +16,16 @@ def measure(story):
     return verdict
 
 
-def timed(*operations):
+def timed_story(*operations):
     """Build a story from (invocation in ms, completion in ms or None, outcome), with one process for each."""
     events = []
-    for process, (begin, over, end) in enumerate(operations):
-        events.append((begin, Op(-1, begin * MS, process, "invoke", "read")))
-        if over is not None:
-            events.append((over, Op(-1, over * MS, process, end, "read")))
+    for process, (begin_ms, end_ms, outcome) in enumerate(operations):
+        events.append(Op(time=begin_ms * MS, process=process, type="invoke", f="read"))
+        if end_ms is not None:
+            events.append(Op(time=end_ms * MS, process=process, type=outcome, f="read"))
+    events.sort(key=lambda op: op.time)
     story = Story()
-    story.events = [op for _, op in sorted(events, key=lambda event: event[0])]
-    story.events = [
-        Op(index, op.time, op.process, op.type, op.f, op.key, op.value) for index, op in enumerate(story.events)
-    ]
+    story.events = [replace(op, index=index) for index, op in enumerate(events)]
     return story
 
 
@@ -50,9 +49,11 @@ def test_outcomes_are_counted_per_function():
 
 
 def test_quantiles_are_of_successful_operations_by_nearest_rank():
-    operations = [(i * 10, i * 10 + i, "ok") for i in range(1, 101)]
-    measures = measure(timed(*operations, (5, 900, "fail"))).measures
-    assert (measures["read_ms_p50"], measures["read_ms_p95"], measures["read_ms_p99"]) == (50.0, 95.0, 99.0)
+    operations = [(latency_ms * 10, latency_ms * 11, "ok") for latency_ms in range(1, 101)]
+    measures = measure(timed_story(*operations, (5, 900, "fail"))).measures
+    assert measures["read_ms_p50"] == 50.0
+    assert measures["read_ms_p95"] == 95.0
+    assert measures["read_ms_p99"] == 99.0
     assert measures["latency_ms_p99"] == 99.0
     assert measures["ok_share"] == 100 / 101
 
@@ -67,32 +68,33 @@ def test_kinds_have_quantiles_of_their_own():
 
 def test_the_longest_time_without_any_ok_is_found():
     fails = [(1000 + i * 100, 1001 + i * 100, "fail") for i in range(40)]
-    verdict = measure(timed((0, 1, "ok"), (900, 901, "ok"), *fails, (5000, 5001, "ok")))
+    verdict = measure(timed_story((0, 1, "ok"), (900, 901, "ok"), *fails, (5000, 5001, "ok")))
     assert verdict.measures["unavailable_s_max"] == pytest.approx(4.1)
     assert verdict.measures["unavailable_s_total"] == pytest.approx(4.1)
     assert verdict.counts["outages"] == 1
 
 
 def test_idle_time_is_not_an_outage():
-    measures = measure(timed((0, 1, "ok"), (4000, 4002, "ok"))).measures
+    measures = measure(timed_story((0, 1, "ok"), (4000, 4002, "ok"))).measures
     assert measures["unavailable_s_max"] == pytest.approx(0.002)
     assert measures["unavailable_s_total"] == 0.0
 
 
 def test_waiting_for_an_answer_counts_as_unavailable_time():
-    measures = measure(timed((0, 1, "ok"), (2, 4000, "info"), (4000, 4001, "ok"))).measures
+    measures = measure(timed_story((0, 1, "ok"), (2, 4000, "info"), (4000, 4001, "ok"))).measures
     assert measures["unavailable_s_max"] == pytest.approx(4.0)
 
 
 def test_a_history_without_a_success_is_one_long_outage():
-    measures = measure(timed((0, 1500, "fail"), (100, None, ""))).measures
+    measures = measure(timed_story((0, 1500, "fail"), (100, None, ""))).measures
     assert measures["unavailable_s_max"] == pytest.approx(1.5)
 
 
 def test_a_history_without_times_has_counts_only():
-    events = [Op(0, None, 1, "invoke", "read"), Op(1, None, 1, "ok", "read")]
+    events = [Op(index=0, process=1, type="invoke", f="read"), Op(index=1, process=1, type="ok", f="read")]
     verdict = Statistics().check(History(Header(), events), Budget(10))
-    assert (verdict.measures, verdict.counts["read-ok"]) == ({"ok_share": 1.0}, 1)
+    assert verdict.measures == {"ok_share": 1.0}
+    assert verdict.counts["read-ok"] == 1
     assert verdict.summary == "100.0 % of 1 operations succeeded."
 
 
@@ -101,14 +103,17 @@ def test_a_history_without_operations_says_so():
 
 
 def test_the_summary_gives_the_main_figures():
-    assert measure(timed((0, 2, "ok"), (3, 4, "fail"))).summary == (
+    assert measure(timed_story((0, 2, "ok"), (3, 4, "fail"))).summary == (
         "50.0 % of 2 operations succeeded. Median latency 2 ms, 99th percentile 2 ms,"
         " longest time without a success 0.00 s."
     )
 
 
 def test_logical_timestamps_are_not_reported_as_latencies():
-    events = [Op(0, 1, 1, "invoke", "read"), Op(1, 2, 1, "ok", "read")]
+    events = [
+        Op(index=0, time=1, process=1, type="invoke", f="read"),
+        Op(index=1, time=2, process=1, type="ok", f="read"),
+    ]
     verdict = Statistics().check(History(Header(), events), Budget(10))
     assert verdict.summary == "100.0 % of 1 operations succeeded."
     assert verdict.measures["latency_ms_p50"] == pytest.approx(1e-6)

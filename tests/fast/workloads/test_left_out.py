@@ -18,16 +18,21 @@ from tests.support.any_machine import pretend_docker_works
 
 
 def list_sent(system: str, workload: str, left_out: frozenset[str]) -> set[str]:
-    """The functions of a simulated run, with those of the steps of its transactions."""
+    """Return each `f` that a simulated run sends, including those of the steps of its transactions."""
     test = resolve({"system": system, "workload": workload, "nemesis": ()})
     revisions = iter(range(1, 10_000))
 
     def complete(op: Op) -> tuple[Op, int]:
-        return op.ok(value=[] if op.f == "events" else op.value, version=(0, next(revisions))), 1_000_000
+        value = [] if op.f == "events" else op.value
+        return op.ok(value=value, version=(0, next(revisions))), 1_000_000
 
     generator = limit(600, test.workload.without(left_out).paced(test.plan))
     events = simulate(generator, complete, test.plan.concurrency)
-    return {op.f for op in events} | {step[0] for op in events if op.f == "txn" for step in op.value}
+    sent = {op.f for op in events}
+    for op in events:
+        if op.f == "txn":
+            sent.update(step[0] for step in op.value)
+    return sent
 
 
 @pytest.mark.parametrize("workload", ["register", "watch"])

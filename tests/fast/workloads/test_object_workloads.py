@@ -26,7 +26,7 @@ from tests.support.oracle.rechecked import verify
 WORKLOADS = pytest.mark.parametrize("workload", [COUNTER, QUEUE, LOCK, APPEND, SET, TXN], ids=lambda load: load.name)
 
 
-def settings(workload, **changed):
+def make_options(workload, **changed):
     return {option.name: option.default for option in workload.options} | changed
 
 
@@ -34,7 +34,7 @@ class FakeStore:
     """A correct store. Every `info_every`th operation is indeterminate, and half of those take effect."""
 
     def __init__(self, info_every=0):
-        self.held = {}
+        self.values = {}
         self.tokens = 0
         self.number = 0
         self.info_every = info_every
@@ -48,37 +48,40 @@ class FakeStore:
         return self.answer(op)
 
     def complete(self, op):
-        """The answer, and how long it takes."""
+        """Return the completion, and its latency in nanoseconds."""
         return self(op), 10 + self.number % 7
 
     def answer(self, op):
-        held = self.held.get(op.key)
+        held = self.values.get(op.key)
         if op.f == "increment":
-            self.held[op.key] = (held or 0) + op.value
-            return op.ok(self.held[op.key])
+            self.values[op.key] = (held or 0) + op.value
+            return op.ok(self.values[op.key])
         if op.f in ("enqueue", "append", "add"):
-            self.held[op.key] = [*(held or ()), op.value]
+            self.append(op.key, op.value)
             return op.ok()
         if op.f == "dequeue":
             if not held:
                 return op.fail("empty")
-            self.held[op.key] = held[1:]
+            self.values[op.key] = held[1:]
             return op.ok(held[0])
         if op.f == "txn":
             return op.ok([self.step(*step) for step in op.value])
         return getattr(self, op.f)(op, held)
 
+    def append(self, key, element):
+        self.values[key] = [*self.values.get(key, ()), element]
+
     def acquire(self, op, held):
         if held:
             return op.fail("held")
         self.tokens += 1
-        self.held[op.key] = self.tokens
+        self.values[op.key] = self.tokens
         return op.ok(self.tokens)
 
     def release(self, op, held):
         if held != op.value:
             return op.fail("not-holder")
-        self.held[op.key] = None
+        self.values[op.key] = None
         return op.ok()
 
     def read(self, op, held):
@@ -86,21 +89,20 @@ class FakeStore:
 
     def step(self, f, key, value):
         if f == "r":
-            return [f, key, self.held.get(key)]
-        self.held[key] = value if f == "w" else [*(self.held.get(key) or ()), value]
+            return [f, key, self.values.get(key)]
+        if f == "w":
+            self.values[key] = value
+        else:
+            self.append(key, value)
         return [f, key, value]
 
 
 def run_workload(workload, plan, store, count=800):
-    """Some operations of five workers on the store, then the final reads, as one history."""
+    """Return the history of `count` operations by five workers on the store, followed by the final reads."""
     main = simulate(clients(limit(count, workload.generator(plan))), store.complete, 5, plan.seed)
-    rest = simulate(clients(workload.final_reads(plan, main)), store.complete, 5, plan.seed)
-    return main + [moved(op, len(main)) for op in rest]
-
-
-def moved(op, by):
-    """A copy of `op` with a later index and another process."""
-    return msgspec.structs.replace(op, index=op.index + by, process=op.process + 10_000)
+    final = simulate(clients(workload.final_reads(plan, main)), store.complete, 5, plan.seed)
+    # Both simulations number their events and processes from 0.
+    return main + [msgspec.structs.replace(op, index=op.index + len(main), process=op.process + 10_000) for op in final]
 
 
 def check(workload, plan, events):
@@ -112,7 +114,7 @@ def check(workload, plan, events):
 @WORKLOADS
 @pytest.mark.parametrize("info_every", [0, 23], ids=["determinate", "indeterminate"])
 def test_a_correct_store_is_valid_and_gets_every_kind_of_operation(workload, info_every):
-    plan = Plan(workload=workload.name, options=settings(workload), seed=info_every)
+    plan = Plan(workload=workload.name, options=make_options(workload), seed=info_every)
     events = run_workload(workload, plan, FakeStore(info_every))
     assert {op.f for op in events} == workload.operations
     verdict = check(workload, plan, events)
@@ -124,113 +126,132 @@ class ForgetfulStore(FakeStore):
     """Acknowledges every 50th operation without applying it."""
 
     def answer(self, op):
-        before = dict(self.held)
+        before = dict(self.values)
         answered = super().answer(op)
         if self.number % 50 == 0:
-            self.held = before
+            self.values = before
         return answered
 
 
 @WORKLOADS
 def test_a_store_that_loses_writes_is_detected(workload):
-    plan = Plan(workload=workload.name, options=settings(workload), seed=1)
+    plan = Plan(workload=workload.name, options=make_options(workload), seed=1)
     verdict = check(workload, plan, run_workload(workload, plan, ForgetfulStore()))
     assert verdict.answer == "invalid"
     lengths = [len(anomaly.ops) for anomaly in verdict.anomalies]
-    # Of transactions the weakest kind of cycle is shown first, even where another is shorter.
-    assert (min if workload.name == "txn" else max)(lengths) <= 4
+    if workload.name == "txn":
+        # The weakest kind of cycle is shown first, even where another is shorter.
+        assert min(lengths) <= 4
+    else:
+        assert max(lengths) <= 4
 
 
 @WORKLOADS
 def test_the_generator_is_busy_while_no_thread_is_free(workload):
-    ctx = ThreadContext.start(1, Streams(1).stream("generator"), nemesis=False).busy(0, time_ns=0)
-    generator = workload.generator(Plan(options=settings(workload)))
-    assert generator.op(ctx) == (BUSY, generator)
+    context = ThreadContext.start(1, Streams(1).stream("generator"), nemesis=False).busy(0, time_ns=0)
+    generator = workload.generator(Plan(options=make_options(workload)))
+    assert generator.op(context) == (BUSY, generator)
 
 
 @WORKLOADS
 def test_the_header_names_a_model_that_the_command_can_check(workload):
-    plan = Plan(options=settings(workload))
+    plan = Plan(options=make_options(workload))
     header = workload.header(plan)
     checker = workload.checkers(plan)[0]
     assert checker.info.name in [member.info.name for member in suite_of(header)]
-    assert (header.workload, header.plan) == (workload.name, plan.digest())
+    assert header.workload == workload.name
+    assert header.plan == plan.digest()
 
 
 def test_elements_are_new_each_time():
     for workload, f in ((QUEUE, "enqueue"), (APPEND, "append"), (SET, "add")):
-        plan = Plan(options=settings(workload))
+        plan = Plan(options=make_options(workload))
         elements = [op.value for op in run_workload(workload, plan, FakeStore()) if op.f == f and op.type == "invoke"]
         assert len(set(elements)) == len(elements) > 100
 
 
-def test_intruders_release_with_a_token_of_the_past_only():
-    plan = Plan(options=settings(LOCK, intruders=0.5))
+def test_intruders_try_to_release_the_lock_with_old_tokens():
+    plan = Plan(options=make_options(LOCK, intruders=0.5))
     events = run_workload(LOCK, plan, FakeStore())
     refused = [op for op in events if op.error == "not-holder"]
     assert len(refused) > 20
 
 
 def test_without_intruders_no_release_is_refused():
-    plan = Plan(options=settings(LOCK, intruders=0.0))
+    plan = Plan(options=make_options(LOCK, intruders=0.0))
     assert not [op for op in run_workload(LOCK, plan, FakeStore()) if op.error == "not-holder"]
 
 
 def test_a_lock_with_an_indeterminate_holder_is_replaced():
-    generator = LOCK.generator(Plan(options=settings(LOCK)))
+    generator = LOCK.generator(Plan(options=make_options(LOCK)))
     indeterminate = Op(process=0, f="acquire", key="k0", value="0", type="info")
-    ctx = ThreadContext.start(1, Streams(1).stream("generator"), nemesis=False)
-    holds = generator.update(ctx, Op(process=0, f="acquire", key="k2", value=7, type="ok"))
-    assert [lock.key for lock in holds.update(ctx, indeterminate).locks] == ["k3", "k1", "k4"]
+    context = ThreadContext.start(1, Streams(1).stream("generator"), nemesis=False)
+    holds = generator.update(context, Op(process=0, f="acquire", key="k2", value=7, type="ok"))
+    assert [lock.key for lock in holds.update(context, indeterminate).locks] == ["k3", "k1", "k4"]
 
 
 def test_a_queue_is_drained_until_it_says_that_it_is_empty():
-    ctx = ThreadContext.start(1, Streams(1).stream("generator"), nemesis=False)
+    context = ThreadContext.start(1, Streams(1).stream("generator"), nemesis=False)
     drain = Drain(("k1", "k2"), {"k1": 9, "k2": 9})
     dequeue = Op(process=0, f="dequeue", key="k1")
-    drain = drain.update(ctx, dequeue).update(ctx, dequeue.ok(7)).update(ctx, dequeue.fail("no-leader"))
-    assert drain.op(ctx)[0].key == "k1"
-    drain = drain.update(ctx, dequeue.fail("empty"))
-    assert drain.op(ctx)[0].key == "k2"
+    drain = drain.update(context, dequeue).update(context, dequeue.ok(7)).update(context, dequeue.fail("no-leader"))
+    assert drain.op(context)[0].key == "k1"
+    drain = drain.update(context, dequeue.fail("empty"))
+    assert drain.op(context)[0].key == "k2"
     for _ in range(PATIENCE):
-        assert drain.op(ctx) is not None
-        drain = drain.update(ctx, Op(process=0, f="dequeue", key="k2").info("timeout"))
-    assert drain.op(ctx) is None
+        assert drain.op(context) is not None
+        drain = drain.update(context, Op(process=0, f="dequeue", key="k2").info("timeout"))
+    assert drain.op(context) is None
 
 
-def drained(answer):
-    """The dequeues after five elements were put into each of two queues, before every node is asked once more."""
-    events = [Op(process=0, f="enqueue", key=key, value=value) for key in ("k1", "k2") for value in range(5)]
-    final = simulate(clients(QUEUE.final_reads(Plan(workload="queue"), events)), lambda op: (answer(op), 1), 1)
+def list_drained_keys(answer):
+    """Enqueue five elements into each of two queues, and return the key of each dequeue that drains them.
+
+    The dequeues at the very end, which go to each node by name, are left out.
+    """
+    events = []
+    for key in ("k1", "k2"):
+        events += [Op(process=0, f="enqueue", key=key, value=value) for value in range(5)]
+    generator = clients(QUEUE.final_reads(Plan(workload="queue"), events))
+    final = simulate(generator, lambda op: (answer(op), 1), 1)
     return [op.key for op in final if op.type == "invoke" and op.node is None]
 
 
-def test_a_dequeue_that_returns_null_ends_the_emptying_of_a_queue():
-    assert drained(lambda op: op.ok(None)) == ["k1", "k2"]
+def test_a_dequeue_that_returns_null_ends_the_draining_of_a_queue():
+    assert list_drained_keys(lambda op: op.ok(None)) == ["k1", "k2"]
 
 
 def test_draining_stops_once_a_queue_has_returned_more_than_was_enqueued():
-    assert drained(lambda op: op.ok(1)) == ["k1"] * 6 + ["k2"] * 6
+    assert list_drained_keys(lambda op: op.ok(1)) == ["k1"] * 6 + ["k2"] * 6
 
 
 def test_transactions_may_write_to_registers_of_their_own():
-    plan = Plan(workload="txn", options=settings(TXN, writes=0.5))
+    plan = Plan(workload="txn", options=make_options(TXN, writes=0.5))
     events = run_workload(TXN, plan, FakeStore())
-    written = {step[1] for op in events for step in op.value if step[0] == "w"}
-    appended = {step[1] for op in events for step in op.value if step[0] == "append"}
-    assert written and appended and not written & appended
+    steps = [step for op in events for step in op.value]
+    written = {key for f, key, _ in steps if f == "w"}
+    appended = {key for f, key, _ in steps if f == "append"}
+    assert written
+    assert appended
+    assert not written & appended
 
 
 def test_transactions_have_as_many_steps_as_allowed():
-    plan = Plan(options=settings(TXN, steps=3))
+    plan = Plan(options=make_options(TXN, steps=3))
     lengths = Counter(len(op.value) for op in run_workload(TXN, plan, FakeStore()))
     assert set(lengths) == {1, 2, 3}
 
 
 def test_updates_of_registers_read_before_they_write():
-    plan = Plan(workload="txn", options=settings(TXN, writes=1.0, updates=1.0))
+    plan = Plan(workload="txn", options=make_options(TXN, writes=1.0, updates=1.0))
     events = run_workload(TXN, plan, FakeStore())
-    writes = [(op.value, i) for op in events for i, step in enumerate(op.value) if op.type == "ok" and step[0] == "w"]
-    assert len(writes) > 50
-    assert all(i and steps[i - 1][:2] == ["r", steps[i][1]] for steps, i in writes)
+    transactions = [op.value for op in events if op.type == "ok"]
+    writes = 0
+    for steps in transactions:
+        for position, (f, key, _) in enumerate(steps):
+            if f == "w":
+                writes += 1
+                assert position > 0
+                assert steps[position - 1][:2] == ["r", key]
+    assert writes > 50
     assert check(TXN, plan, events).answer == "valid"

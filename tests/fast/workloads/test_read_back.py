@@ -1,6 +1,7 @@
 """The final reads reach every node, in parallel and in bounded time."""
 
 from collections import Counter
+from itertools import product
 
 import pytest
 
@@ -18,15 +19,16 @@ PLAN = Plan(nodes=3)
 NODES = {"n1", "n2", "n3"}
 
 
-def hot(count):
+def hot_keys(count):
     return [Question(Op(f="read", key=f"k{number}")) for number in range(count)]
 
 
-def written_once(count):
+def write_once_keys(count):
     return [Question(Op(f="read", key=f"w{number}"), expected=number) for number in range(count)]
 
 
-def stored(op):
+def answer_correctly(op):
+    """Answer with the number in the key's name, which is the value that a write-once key should have."""
     return op.ok(int(op.key[1:]))
 
 
@@ -35,26 +37,38 @@ def ask(questions, answer, *, latency_ms=1, concurrency=2):
     return simulate(generator, lambda op: (answer(op), latency_ms * MS), concurrency=concurrency)
 
 
+def answer_only_at(node, other_answer):
+    """Return a function that answers correctly at `node`, and with `other_answer(op)` at all other nodes."""
+
+    def answer(op):
+        if op.node == node:
+            return answer_correctly(op)
+        return other_answer(op)
+
+    return answer
+
+
 def invocations(events):
     return [op for op in events if op.type == "invoke"]
 
 
 def test_one_client_reads_a_hot_key_from_every_node():
-    asked = invocations(ask(hot(2), stored, concurrency=1))
-    assert sorted((op.key, op.node) for op in asked) == [(key, node) for key in ("k0", "k1") for node in sorted(NODES)]
+    asked = invocations(ask(hot_keys(2), answer_correctly, concurrency=1))
+    assert sorted((op.key, op.node) for op in asked) == list(product(["k0", "k1"], sorted(NODES)))
 
 
 def test_write_once_keys_cost_one_read_each_and_are_shared_out_among_the_clients():
-    events = ask(written_once(100), stored, concurrency=10)
+    events = ask(write_once_keys(100), answer_correctly, concurrency=10)
     assert len(invocations(events)) == 100
     assert events[-1].time <= 11 * MS
 
 
 def test_a_write_once_key_is_only_given_up_when_every_node_lacks_it():
-    events = ask(written_once(1), lambda op: op.ok(None))
+    events = ask(write_once_keys(1), lambda op: op.ok(None))
     assert {op.node for op in invocations(events)} >= NODES
-    events = ask(written_once(1), lambda op: stored(op) if op.node == "n3" else op.ok(None))
-    assert (events[-1].node, events[-1].value) == ("n3", 0)
+    events = ask(write_once_keys(1), answer_only_at("n3", lambda op: op.ok(None)))
+    assert events[-1].node == "n3"
+    assert events[-1].value == 0
 
 
 def test_a_node_that_fails_once_is_asked_again():
@@ -62,25 +76,32 @@ def test_a_node_that_fails_once_is_asked_again():
 
     def answer(op):
         asked[op.node] += 1
-        return op.fail("busy") if (op.node, asked[op.node]) == ("n2", 1) else stored(op)
+        if op.node == "n2" and asked["n2"] == 1:
+            return op.fail("busy")
+        return answer_correctly(op)
 
-    assert {op.node for op in ask(hot(1), answer) if op.type == "ok"} == NODES
+    assert {op.node for op in ask(hot_keys(1), answer) if op.type == "ok"} == NODES
 
 
 def test_followers_that_serve_no_reads_are_soon_left_out():
-    events = ask(hot(50) + written_once(200), lambda op: stored(op) if op.node == "n2" else op.fail("not-leader"))
+    events = ask(hot_keys(50) + write_once_keys(200), answer_only_at("n2", lambda op: op.fail("not-leader")))
     assert len({op.key for op in events if op.type == "ok"}) == 250
     assert len(invocations(events)) < 270
     assert events[-1].time < 1000 * MS
 
 
 def test_the_reads_outlast_an_election():
-    events = ask(hot(5), lambda op: stored(op) if op.time > 1200 * MS else op.fail("no-leader"))
-    assert len({(op.key, op.node) for op in events if op.type == "ok"}) == 15
+    def answer(op):
+        if op.time <= 1200 * MS:
+            return op.fail("no-leader")
+        return answer_correctly(op)
+
+    events = ask(hot_keys(5), answer)
+    assert len({(op.key, op.node) for op in events if op.type == "ok"}) == 5 * len(NODES)
 
 
 def test_a_dead_cluster_is_not_asked_for_every_key():
-    events = ask(written_once(10_000), lambda op: op.fail("refused"), concurrency=10)
+    events = ask(write_once_keys(10_000), lambda op: op.fail("refused"), concurrency=10)
     assert len({op.key for op in events}) < 30
     assert all(op.f != READS_CUT for op in events), "the time did not run out"
 
@@ -93,14 +114,17 @@ def plan_of(workload, **options):
 def test_a_slow_system_is_asked_for_a_sample_of_the_whole_run_until_the_time_is_up():
     plan = plan_of(REGISTER, **{"ops-per-key": 10})
     main = simulate(clients(limit(2000, REGISTER.generator(plan))), lambda op: (op.ok(), MS), concurrency=2)
-    final = simulate(clients(REGISTER.final_reads(plan, main)), lambda op: (stored(op), 1000 * MS), concurrency=2)
+    final = simulate(
+        clients(REGISTER.final_reads(plan, main)), lambda op: (answer_correctly(op), 1000 * MS), concurrency=2
+    )
     assert [op.f for op in final].count(READS_CUT) == 1
     assert final[-1].time <= (read_back.READ_BACK_S + 3) * 1000 * MS
     written = [op.value for op in invocations(main) if op.key.startswith("w")]
     read = [int(op.key[1:]) for op in invocations(final) if op.key.startswith("w")]
     assert 270 < len(written) == len(set(written)) < 330
     assert 30 < len(read) < 60
-    assert {4 * written.index(value) // len(written) for value in read} == {0, 1, 2, 3}, "from every quarter"
+    quarters = {4 * written.index(value) // len(written) for value in read}
+    assert quarters == {0, 1, 2, 3}
 
 
 @pytest.mark.parametrize("name", registry.names("workloads"))
@@ -109,7 +133,8 @@ def test_every_workload_asks_every_node_in_the_end(name):
     plan = plan_of(workload)
 
     def answer(op):
-        return (op.ok() if op.f in ("write", "drain") else op.fail("empty")), 200 * MS
+        completion = op.ok() if op.f in ("write", "drain") else op.fail("empty")
+        return completion, 200 * MS
 
     main = simulate(clients(limit(40, workload.generator(plan))), answer, concurrency=2)
     final = simulate(clients(workload.final_reads(plan, main)), answer, concurrency=2)

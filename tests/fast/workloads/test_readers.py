@@ -29,13 +29,14 @@ def keys_read(events, node, from_ns, until_ns):
     return {op.key for op in events if op.type == "ok" and op.node == node and from_ns <= op.time <= until_ns}
 
 
-def written_once(events, until_ns):
+def list_write_once_keys(events, until_ns):
     writes = [op for op in events if op.type == "ok" and op.f == "write" and op.time <= until_ns]
     return [op.key for op in writes if op.key.startswith("w")]
 
 
 def test_a_reader_only_reads_and_stays_with_its_node_although_that_is_down():
     events = run(lambda node, _time_ns: node != "n2")
+    # The last three of the ten workers are the readers.
     asked = {(op.process, op.f, op.node) for op in events if op.process != NEMESIS and op.process >= 7}
     assert asked == {(7, "read", "n2"), (8, "read", "n3"), (9, "read", "n1")}
     assert any(op.process == 7 and op.time > 2400 * MS for op in events)
@@ -56,8 +57,8 @@ def test_readers_mostly_ask_for_the_latest_write_and_keep_to_the_rate():
 
 def test_every_node_is_asked_for_the_last_writes_before_a_fault_as_soon_as_it_is_lifted():
     events = run()
-    last = written_once(events, START_NS)[-readers.LAST_WRITES :]
-    during = set(written_once(events, STOP_NS)) - set(written_once(events, START_NS))
+    last = list_write_once_keys(events, START_NS)[-readers.LAST_WRITES :]
+    during = set(list_write_once_keys(events, STOP_NS)) - set(list_write_once_keys(events, START_NS))
     for node in PLAN.node_names():
         read = keys_read(events, node, STOP_NS, STOP_NS + 150 * MS)
         assert read >= set(last)
@@ -67,7 +68,7 @@ def test_every_node_is_asked_for_the_last_writes_before_a_fault_as_soon_as_it_is
 def test_the_read_back_waits_for_a_node_that_comes_back_late_and_does_not_flood_it():
     back_ns = 2000 * MS
     events = run(lambda node, time_ns: node != "n1" or not START_NS < time_ns < back_ns)
-    last = written_once(events, START_NS)[-readers.LAST_WRITES :]
+    last = list_write_once_keys(events, START_NS)[-readers.LAST_WRITES :]
     assert keys_read(events, "n1", back_ns, back_ns + 150 * MS) >= set(last)
     assert sum(op.type == "fail" for op in events) < 30
 
@@ -75,7 +76,8 @@ def test_the_read_back_waits_for_a_node_that_comes_back_late_and_does_not_flood_
 def test_a_write_whose_answer_came_late_is_read_from_every_node_at_once():
     def complete(op):
         is_late = op.process == 0 and op.f == "write"
-        return op.ok(), 300 * MS if is_late else MS
+        latency_ns = 300 * MS if is_late else MS
+        return op.ok(), latency_ns
 
     events = simulate(time_limit(6.0, REGISTER.paced(PLAN)), complete, concurrency=PLAN.concurrency)
     writes = [op for op in events if (op.process, op.type, op.f) == (0, "ok", "write") and op.time < 5800 * MS]

@@ -16,30 +16,37 @@ FAST = ("--nodes", "3", "--interval", "1", "--duration", "1.5", "--quiet-period"
 def run_json(tmp_path, capsys):
     """Run the command, and return its exit code and what it printed as JSON."""
 
-    def run(*words, seed, seconds=5):
+    def run(*arguments, seed, seconds=5):
         capsys.readouterr()
         limits = ("--seed", str(seed), "--time-limit", str(seconds), "--store", str(tmp_path / "store"), "--json")
-        code = main(["run", *FAST, *words, *limits])
+        code = main(["run", *FAST, *arguments, *limits])
         return code, json.loads(capsys.readouterr().out)
 
     return run
 
 
+def assert_valid(code, result):
+    details = (result["repeat"], result["headline"], result["reason"])
+    assert result["outcome"] == "valid", details
+    assert code == 0, details
+
+
 @WORKLOADS
 def test_objects_keep_their_promises_under_faults(workload, run_json):
     code, result = run_json("--workload", workload, "--nemesis", "partition,kill", seed=1)
-    assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["headline"], result["reason"])
+    assert_valid(code, result)
 
 
 @WORKLOADS
-def test_async_is_seen_to_lose_what_it_acknowledged(workload, run_json):
-    words = ("--workload", workload, "--replication", "async", "--nemesis", "partition", "--target", "leader")
-    assert any(run_json(*words, seed=seed)[0] == 1 for seed in (1, 2))
+def test_asynchronous_replication_is_caught_losing_acknowledged_writes(workload, run_json):
+    arguments = ("--workload", workload, "--replication", "async", "--nemesis", "partition", "--target", "leader")
+    exit_codes = (run_json(*arguments, seed=seed)[0] for seed in (1, 2))
+    assert 1 in exit_codes
 
 
 def test_a_register_among_lists_is_judged_by_its_versions(run_json):
     code, result = run_json("--workload", "txn", "--writes", "0.4", "--nemesis", "kill", seed=2)
-    assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["headline"], result["reason"])
+    assert_valid(code, result)
 
 
 @WORKLOADS
@@ -53,6 +60,6 @@ def test_a_stored_history_is_judged_by_its_model(workload, run_json, tmp_path):
 @WORKLOADS
 def test_objects_keep_their_promises_for_many_seeds(workload, run_json, seeds):
     for seed in seeds:
-        words = ("--workload", workload, "--nemesis", "partition,kill,pause,power")
-        code, result = run_json(*words, seed=seed, seconds=20)
-        assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["headline"], result["reason"])
+        arguments = ("--workload", workload, "--nemesis", "partition,kill,pause,power")
+        code, result = run_json(*arguments, seed=seed, seconds=20)
+        assert_valid(code, result)

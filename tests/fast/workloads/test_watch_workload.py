@@ -1,12 +1,10 @@
 """A watcher resumes exactly where its stream ended."""
 
-from functools import reduce
-
 import pytest
 
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.plan import Plan
-from splitbrain.workloads.watch import WORKLOAD, WatchOps
+from splitbrain.workloads.watch import WORKLOAD
 
 OPENED = Op(process=0, f="watch", value={"key": "k1"}).ok(version=(0, 4))
 EVENTS = Op(process=0, f="events")
@@ -24,6 +22,10 @@ EVENTS = Op(process=0, f="events")
     ],
 )
 def test_a_stream_resumes_after_its_last_revision(events, start):
-    state = reduce(WatchOps.after, [OPENED, *events], WORKLOAD.generator(Plan(options={"starts": "usual"})))
-    expected = Op(f="watch", value={"key": "k1", "from": start}) if start else Op(f="events")
-    assert state.streams[0].next_op() == expected
+    state = WORKLOAD.generator(Plan(options={"starts": "usual"}))
+    for op in [OPENED, *events]:
+        state = state.after(op)
+    if start is None:
+        assert state.streams[0].next_op() == Op(f="events")
+    else:
+        assert state.streams[0].next_op() == Op(f="watch", value={"key": "k1", "from": start})

@@ -1,4 +1,4 @@
-"""What the workloads ask for, seen by running their generators with no cluster."""
+"""The operations that the workloads generate. The generators run without a cluster."""
 
 from collections import Counter
 
@@ -16,7 +16,7 @@ from splitbrain.workloads.session import WORKLOAD as SESSION
 from tests.support.imperfect import imperfect
 
 
-def settings(workload, **changed):
+def make_options(workload, **changed):
     return {option.name: option.default for option in workload.options} | changed
 
 
@@ -26,80 +26,83 @@ def unthrottled_plan(**fields):
 
 
 def generate(workload, count, plan):
-    """The first `count` operations, each answered at once."""
-    ctx = ThreadContext.start(4, Streams(plan.seed).stream("generator"))
+    """Return the first `count` operations. Each succeeds at once, and a read returns 0."""
+    context = ThreadContext.start(4, Streams(plan.seed).stream("generator"))
     generator = workload.generator(plan)
     ops = []
     for time in range(count):
-        op, generator = generator.op(ctx.at(time))
+        op, generator = generator.op(context.at(time))
         ops.append(op)
-        generator = generator.update(ctx, op.ok(value=op.value if op.value is not None else 0))
+        value = 0 if op.value is None else op.value
+        generator = generator.update(context, op.ok(value=value))
     return ops
+
+
+def written_value(op):
+    """Return the value of a write, or the new value of a compare-and-set."""
+    return op.value[1] if op.f == "cas" else op.value
 
 
 @pytest.mark.parametrize("workload", [REGISTER, SESSION])
 def test_written_values_are_new_each_time(workload):
-    plan = unthrottled_plan(options=settings(workload))
-    written = [
-        op.value if op.f == "write" else op.value[1] for op in generate(workload, 500, plan) if op.f in ("write", "cas")
-    ]
+    plan = unthrottled_plan(options=make_options(workload))
+    written = [written_value(op) for op in generate(workload, 500, plan) if op.f in ("write", "cas")]
     assert len(written) > 100
     assert len(set(written)) == len(written)
 
 
 @pytest.mark.parametrize("workload", [REGISTER, SESSION])
 def test_only_announced_operations_are_asked_for(workload):
-    fs = Counter(op.f for op in generate(workload, 500, unthrottled_plan(options=settings(workload))))
-    assert set(fs) == workload.operations
+    ops = generate(workload, 500, unthrottled_plan(options=make_options(workload)))
+    assert {op.f for op in ops} == workload.operations
 
 
 @pytest.mark.parametrize("workload", [REGISTER, SESSION])
 def test_the_generator_is_busy_while_no_thread_is_free(workload):
-    ctx = ThreadContext.start(1, Streams(1).stream("generator"), nemesis=False).busy(0, time_ns=0)
-    generator = workload.generator(Plan(options=settings(workload)))
-    assert generator.op(ctx) == (BUSY, generator)
+    context = ThreadContext.start(1, Streams(1).stream("generator"), nemesis=False).busy(0, time_ns=0)
+    generator = workload.generator(Plan(options=make_options(workload)))
+    assert generator.op(context) == (BUSY, generator)
 
 
 def test_small_values_are_drawn_from_the_given_range():
-    plan = Plan(options=settings(REGISTER, values=3))
+    plan = Plan(options=make_options(REGISTER, values=3))
     assert {op.value for op in generate(REGISTER, 300, plan) if op.f == "write" and op.key[0] == "k"} == {0, 1, 2}
 
 
 def test_compare_and_set_can_be_left_out():
-    plan = Plan(options=settings(REGISTER, cas=False))
+    plan = Plan(options=make_options(REGISTER, cas=False))
     assert {op.f for op in generate(REGISTER, 300, plan)} == {"read", "write"}
 
 
 def test_a_compare_and_set_expects_what_was_seen_last():
-    ops = generate(REGISTER, 300, Plan(options=settings(REGISTER, **{"keys": 1, "write-once": 0})))
+    ops = generate(REGISTER, 300, Plan(options=make_options(REGISTER, **{"keys": 1, "write-once": 0})))
     seen = None
     for op in ops:
         if op.f == "cas":
             assert op.value[0] == seen
-        seen = {"read": 0, "write": op.value, "cas": op.value[1] if op.f == "cas" else None}[op.f]
+        seen = 0 if op.f == "read" else written_value(op)
 
 
 def test_keys_retire_after_their_share():
-    plan = Plan(options=settings(REGISTER, **{"keys": 2, "ops-per-key": 50, "write-once": 0}))
+    plan = Plan(options=make_options(REGISTER, **{"keys": 2, "ops-per-key": 50, "write-once": 0}))
     per_key = Counter(op.key for op in generate(REGISTER, 1000, plan))
     assert max(per_key.values()) <= 50
     assert len(per_key) >= 20
 
 
 def test_sessions_hop_between_all_nodes():
-    plan = unthrottled_plan(nodes=3, options=settings(SESSION))
+    plan = unthrottled_plan(nodes=3, options=make_options(SESSION))
     assert {op.node for op in generate(SESSION, 200, plan) if op.f == "read"} == {"n1", "n2", "n3"}
 
 
 def test_a_session_reads_what_it_wrote_from_another_node_as_soon_as_the_write_has_ended():
-    plan = Plan(nodes=3, rate=200.0, options=settings(SESSION))
-    answered = {}
+    plan = Plan(nodes=3, rate=200.0, options=make_options(SESSION))
 
     def answer(op):
-        """Slower than the gap between operations at that rate; every tenth is indeterminate."""
-        end = op.info("timeout") if op.f == "write" and op.value % 10 == 0 else op.ok(node=op.node or "n1")
-        answered[op.process] = answered.get(op.process, 0) + 1
-        return end, 20_000_000
+        latency_ns = 20_000_000  # longer than the gap between operations at that rate
+        if op.f == "write" and op.value % 10 == 0:
+            return op.info("timeout"), latency_ns
+        return op.ok(node=op.node or "n1"), latency_ns
 
     events = simulate(clients(time_limit(5.0, SESSION.generator(plan))), answer, concurrency=4)
     last = {}
@@ -108,10 +111,13 @@ def test_a_session_reads_what_it_wrote_from_another_node_as_soon_as_the_write_ha
     for op in events:
         before = last.get(op.process)
         if op.type == "invoke" and before is not None and before.f == "write":
-            assert (op.f, op.key, op.time) == ("read", before.key, before.time)
+            assert op.f == "read"
+            assert op.key == before.key
+            assert op.time == before.time
             assert op.node != before.node
             reads += 1
-        writes += (op.f, op.type) == ("write", "ok")
+        if op.f == "write" and op.type == "ok":
+            writes += 1
         last[op.process] = op
     assert writes > 100
     assert reads >= writes - 4  # the last of each worker may come after the end
@@ -124,7 +130,10 @@ def test_final_reads_cover_every_written_key_and_each_acknowledged_write_once_ke
         Op(process=0, f="write", key="k10", value=1),
         Op(process=0, f="cas", key="k9", value=[None, 1]),
         Op(process=0, f="read", key="k3"),
-        *(acknowledged, acknowledged.ok(), refused, refused.fail("busy")),
+        acknowledged,
+        acknowledged.ok(),
+        refused,
+        refused.fail("busy"),
         Op(process=NEMESIS, f="start-kill"),
     ]
     final = REGISTER.final_reads(Plan(nodes=1), events)
@@ -143,7 +152,7 @@ def test_a_final_read_that_fails_is_tried_again_but_not_for_ever():
 
 @pytest.mark.parametrize("module", [register, session])
 def test_the_header_names_the_model_and_the_plan(module):
-    plan = Plan(options=settings(module.WORKLOAD))
+    plan = Plan(options=make_options(module.WORKLOAD))
     header = module.WORKLOAD.header(plan)
     assert header.model in ("register", "cas-register")
     assert header.plan == plan.digest()

@@ -17,12 +17,15 @@ from tests.support.oracle.rechecked import verify
 from tests.support.oracle.registers import interleaved, random_events, random_shape
 
 
-def history(lines: list[tuple[int, str, str, Any]], **header: Any) -> History:
-    events = [Op(index, None, *line[:3], None, line[3]) for index, line in enumerate(lines)]
-    return History(Header(splitbrain=1, **{"model": "cas-register", "fail_cas": "mismatch", **header}), events)
+def history_of(lines: list[tuple[int, str, str, Any]]) -> History:
+    events = [
+        Op(index=index, process=process, type=kind, f=f, value=value)
+        for index, (process, kind, f, value) in enumerate(lines)
+    ]
+    return History(Header(splitbrain=1, model="cas-register", fail_cas="mismatch"), events)
 
 
-VALID = history(
+VALID = history_of(
     [
         (0, "invoke", "write", 1),
         (1, "invoke", "read", None),
@@ -39,7 +42,9 @@ VALID = history(
 
 
 def verify_order(order: Any, answer: Any = "valid") -> list[str]:
-    certificate = {"keys": [{"key": None, "order": order}]} if order is not None else {}
+    certificate = {}
+    if order is not None:
+        certificate = {"keys": [{"key": None, "order": order}]}
     return verify(VALID, Verdict("linearizability", answer, certificate=certificate))
 
 
@@ -67,11 +72,11 @@ def test_an_order_that_is_wrong_is_refused(order: list[int] | None, problem: str
 
 
 def test_an_order_against_real_time_is_refused() -> None:
-    recorded = history(
+    history = history_of(
         [(0, "invoke", "write", 1), (0, "ok", "write", 1), (1, "invoke", "write", 2), (1, "ok", "write", 2)]
     )
     entry = {"key": None, "order": [2, 0]}
-    [message] = verify(recorded, Verdict("linearizability", "valid", certificate={"keys": [entry]}))
+    [message] = verify(history, Verdict("linearizability", "valid", certificate={"keys": [entry]}))
     assert message.endswith("puts event 2 before an operation that had ended at event 1.")
 
 
@@ -105,15 +110,25 @@ def test_an_invalid_verdict_without_an_anomaly_is_refused() -> None:
     ],
 )
 def test_an_anomaly_in_a_valid_history_is_refused(rule: str, ops: list[int | None]) -> None:
-    shown = tuple(index for index in ops if index is not None)
-    anomaly = Anomaly("x", "linearizability", "x", None, shown, shown[-1], rule=rule, certificate={"ops": ops})
+    witness = tuple(index for index in ops if index is not None)
+    anomaly = Anomaly(
+        name="x",
+        guarantee="linearizability",
+        sentence="x",
+        ops=witness,
+        culprit=witness[-1],
+        rule=rule,
+        certificate={"ops": ops},
+    )
     assert len(verify(VALID, Verdict("linearizability", "invalid", anomalies=(anomaly,)))) == 1
 
 
 @pytest.mark.parametrize(("since", "until"), [(0, 9), (1, 9), (8, 9), (0, 3)])
 def test_a_search_witness_in_a_valid_history_is_refused(since: int, until: int) -> None:
     certificate = {"ops": [8], "since": since, "until": until}
-    anomaly = Anomaly("x", "linearizability", "x", None, (8,), 8, rule="search", certificate=certificate)
+    anomaly = Anomaly(
+        name="x", guarantee="linearizability", sentence="x", ops=(8,), culprit=8, rule="search", certificate=certificate
+    )
     assert len(verify(VALID, Verdict("linearizability", "invalid", anomalies=(anomaly,)))) == 1
 
 
@@ -121,33 +136,33 @@ def test_a_verdict_that_claims_nothing_is_left_alone() -> None:
     assert verify(VALID, Verdict("statistics", "valid")) == []
 
 
-def broken_history(seed: int) -> tuple[History, Verdict]:
+def judge_random_history(seed: int) -> tuple[History, Verdict]:
     random = Random(seed)
     parts = [random_events(random, random_shape(random, True, "mismatch"), None) for _ in range(40)]
-    recorded = History(Header(splitbrain=1, model="cas-register", fail_cas="mismatch"), interleaved(random, parts))
-    return recorded, Linearizability().check(recorded, Budget())
+    history = History(Header(splitbrain=1, model="cas-register", fail_cas="mismatch"), interleaved(random, parts))
+    return history, Linearizability().check(history, Budget())
 
 
 def test_no_proof_holds_once_its_operations_are_indeterminate() -> None:
     """Without responses there is no evidence, so the verifier must refuse the proof."""
     weakened = 0
     for seed in range(20):
-        recorded, verdict = broken_history(seed)
+        history, verdict = judge_random_history(seed)
         for anomaly in verdict.anomalies:
             alone = msgspec.structs.replace(verdict, anomalies=(anomaly,))
-            assert verify(recorded, alone) == []
-            assert len(verify(without_answers(recorded, anomaly), alone)) == 1
+            assert verify(history, alone) == []
+            assert len(verify(without_answers(history, anomaly), alone)) == 1
             weakened += 1
     assert weakened > 100
 
 
-def without_answers(recorded: History, anomaly: Anomaly) -> History:
+def without_answers(history: History, anomaly: Anomaly) -> History:
     """Make every operation on the anomaly's key indeterminate."""
-    processes = {op.process for op in recorded.events if op.key == anomaly.key}
-    return History(
-        recorded.header,
-        [
-            msgspec.structs.replace(op, type="info") if op.process in processes and op.type != "invoke" else op
-            for op in recorded.events
-        ],
-    )
+    processes = {op.process for op in history.events if op.key == anomaly.key}
+    events = []
+    for op in history.events:
+        if op.process in processes and op.type != "invoke":
+            events.append(msgspec.structs.replace(op, type="info"))
+        else:
+            events.append(op)
+    return History(history.header, events)

@@ -20,7 +20,11 @@ def history_that_reads(offset):
         (0, "invoke", "committed", "g", ["b", "a", "b"]),
         (0, "ok", "committed", "g", {"a": offset, "b": 2}),
     ]
-    return History(Header(model="kafka"), [Op(index, index, *row) for index, row in enumerate(rows)])
+    events = [
+        Op(index=index, time=index, process=process, type=kind, f=f, key=group, value=value)
+        for index, (process, kind, f, group, value) in enumerate(rows)
+    ]
+    return History(Header(model="kafka"), events)
 
 
 @pytest.mark.parametrize("recorded", [3, 5])
@@ -31,5 +35,6 @@ def test_only_a_verdict_from_a_wrong_translation_is_refuted(recorded, translated
     history = history_that_reads(recorded)
     checker = offsets.OffsetConsistency()
     verdict = checker.check(history, Budget(600))
-    assert verdict.answer == ("valid" if translated == 5 else "invalid")
+    expected = "valid" if translated == 5 else "invalid"  # 5 is the committed offset
+    assert verdict.answer == expected
     assert bool(verify(history, verdict, checker)) == (recorded != translated)

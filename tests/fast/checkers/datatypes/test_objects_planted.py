@@ -4,6 +4,8 @@ A story is a list of sequential operations; one that overlaps others is split in
 The twin of a story differs from it in one answer, and is valid.
 """
 
+from typing import NamedTuple
+
 import msgspec
 import pytest
 
@@ -15,29 +17,33 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
 
-INDETERMINATE = "info"
-
 
 def history_of(story, initial=None):
-    """(process, f, argument, answer[, version]); the answer is a value, "info", or ("fail", error)."""
+    """Build a history from (process, f, argument, answer). The answer is a value, "info", or ("fail", error)."""
     events = []
 
-    def emit(process, type_, f, value, error=None, version=None):
-        events.append(Op(len(events), None, process, type_, f, "k", value, error=error, version=version))
+    def emit(process, event_type, f, value, error=None):
+        events.append(Op(index=len(events), process=process, type=event_type, f=f, key="k", value=value, error=error))
 
-    for part in story:
-        if part[0] != "end":
-            process, f, argument = part[1:4] if part[0] == "begin" else part[:3]
-            emit(process, "invoke", f, argument)
-        if part[0] != "begin":
-            process, f, argument, answer, *version = part[1:] if part[0] == "end" else part
-            if answer == INDETERMINATE:
-                emit(process, "info", f, argument, "timeout")
-            elif isinstance(answer, tuple):
-                emit(process, "fail", f, argument, answer[1])
-            else:
-                emit(process, "ok", f, answer, None, *version)
-    return History(Header(1, "", initial), events)
+    def complete(process, f, argument, answer):
+        if answer == "info":
+            emit(process, "info", f, argument, "timeout")
+        elif isinstance(answer, tuple):
+            emit(process, "fail", f, argument, answer[1])
+        else:
+            emit(process, "ok", f, answer)
+
+    for entry in story:
+        match entry:
+            case ("begin", process, f, argument):
+                emit(process, "invoke", f, argument)
+            case ("end", process, f, argument, answer):
+                complete(process, f, argument, answer)
+            case _:
+                process, f, argument, answer = entry
+                emit(process, "invoke", f, argument)
+                complete(process, f, argument, answer)
+    return History(Header(splitbrain=1, model="", initial=initial), events)
 
 
 def judge(checker, history):
@@ -46,7 +52,7 @@ def judge(checker, history):
     return verdict
 
 
-def inc(process, answer, by=1):
+def increment(process, answer, by=1):
     return (process, "increment", by, answer)
 
 
@@ -54,369 +60,449 @@ def read(process, answer):
     return (process, "read", None, answer)
 
 
-def enq(process, element, answer=None):
-    return (process, "enqueue", element, element if answer is None else answer)
+def echoing(process, f, argument, answer):
+    """Return an operation that answers with its own argument, unless another answer is given."""
+    if answer is None:
+        answer = argument
+    return (process, f, argument, answer)
 
 
-def deq(process, answer):
+def enqueue(process, element, answer=None):
+    return echoing(process, "enqueue", element, answer)
+
+
+def dequeue(process, answer):
     return (process, "dequeue", None, answer)
 
 
-def acq(process, answer):
+def acquire(process, answer):
     return (process, "acquire", str(process), answer)
 
 
-def rel(process, token, answer=None):
-    return (process, "release", token, token if answer is None else answer)
+def release(process, token, answer=None):
+    return echoing(process, "release", token, answer)
 
 
-def app(process, element, answer=None):
-    return (process, "append", element, element if answer is None else answer)
+def append(process, element, answer=None):
+    return echoing(process, "append", element, answer)
 
 
 def add(process, element, answer=None):
-    return (process, "add", element, element if answer is None else answer)
+    return echoing(process, "add", element, answer)
 
 
-EMPTY, HELD, NOT_HOLDER, NO_LEADER = (("fail", word) for word in ("empty", "held", "not-holder", "no-leader"))
+EMPTY = ("fail", "empty")
+HELD = ("fail", "held")
+NOT_HOLDER = ("fail", "not-holder")
+NO_LEADER = ("fail", "no-leader")
 
-# name: checker, story, index and replacement that make the twin, anomaly, size of the witness, expected text
+
+class PlantedObjectAnomaly(NamedTuple):
+    checker: object
+    story: list[tuple]
+    wrong_entry: int
+    correction: tuple  # replaces the wrong entry in the valid twin
+    anomaly: str
+    witness_size: int
+    phrase: str  # a part of the explanation
+
+
 PLANTED = {
-    "two increments to one": (
-        LinearizableCounter(),
-        [inc(0, 1), inc(1, 1)],
-        1,
-        inc(1, 2),
-        "lost-increment",
-        2,
-        "both got 1",
+    "two increments to one": PlantedObjectAnomaly(
+        checker=LinearizableCounter(),
+        story=[increment(0, 1), increment(1, 1)],
+        wrong_entry=1,
+        correction=increment(1, 2),
+        anomaly="lost-increment",
+        witness_size=2,
+        phrase="both got 1",
     ),
-    "counter read stale": (
-        LinearizableCounter(),
-        [inc(0, 1), inc(1, 2), read(0, 1)],
-        2,
-        read(0, 2),
-        "stale-read",
-        2,
-        "went back",
+    "counter read stale": PlantedObjectAnomaly(
+        checker=LinearizableCounter(),
+        story=[increment(0, 1), increment(1, 2), read(0, 1)],
+        wrong_entry=2,
+        correction=read(0, 2),
+        anomaly="stale-read",
+        witness_size=2,
+        phrase="went back",
     ),
-    "counter never seen": (LinearizableCounter(), [inc(0, 1), read(1, None)], 1, read(1, 1), "stale-read", 2, "read 0"),
-    "counted twice": (
-        LinearizableCounter(),
-        [inc(0, "info"), inc(1, 3)],
-        1,
-        inc(1, 2),
-        "counted-twice",
-        1,
-        "sent it twice",
+    "counter never seen": PlantedObjectAnomaly(
+        checker=LinearizableCounter(),
+        story=[increment(0, 1), read(1, None)],
+        wrong_entry=1,
+        correction=read(1, 1),
+        anomaly="stale-read",
+        witness_size=2,
+        phrase="read 0",
     ),
-    "counted before it began": (
-        LinearizableCounter(),
-        [inc(0, 2), inc(1, "info")],
-        0,
-        inc(0, 1),
-        "counted-twice",
-        1,
-        "got 2",
+    "counted twice": PlantedObjectAnomaly(
+        checker=LinearizableCounter(),
+        story=[increment(0, "info"), increment(1, 3)],
+        wrong_entry=1,
+        correction=increment(1, 2),
+        anomaly="counted-twice",
+        witness_size=1,
+        phrase="sent it twice",
     ),
-    "element lost": (
-        TotalQueue(),
-        [enq(0, 5), deq(1, EMPTY)],
-        1,
-        deq(1, 5),
-        "lost-element",
-        2,
-        "no client ever received it",
+    "counted before it began": PlantedObjectAnomaly(
+        checker=LinearizableCounter(),
+        story=[increment(0, 2), increment(1, "info")],
+        wrong_entry=0,
+        correction=increment(0, 1),
+        anomaly="counted-twice",
+        witness_size=1,
+        phrase="got 2",
     ),
-    "one of two lost": (
-        TotalQueue(),
-        [enq(0, 5), enq(0, 6), deq(1, "info"), deq(2, EMPTY)],
-        1,
-        enq(0, 6, NO_LEADER),
-        "lost-element",
-        3,
-        "1 indeterminate dequeue cannot",
+    "element lost": PlantedObjectAnomaly(
+        checker=TotalQueue(),
+        story=[enqueue(0, 5), dequeue(1, EMPTY)],
+        wrong_entry=1,
+        correction=dequeue(1, 5),
+        anomaly="lost-element",
+        witness_size=2,
+        phrase="no client ever received it",
     ),
-    "element twice": (
-        TotalQueue(),
-        [enq(0, 5), deq(1, 5), deq(2, 5)],
-        2,
-        deq(2, EMPTY),
-        "duplicate-element",
-        3,
-        "once at most. Either the system applied it twice, or a client",
+    "one of two lost": PlantedObjectAnomaly(
+        checker=TotalQueue(),
+        story=[enqueue(0, 5), enqueue(0, 6), dequeue(1, "info"), dequeue(2, EMPTY)],
+        wrong_entry=1,
+        correction=enqueue(0, 6, NO_LEADER),
+        anomaly="lost-element",
+        witness_size=3,
+        phrase="1 indeterminate dequeue cannot",
     ),
-    "element invented": (TotalQueue(), [deq(1, 5)], 0, deq(1, EMPTY), "invented-element", 1, "never put in"),
-    "failed element": (
-        TotalQueue(),
-        [enq(0, 5, NO_LEADER), deq(1, 5)],
-        0,
-        enq(0, 5),
-        "invented-element",
-        1,
-        "never put in",
+    "element twice": PlantedObjectAnomaly(
+        checker=TotalQueue(),
+        story=[enqueue(0, 5), dequeue(1, 5), dequeue(2, 5)],
+        wrong_entry=2,
+        correction=dequeue(2, EMPTY),
+        anomaly="duplicate-element",
+        witness_size=3,
+        phrase="once at most. Either the system applied it twice, or a client",
     ),
-    "token again": (
-        FencedLock(),
-        [acq(0, 3), rel(0, 3), acq(1, 3), rel(1, 4, "info")],
-        2,
-        acq(1, 4),
-        "token-repeated",
-        2,
-        "issued token 3 twice",
+    "element invented": PlantedObjectAnomaly(
+        checker=TotalQueue(),
+        story=[dequeue(1, 5)],
+        wrong_entry=0,
+        correction=dequeue(1, EMPTY),
+        anomaly="invented-element",
+        witness_size=1,
+        phrase="never put in",
     ),
-    "token went back": (
-        FencedLock(),
-        [acq(0, 9), rel(0, 9), acq(1, 4)],
-        2,
-        acq(1, 10),
-        "token-went-back",
-        2,
-        "tokens must grow",
+    "failed element": PlantedObjectAnomaly(
+        checker=TotalQueue(),
+        story=[enqueue(0, 5, NO_LEADER), dequeue(1, 5)],
+        wrong_entry=0,
+        correction=enqueue(0, 5),
+        anomaly="invented-element",
+        witness_size=1,
+        phrase="never put in",
     ),
-    "released before acquired": (
-        FencedLock(),
-        [rel(1, 3), acq(0, 3)],
-        0,
-        rel(1, 3, NOT_HOLDER),
-        "token-went-back",
-        2,
-        "not greater",
+    "token again": PlantedObjectAnomaly(
+        checker=FencedLock(),
+        story=[acquire(0, 3), release(0, 3), acquire(1, 3), release(1, 4, "info")],
+        wrong_entry=2,
+        correction=acquire(1, 4),
+        anomaly="token-repeated",
+        witness_size=2,
+        phrase="issued token 3 twice",
     ),
-    "never released": (FencedLock(), [acq(0, 3), acq(1, 4)], 1, acq(1, HELD), "two-holders", 2, "never released"),
-    "released too late": (
-        FencedLock(),
-        [acq(0, 3), acq(1, 4), rel(0, 3)],
-        1,
-        acq(1, HELD),
-        "two-holders",
-        2,
-        "before token 3 was released",
+    "token went back": PlantedObjectAnomaly(
+        checker=FencedLock(),
+        story=[acquire(0, 9), release(0, 9), acquire(1, 4)],
+        wrong_entry=2,
+        correction=acquire(1, 10),
+        anomaly="token-went-back",
+        witness_size=2,
+        phrase="tokens must grow",
     ),
-    "released twice": (
-        FencedLock(),
-        [acq(0, 3), rel(0, 3), acq(1, 4), rel(0, 3)],
-        3,
-        rel(0, 3, NOT_HOLDER),
-        "released-twice",
-        2,
-        "no longer the holder's",
+    "released before acquired": PlantedObjectAnomaly(
+        checker=FencedLock(),
+        story=[release(1, 3), acquire(0, 3)],
+        wrong_entry=0,
+        correction=release(1, 3, NOT_HOLDER),
+        anomaly="token-went-back",
+        witness_size=2,
+        phrase="not greater",
     ),
-    "released by a stranger": (
-        FencedLock(),
-        [acq(0, 3), rel(1, 2)],
-        1,
-        rel(1, 2, NOT_HOLDER),
-        "released-by-stranger",
-        1,
-        "never issued",
+    "never released": PlantedObjectAnomaly(
+        checker=FencedLock(),
+        story=[acquire(0, 3), acquire(1, 4)],
+        wrong_entry=1,
+        correction=acquire(1, HELD),
+        anomaly="two-holders",
+        witness_size=2,
+        phrase="never released",
     ),
-    "free but refused": (
-        FencedLock(),
-        [acq(0, HELD)],
-        0,
-        acq(0, 1),
-        "refused-a-free-lock",
-        1,
-        "no client can have held",
+    "released too late": PlantedObjectAnomaly(
+        checker=FencedLock(),
+        story=[acquire(0, 3), acquire(1, 4), release(0, 3)],
+        wrong_entry=1,
+        correction=acquire(1, HELD),
+        anomaly="two-holders",
+        witness_size=2,
+        phrase="before token 3 was released",
     ),
-    "free between two": (
-        FencedLock(),
-        [acq(0, 1), rel(0, 1), acq(1, HELD), acq(2, 2)],
-        2,
-        acq(1, NO_LEADER),
-        "refused-a-free-lock",
-        3,
-        "no client can have held",
+    "released twice": PlantedObjectAnomaly(
+        checker=FencedLock(),
+        story=[acquire(0, 3), release(0, 3), acquire(1, 4), release(0, 3)],
+        wrong_entry=3,
+        correction=release(0, 3, NOT_HOLDER),
+        anomaly="released-twice",
+        witness_size=2,
+        phrase="no longer the holder's",
     ),
-    "holder refused": (
-        FencedLock(),
-        [acq(0, 1), rel(0, 1, NOT_HOLDER)],
-        1,
-        rel(0, 1),
-        "refused-its-holder",
-        2,
-        "although it held",
+    "released by a stranger": PlantedObjectAnomaly(
+        checker=FencedLock(),
+        story=[acquire(0, 3), release(1, 2)],
+        wrong_entry=1,
+        correction=release(1, 2, NOT_HOLDER),
+        anomaly="released-by-stranger",
+        witness_size=1,
+        phrase="never issued",
     ),
-    "append lost": (AppendOnly(), [app(0, 1), read(1, [])], 1, read(1, [1]), "lost-element", 2, "did not find it"),
-    "append read stale": (
-        AppendOnly(),
-        [app(0, 1), read(1, None), read(1, [1])],
-        1,
-        read(1, [1]),
-        "stale-read",
-        2,
-        "later read shows it",
+    "free but refused": PlantedObjectAnomaly(
+        checker=FencedLock(),
+        story=[acquire(0, HELD)],
+        wrong_entry=0,
+        correction=acquire(0, 1),
+        anomaly="refused-a-free-lock",
+        witness_size=1,
+        phrase="no client can have held",
     ),
-    "append twice": (
-        AppendOnly(),
-        [app(0, 1), read(1, [1, 1])],
-        1,
-        read(1, [1]),
-        "duplicate-element",
-        2,
-        "or a client",
+    "free between two": PlantedObjectAnomaly(
+        checker=FencedLock(),
+        story=[acquire(0, 1), release(0, 1), acquire(1, HELD), acquire(2, 2)],
+        wrong_entry=2,
+        correction=acquire(1, NO_LEADER),
+        anomaly="refused-a-free-lock",
+        witness_size=3,
+        phrase="no client can have held",
     ),
-    "append a third time": (
-        AppendOnly(),
-        [app(0, 1), app(0, 1), read(1, [1, 1, 1])],
-        2,
-        read(1, [1, 1]),
-        "duplicate-element",
-        2,
-        "3 times in list k, where it can be twice at most",
+    "holder refused": PlantedObjectAnomaly(
+        checker=FencedLock(),
+        story=[acquire(0, 1), release(0, 1, NOT_HOLDER)],
+        wrong_entry=1,
+        correction=release(0, 1),
+        anomaly="refused-its-holder",
+        witness_size=2,
+        phrase="although it held",
     ),
-    "appends of one element swapped": (
-        AppendOnly(),
-        [app(0, 1), app(0, 2), app(0, 1), read(1, [1, 1, 2])],
-        3,
-        read(1, [1, 2, 1]),
-        "non-linearizable",
-        1,
-        "nothing explains",
+    "append lost": PlantedObjectAnomaly(
+        checker=AppendOnly(),
+        story=[append(0, 1), read(1, [])],
+        wrong_entry=1,
+        correction=read(1, [1]),
+        anomaly="lost-element",
+        witness_size=2,
+        phrase="did not find it",
     ),
-    "an increment by two missing": (
-        LinearizableCounter(),
-        [inc(0, 2, by=2), inc(0, 4, by=3)],
-        1,
-        inc(0, 5, by=3),
-        "lost-increment",
-        1,
-        "at least 5",
+    "append read stale": PlantedObjectAnomaly(
+        checker=AppendOnly(),
+        story=[append(0, 1), read(1, None), read(1, [1])],
+        wrong_entry=1,
+        correction=read(1, [1]),
+        anomaly="stale-read",
+        witness_size=2,
+        phrase="later read shows it",
     ),
-    "two increments at the same number": (
-        LinearizableCounter(),
-        [("begin", 0, "increment", 2), inc(1, 3, by=3), ("end", 0, "increment", 2, 2)],
-        2,
-        ("end", 0, "increment", 2, 5),
-        "non-linearizable",
-        2,
-        "which no order",
+    "append twice": PlantedObjectAnomaly(
+        checker=AppendOnly(),
+        story=[append(0, 1), read(1, [1, 1])],
+        wrong_entry=1,
+        correction=read(1, [1]),
+        anomaly="duplicate-element",
+        witness_size=2,
+        phrase="or a client",
     ),
-    "append invented": (AppendOnly(), [read(1, [7])], 0, read(1, []), "garbage-read", 1, "never put in"),
-    "append aborted": (
-        AppendOnly(),
-        [app(0, 7, NO_LEADER), read(1, [7])],
-        0,
-        app(0, 7, "info"),
-        "aborted-read",
-        2,
-        "had failed",
+    "append a third time": PlantedObjectAnomaly(
+        checker=AppendOnly(),
+        story=[append(0, 1), append(0, 1), read(1, [1, 1, 1])],
+        wrong_entry=2,
+        correction=read(1, [1, 1]),
+        anomaly="duplicate-element",
+        witness_size=2,
+        phrase="3 times in list k, where it can be twice at most",
     ),
-    "append foreseen": (
-        AppendOnly(),
-        [read(1, [7]), app(0, 7), read(1, [7])],
-        0,
-        read(1, []),
-        "read-from-the-future",
-        2,
-        "before",
+    "appends of one element swapped": PlantedObjectAnomaly(
+        checker=AppendOnly(),
+        story=[append(0, 1), append(0, 2), append(0, 1), read(1, [1, 1, 2])],
+        wrong_entry=3,
+        correction=read(1, [1, 2, 1]),
+        anomaly="non-linearizable",
+        witness_size=1,
+        phrase="nothing explains",
     ),
-    "lists disagree": (
-        AppendOnly(),
-        [("begin", 0, "append", 1), ("begin", 1, "append", 2), read(2, [1]), read(3, [2]), INDETERMINATE],
-        3,
-        read(3, [1]),
-        "incomparable-reads",
-        2,
-        "conflicting versions",
+    "an increment by two missing": PlantedObjectAnomaly(
+        checker=LinearizableCounter(),
+        story=[increment(0, 2, by=2), increment(0, 4, by=3)],
+        wrong_entry=1,
+        correction=increment(0, 5, by=3),
+        anomaly="lost-increment",
+        witness_size=1,
+        phrase="at least 5",
     ),
-    "appends swapped": (
-        AppendOnly(),
-        [app(0, 1), app(1, 2), read(2, [2, 1])],
-        2,
-        read(2, [1, 2]),
-        "reordered",
-        3,
-        "without the first before it",
+    "two increments at the same number": PlantedObjectAnomaly(
+        checker=LinearizableCounter(),
+        story=[("begin", 0, "increment", 2), increment(1, 3, by=3), ("end", 0, "increment", 2, 2)],
+        wrong_entry=2,
+        correction=("end", 0, "increment", 2, 5),
+        anomaly="non-linearizable",
+        witness_size=2,
+        phrase="which no order",
     ),
-    "add lost": (SetFull(), [add(0, 1), read(1, [])], 1, read(1, [1]), "lost-element", 2, "did not find it"),
-    "an add in vain": (
-        SetFull(),
-        [add(0, 1, False), read(1, [1])],
-        0,
-        add(0, 1, True),
-        "wrong-answer",
-        1,
-        "every earlier add",
+    "append invented": PlantedObjectAnomaly(
+        checker=AppendOnly(),
+        story=[read(1, [7])],
+        wrong_entry=0,
+        correction=read(1, []),
+        anomaly="garbage-read",
+        witness_size=1,
+        phrase="never put in",
     ),
-    "new twice": (
-        SetFull(),
-        [add(0, 1, True), add(1, 1, True), read(2, [1])],
-        1,
-        add(1, 1, False),
-        "wrong-answer",
-        2,
-        "Two adds of 1",
+    "append aborted": PlantedObjectAnomaly(
+        checker=AppendOnly(),
+        story=[append(0, 7, NO_LEADER), read(1, [7])],
+        wrong_entry=0,
+        correction=append(0, 7, "info"),
+        anomaly="aborted-read",
+        witness_size=2,
+        phrase="had failed",
     ),
-    "new too late": (
-        SetFull(),
-        [add(0, 1), add(1, 1, True), read(2, [1])],
-        1,
-        add(1, 1),
-        "wrong-answer",
-        2,
-        "p0 had added it before",
+    "append foreseen": PlantedObjectAnomaly(
+        checker=AppendOnly(),
+        story=[read(1, [7]), append(0, 7), read(1, [7])],
+        wrong_entry=0,
+        correction=read(1, []),
+        anomaly="read-from-the-future",
+        witness_size=2,
+        phrase="before",
     ),
-    "adds swapped": (
-        SetFull(),
-        [("begin", 2, "read", None), add(0, 1), add(1, 2), ("end", 2, "read", None, [2]), read(3, [1, 2])],
-        3,
-        ("end", 2, "read", None, [1]),
-        "reordered",
-        3,
-        "without the first in it",
+    "lists disagree": PlantedObjectAnomaly(
+        checker=AppendOnly(),
+        story=[("begin", 0, "append", 1), ("begin", 1, "append", 2), read(2, [1]), read(3, [2])],
+        wrong_entry=3,
+        correction=read(3, [1]),
+        anomaly="incomparable-reads",
+        witness_size=2,
+        phrase="conflicting versions",
+    ),
+    "appends swapped": PlantedObjectAnomaly(
+        checker=AppendOnly(),
+        story=[append(0, 1), append(1, 2), read(2, [2, 1])],
+        wrong_entry=2,
+        correction=read(2, [1, 2]),
+        anomaly="reordered",
+        witness_size=3,
+        phrase="without the first before it",
+    ),
+    "add lost": PlantedObjectAnomaly(
+        checker=SetFull(),
+        story=[add(0, 1), read(1, [])],
+        wrong_entry=1,
+        correction=read(1, [1]),
+        anomaly="lost-element",
+        witness_size=2,
+        phrase="did not find it",
+    ),
+    "an add in vain": PlantedObjectAnomaly(
+        checker=SetFull(),
+        story=[add(0, 1, False), read(1, [1])],
+        wrong_entry=0,
+        correction=add(0, 1, True),
+        anomaly="wrong-answer",
+        witness_size=1,
+        phrase="every earlier add",
+    ),
+    "new twice": PlantedObjectAnomaly(
+        checker=SetFull(),
+        story=[add(0, 1, True), add(1, 1, True), read(2, [1])],
+        wrong_entry=1,
+        correction=add(1, 1, False),
+        anomaly="wrong-answer",
+        witness_size=2,
+        phrase="Two adds of 1",
+    ),
+    "new too late": PlantedObjectAnomaly(
+        checker=SetFull(),
+        story=[add(0, 1), add(1, 1, True), read(2, [1])],
+        wrong_entry=1,
+        correction=add(1, 1),
+        anomaly="wrong-answer",
+        witness_size=2,
+        phrase="p0 had added it before",
+    ),
+    "adds swapped": PlantedObjectAnomaly(
+        checker=SetFull(),
+        story=[("begin", 2, "read", None), add(0, 1), add(1, 2), ("end", 2, "read", None, [2]), read(3, [1, 2])],
+        wrong_entry=3,
+        correction=("end", 2, "read", None, [1]),
+        anomaly="reordered",
+        witness_size=3,
+        phrase="without the first in it",
     ),
 }
 
 
-def planted(name):
-    checker, story, place, correction, *expected = PLANTED[name]
-    story = [part for part in story if part != INDETERMINATE]
-    twin = [*story[:place], correction, *story[place + 1 :]]
-    return checker, history_of(story), history_of(twin), expected
+def build_histories(name):
+    """Return the history with the planted anomaly, and its valid twin."""
+    case = PLANTED[name]
+    corrected = list(case.story)
+    corrected[case.wrong_entry] = case.correction
+    return history_of(case.story), history_of(corrected)
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
-    checker, history, _, (anomaly_name, operations, words) = planted(name)
-    verdict = judge(checker, history)
+    case = PLANTED[name]
+    verdict = judge(case.checker, history_of(case.story))
     assert verdict.answer == "invalid"
     by_name = {anomaly.name: anomaly for anomaly in verdict.anomalies}
-    anomaly = by_name[anomaly_name]
-    assert words in anomaly.sentence
-    assert len(anomaly.ops) == operations
+    anomaly = by_name[case.anomaly]
+    assert case.phrase in anomaly.sentence
+    assert len(anomaly.ops) == case.witness_size
     assert anomaly.culprit in anomaly.ops
     assert verdict.counts["anomalies"] == len(verdict.anomalies)
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_twin_of_a_planted_mistake_is_valid(name):
-    checker, _, twin, _ = planted(name)
-    assert judge(checker, twin).answer == "valid"
+    _, twin = build_histories(name)
+    assert judge(PLANTED[name].checker, twin).answer == "valid"
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_verifier_refuses_the_anomaly_on_the_twin(name):
-    checker, history, twin, (anomaly_name, *_) = planted(name)
-    anomalies = judge(checker, history).anomalies
-    anomaly = next(anomaly for anomaly in anomalies if anomaly.name == anomaly_name)
-    assert verify(twin, Verdict(checker.info.name, "invalid", anomalies=(anomaly,))) != []
+    case = PLANTED[name]
+    history, twin = build_histories(name)
+    anomalies = judge(case.checker, history).anomalies
+    anomaly = next(anomaly for anomaly in anomalies if anomaly.name == case.anomaly)
+    assert verify(twin, Verdict(case.checker.info.name, "invalid", anomalies=(anomaly,))) != []
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_verifier_refuses_to_call_a_planted_mistake_valid(name):
-    checker, history, twin, _ = planted(name)
-    assert verify(history, judge(checker, twin)) != []
+    history, twin = build_histories(name)
+    assert verify(history, judge(PLANTED[name].checker, twin)) != []
 
 
 @pytest.mark.parametrize("checker", [LinearizableCounter(), TotalQueue(), FencedLock(), AppendOnly(), SetFull()])
 def test_the_verifier_refuses_empty_and_malformed_certificates(checker):
-    history = history_of([inc(0, 1), enq(0, 1), acq(0, 1), app(0, 1), add(0, 1)])
+    history = history_of([increment(0, 1), enqueue(0, 1), acquire(0, 1), append(0, 1), add(0, 1)])
     assert verify(history, Verdict(checker.info.name, "invalid")) != []
     for rule in ("counter-order", "queue-lost", "lock-order", "grown-missing"):
-        nothing = Anomaly("x", "y", "z", "k", (0,), 0, "", rule, {"ops": [77], "pairs": [[77, 78]], "edges": [[1]]})
-        assert verify(history, Verdict(checker.info.name, "invalid", anomalies=(nothing,))) != []
+        malformed = Anomaly(
+            name="x",
+            guarantee="y",
+            sentence="z",
+            key="k",
+            ops=(0,),
+            culprit=0,
+            before="",
+            rule=rule,
+            certificate={"ops": [77], "pairs": [[77, 78]], "edges": [[1]]},
+        )
+        assert verify(history, Verdict(checker.info.name, "invalid", anomalies=(malformed,))) != []
     unreadable = {"keys": [{"key": "other"}], "order": [99]}
     assert verify(history, Verdict(checker.info.name, "valid", certificate=unreadable)) != []
     assert verify(history, Verdict(checker.info.name, "valid")) != []
@@ -424,8 +510,8 @@ def test_the_verifier_refuses_empty_and_malformed_certificates(checker):
 
 @pytest.mark.parametrize("name", ["counted twice", "append lost", "free between two"])
 def test_the_verifier_refuses_an_order_against_real_time(name):
-    checker, _, twin, _ = planted(name)
-    verdict = judge(checker, twin)
+    _, twin = build_histories(name)
+    verdict = judge(PLANTED[name].checker, twin)
     certificate = msgspec.json.decode(msgspec.json.encode(verdict.certificate))
     order = certificate["keys"][0]["order"]
     order.reverse()
@@ -436,13 +522,17 @@ def test_the_verifier_refuses_an_order_against_real_time(name):
 # ── undecidable histories ────────────────────────────────────────────────────────────────────────────────────────────
 
 UNDECIDED = {
-    "an increment by a word": (LinearizableCounter(), [inc(0, 2, by="two")], "not a whole number"),
-    "a word as a number": (LinearizableCounter(), [inc(0, "one")], "not a whole number"),
-    "a queue that nobody found empty": (TotalQueue(), [enq(0, 5)], "not seen empty"),
-    "a word as a token": (FencedLock(), [acq(0, "mine")], "not a whole number"),
-    "a token from an acquire in doubt": (FencedLock(), [acq(0, "info"), rel(1, 3)], "may have got token 3"),
-    "an element that nobody read": (AppendOnly(), [app(0, 1), read(1, [1]), app(1, 2)], "was not read after"),
-    "a list that is none": (AppendOnly(), [read(0, 7)], "not a list"),
+    "an increment by a string": (LinearizableCounter(), [increment(0, 2, by="two")], "not a whole number"),
+    "a string as a number": (LinearizableCounter(), [increment(0, "one")], "not a whole number"),
+    "a queue that nobody found empty": (TotalQueue(), [enqueue(0, 5)], "not seen empty"),
+    "a string as a token": (FencedLock(), [acquire(0, "mine")], "not a whole number"),
+    "a token from an indeterminate acquire": (
+        FencedLock(),
+        [acquire(0, "info"), release(1, 3)],
+        "may have got token 3",
+    ),
+    "an element that nobody read": (AppendOnly(), [append(0, 1), read(1, [1]), append(1, 2)], "was not read after"),
+    "a number instead of a list": (AppendOnly(), [read(0, 7)], "not a list"),
 }
 
 
@@ -468,31 +558,31 @@ def test_an_element_that_was_there_at_first_is_not_new():
 @pytest.mark.parametrize(
     ("checker", "story"),
     [
-        (LinearizableCounter(), [inc(0, 1)]),
-        (TotalQueue(), [enq(0, 1), deq(0, 1)]),
-        (FencedLock(), [acq(0, 1)]),
-        (AppendOnly(), [app(0, 1)]),
+        (LinearizableCounter(), [increment(0, 1)]),
+        (TotalQueue(), [enqueue(0, 1), dequeue(0, 1)]),
+        (FencedLock(), [acquire(0, 1)]),
+        (AppendOnly(), [append(0, 1)]),
         (SetFull(), [add(0, 1)]),
     ],
 )
 def test_the_verdict_is_unknown_if_the_budget_is_spent(checker, story):
-    ticks = iter(range(0, 100_000_000_000, 10_000_000_000))
+    ticks = iter(range(0, 100_000_000_000, 10_000_000_000))  # 10 s pass between two readings of the clock
     verdict = checker.check(history_of(story), Budget(1, now_ns=lambda: next(ticks)))
     assert verdict.answer == "unknown"
     assert "time ran out" in verdict.reason
 
 
 def test_a_counter_may_start_anywhere():
-    assert judge(LinearizableCounter(), history_of([inc(0, 8), read(1, 8)], initial=7)).answer == "valid"
+    assert judge(LinearizableCounter(), history_of([increment(0, 8), read(1, 8)], initial=7)).answer == "valid"
     assert judge(LinearizableCounter(), history_of([read(1, 6)], initial=7)).answer == "invalid"
 
 
 @pytest.mark.parametrize("checker", [LinearizableCounter(), Linearizability("counter")])
-def test_sums_of_fractions_are_left_open(checker):
+def test_the_verdict_on_sums_of_fractions_is_unknown(checker):
     for story, initial in (
         ([add(0, 0.1), add(0, 0.2)], 0),
-        ([add(0, 0.1), inc(0, 0.3, by=0.2)], 0),
-        ([add(0, 0.1), inc(0, 1.1)], 0),
+        ([add(0, 0.1), increment(0, 0.3, by=0.2)], 0),
+        ([add(0, 0.1), increment(0, 1.1)], 0),
         ([add(0, 1)], 0.1),
     ):
         verdict = judge(checker, history_of([*story, read(1, 0.3)], initial))
@@ -501,13 +591,14 @@ def test_sums_of_fractions_are_left_open(checker):
 
 
 def test_a_counter_with_fractions_does_not_hide_a_violation_on_another_key():
-    whole = history_of([inc(0, None), read(1, 0)]).events
-    parts = [msgspec.structs.replace(op, key="x", index=op.index + 4) for op in history_of([add(0, 0.1)]).events]
-    verdict = judge(Linearizability("counter"), History(Header(), [*whole, *parts]))
+    stale_read = history_of([increment(0, None), read(1, 0)]).events
+    fraction = history_of([add(0, 0.1)]).events
+    on_other_key = [msgspec.structs.replace(op, key="x", index=op.index + len(stale_read)) for op in fraction]
+    verdict = judge(Linearizability("counter"), History(Header(), [*stale_read, *on_other_key]))
     assert [anomaly.key for anomaly in verdict.anomalies] == ["k"]
 
 
 def test_increments_by_other_amounts_are_held_to_their_bounds():
-    story = [inc(0, 5, by=5), inc(1, "info", by=-2), read(2, 6)]
+    story = [increment(0, 5, by=5), increment(1, "info", by=-2), read(2, 6)]
     [anomaly] = judge(LinearizableCounter(), history_of(story)).anomalies
     assert "at least 3 and at most 5" in anomaly.sentence

@@ -1,7 +1,7 @@
 """Planted violations of queues, stacks, sets, locks and counters are found, explained and verified.
 
-A story is a list of (process, f, argument, answer), each over before the next; ("begin", ...) and ("end", ...) are the
-two halves of one that overlaps others.
+A story is a list of (process, f, argument, answer), and each operation ends before the next begins. An operation that
+overlaps others is split into ("begin", ...) and ("end", ...).
 """
 
 from random import Random
@@ -22,22 +22,27 @@ def history_of(story, initial=None):
     """The answer is a value, "info", or ("fail", error)."""
     events = []
 
-    def emit(process, type_, f, value, error=None):
-        events.append(Op(len(events), None, process, type_, f, "k", value, error=error))
+    def emit(process, event_type, f, value, error=None):
+        events.append(Op(index=len(events), process=process, type=event_type, f=f, key="k", value=value, error=error))
 
-    for part in story:
-        half = part[0] if part[0] in ("begin", "end") else ""
-        process, f, argument, *answer = part[1:] if half else part
-        if half != "end":
-            emit(process, "invoke", f, argument)
-        if half != "begin":
-            [answer] = answer
-            if answer == "info":
-                emit(process, "info", f, argument, "timeout")
-            elif isinstance(answer, tuple):
-                emit(process, "fail", f, argument, answer[1])
-            else:
-                emit(process, "ok", f, answer)
+    def complete(process, f, argument, answer):
+        if answer == "info":
+            emit(process, "info", f, argument, "timeout")
+        elif isinstance(answer, tuple):
+            emit(process, "fail", f, argument, answer[1])
+        else:
+            emit(process, "ok", f, answer)
+
+    for entry in story:
+        match entry:
+            case ("begin", process, f, argument):
+                emit(process, "invoke", f, argument)
+            case ("end", process, f, argument, answer):
+                complete(process, f, argument, answer)
+            case _:
+                process, f, argument, answer = entry
+                emit(process, "invoke", f, argument)
+                complete(process, f, argument, answer)
     return History(Header(initial=initial), events)
 
 
@@ -48,11 +53,11 @@ def judge(model, story, initial=None):
     return verdict
 
 
-def enq(process, value, answer=None):
+def enqueue(process, value, answer=None):
     return (process, "enqueue", value, value if answer is None else answer)
 
 
-def deq(process, answer):
+def dequeue(process, answer):
     return (process, "dequeue", None, answer)
 
 
@@ -64,24 +69,25 @@ def pop(process, answer):
     return (process, "pop", None, answer)
 
 
+# name: (model, story, anomaly, size of the witness, explanation)
 VIOLATIONS = {
     "overtaken": (
         "queue",
-        [enq(0, 1), enq(0, 2), deq(1, 2), deq(1, 1)],
+        [enqueue(0, 1), enqueue(0, 2), dequeue(1, 2), dequeue(1, 1)],
         "fifo-inversion",
         4,
         "1 was in the queue before p0 began to put in 2, but p1 took 2 before any client began to take 1.",
     ),
     "left behind": (
         "queue",
-        [enq(0, 1), enq(0, 2), deq(1, 2)],
+        [enqueue(0, 1), enqueue(0, 2), dequeue(1, 2)],
         "fifo-inversion",
         3,
         "1 was in the queue before p0 began to put in 2, but p1 took 2, and 1 never came out.",
     ),
-    "more left behind than dequeues in doubt": (
+    "more left behind than indeterminate dequeues": (
         "queue",
-        [enq(0, 1), enq(0, 2), enq(0, 3), deq(1, "info"), deq(2, 3)],
+        [enqueue(0, 1), enqueue(0, 2), enqueue(0, 3), dequeue(1, "info"), dequeue(2, 3)],
         "fifo-inversion",
         5,
         "2 was in the queue before p0 began to put in 3, but p2 took 3, and 2 never came out. Too many "
@@ -89,42 +95,49 @@ VIOLATIONS = {
     ),
     "never empty": (
         "queue",
-        [enq(0, 1), ("begin", 9, "dequeue", None), enq(0, 2), deq(1, 1), ("end", 9, "dequeue", None, None), deq(1, 2)],
+        [
+            enqueue(0, 1),
+            ("begin", 9, "dequeue", None),
+            enqueue(0, 2),
+            dequeue(1, 1),
+            ("end", 9, "dequeue", None, None),
+            dequeue(1, 2),
+        ],
         "false-empty",
         5,
         "p9 found the queue empty, although it held 1, then 2 all the time.",
     ),
     "refused as empty": (
         "queue",
-        [enq(0, 1), deq(1, ("fail", "empty")), deq(1, 1)],
+        [enqueue(0, 1), dequeue(1, ("fail", "empty")), dequeue(1, 1)],
         "false-empty",
         3,
         "p1 found the queue empty, although it held 1 all the time.",
     ),
     "from nowhere": (
         "queue",
-        [deq(0, 7)],
+        [dequeue(0, 7)],
         "invented-element",
         1,
         "p0 took 7 out of the queue, a value that was never put in.",
     ),
     "though it failed": (
         "queue",
-        [enq(0, 7, ("fail", "full")), deq(1, 7)],
+        [enqueue(0, 7, ("fail", "full")), dequeue(1, 7)],
         "aborted-element",
         2,
         "p1 took 7 out of the queue, although p0 had failed to put it in.",
     ),
     "taken twice": (
         "queue",
-        [enq(0, 1), deq(1, 1), deq(2, 1)],
+        [enqueue(0, 1), dequeue(1, 1), dequeue(2, 1)],
         "duplicate-element",
         3,
         f"p1 and p2 both took 1 out of the queue, into which it was put once. {APPLIED_TWICE}",
     ),
     "too early": (
         "queue",
-        [deq(1, 1), enq(0, 1)],
+        [dequeue(1, 1), enqueue(0, 1)],
         "element-from-the-future",
         2,
         "p1 took 1 out of the queue before p0 began to put it in.",
@@ -136,7 +149,7 @@ VIOLATIONS = {
         4,
         "p1 took 1 out of the stack while 2 lay on it.",
     ),
-    "three in a tangle": (
+    "three that overlap": (
         "stack",
         [
             ("begin", 0, "push", 1),
@@ -218,25 +231,31 @@ VIOLATIONS = {
 }
 
 
-@pytest.mark.parametrize(("model", "story", "name", "ops", "sentence"), VIOLATIONS.values(), ids=VIOLATIONS)
-def test_a_violation_gets_a_small_witness_and_an_explanation(model, story, name, ops, sentence):
+@pytest.mark.parametrize(("model", "story", "name", "witness_size", "sentence"), VIOLATIONS.values(), ids=VIOLATIONS)
+def test_a_violation_gets_a_small_witness_and_an_explanation(model, story, name, witness_size, sentence):
     verdict = judge(model, story)
     assert verdict.answer == "invalid"
     [anomaly] = verdict.anomalies
-    assert (anomaly.name, anomaly.sentence, len(anomaly.ops)) == (name, sentence, ops)
-    assert anomaly.other_cause == (APPLIED_TWICE if sentence.endswith(APPLIED_TWICE) else "")
+    assert anomaly.name == name
+    assert anomaly.sentence == sentence
+    assert len(anomaly.ops) == witness_size
+    other_cause = APPLIED_TWICE if sentence.endswith(APPLIED_TWICE) else ""
+    assert anomaly.other_cause == other_cause
 
 
 VALID = {
     "order unknown": (
         "queue",
-        [("begin", 0, "enqueue", 1), enq(1, 2), ("end", 0, "enqueue", 1, 1), deq(2, 2), deq(2, 1)],
+        [("begin", 0, "enqueue", 1), enqueue(1, 2), ("end", 0, "enqueue", 1, 1), dequeue(2, 2), dequeue(2, 1)],
     ),
-    "a dequeue in doubt took it": ("queue", [enq(0, 1), enq(0, 2), deq(1, "info"), deq(2, 2)]),
-    "an enqueue in doubt came late": ("queue", [enq(0, 1, "info"), enq(1, 2), deq(2, 2), deq(2, 1)]),
+    "an indeterminate dequeue took it": ("queue", [enqueue(0, 1), enqueue(0, 2), dequeue(1, "info"), dequeue(2, 2)]),
+    "an indeterminate enqueue came late": (
+        "queue",
+        [enqueue(0, 1, "info"), enqueue(1, 2), dequeue(2, 2), dequeue(2, 1)],
+    ),
     "empty in between": (
         "queue",
-        [enq(0, 1), ("begin", 9, "dequeue", None), deq(1, 1), ("end", 9, "dequeue", None, None)],
+        [enqueue(0, 1), ("begin", 9, "dequeue", None), dequeue(1, 1), ("end", 9, "dequeue", None, None)],
     ),
     "in and out at once": (
         "stack",
@@ -249,14 +268,14 @@ VALID = {
             ("end", 1, "push", 2, 2),
         ],
     ),
-    "in doubt": ("set", [(0, "add", 1, "info"), (1, "contains", 1, False), (1, "contains", 1, True)]),
-    "removed in doubt": ("set", [(0, "add", 1, 1), (0, "remove", 1, "info"), (1, "contains", 1, False)]),
+    "an indeterminate add": ("set", [(0, "add", 1, "info"), (1, "contains", 1, False), (1, "contains", 1, True)]),
+    "an indeterminate remove": ("set", [(0, "add", 1, 1), (0, "remove", 1, "info"), (1, "contains", 1, False)]),
     "added again": ("set", [(0, "add", 1, 1), (1, "add", 1, False), (1, "remove", 2, False)]),
     "released by another": (
         "mutex",
         [(0, "acquire", None, None), (1, "release", None, None), (2, "acquire", None, None)],
     ),
-    "held in doubt": ("mutex", [(0, "acquire", None, "info"), (1, "acquire", None, ("fail", "held"))]),
+    "an indeterminate acquire": ("mutex", [(0, "acquire", None, "info"), (1, "acquire", None, ("fail", "held"))]),
     "counted early": (
         "counter",
         [("begin", 0, "add", 1), (1, "read", None, 1), ("end", 0, "add", 1, 1), (1, "read", None, 1)],
@@ -270,9 +289,9 @@ def test_a_linearizable_history_is_valid(model, story):
 
 
 NEEDS_SEARCH = {
-    "a value twice": ("queue", [enq(0, 1), enq(0, 1), deq(1, 1)]),
+    "a value twice": ("queue", [enqueue(0, 1), enqueue(0, 1), dequeue(1, 1)]),
     "a value called null": ("stack", [(0, "push", None, None)]),
-    "doubt and nothing": ("queue", [enq(0, 1), deq(1, "info"), deq(2, None)]),
+    "an indeterminate and an empty dequeue": ("queue", [enqueue(0, 1), dequeue(1, "info"), dequeue(2, None)]),
     "another operation": ("queue", [(0, "peek", None, 1)]),
     "an element added twice": ("set", [(0, "add", 1, 1), (0, "add", 1, 1)]),
     "amounts that differ": ("counter", [(0, "add", 1, 1), (0, "add", 2, 2), (0, "read", None, 3)]),
@@ -282,7 +301,8 @@ NEEDS_SEARCH = {
 @pytest.mark.parametrize(("model", "story"), NEEDS_SEARCH.values(), ids=NEEDS_SEARCH)
 def test_the_fast_path_answers_unknown_if_a_search_is_needed(model, story):
     verdict = judge(model, story)
-    assert (verdict.answer, bool(verdict.reason)) == ("unknown", True)
+    assert verdict.answer == "unknown"
+    assert verdict.reason
 
 
 @pytest.mark.parametrize("model", FAST_PATHS)
@@ -291,12 +311,12 @@ def test_an_empty_history_has_an_empty_order(model):
 
 
 def test_a_lock_that_is_held_at_first_must_be_released_first():
-    assert judge("mutex", [(0, "release", None, None)], True).answer == "valid"
-    assert judge("mutex", [(0, "acquire", None, None)], True).answer == "invalid"
+    assert judge("mutex", [(0, "release", None, None)], initial=True).answer == "valid"
+    assert judge("mutex", [(0, "acquire", None, None)], initial=True).answer == "invalid"
 
 
 def test_the_verifier_refuses_an_incomplete_or_wrong_order():
-    history = history_of([enq(0, 1), deq(1, 1)])
+    history = history_of([enqueue(0, 1), dequeue(1, 1)])
     verdict = FastPathChecker("queue").check(history, Budget(10))
     for order in ([0], [2, 0], [0, 0, 2], [0, 2, 4], [0, 1]):
         forged = msgspec.structs.replace(
@@ -305,10 +325,10 @@ def test_the_verifier_refuses_an_incomplete_or_wrong_order():
         assert verify(history, forged), order
 
 
-def long_story(model, random, length):
+def make_long_story(model, random, length):
     """Eight clients use a correct object. Each operation takes effect at its response."""
     put, take = ("enqueue", "dequeue") if model == "queue" else ("push", "pop")
-    inside = []
+    elements = []
     running = {}
     story = []
     number = 0
@@ -321,10 +341,14 @@ def long_story(model, random, length):
             continue
         f, argument = running.pop(process)
         if f == put:
-            inside.append(argument)
+            elements.append(argument)
             answer = argument
+        elif not elements:
+            answer = None
+        elif model == "queue":
+            answer = elements.pop(0)
         else:
-            answer = inside.pop(0 if model == "queue" else -1) if inside else None
+            answer = elements.pop()
         story.append(("end", process, f, argument, answer))
     return story
 
@@ -332,12 +356,22 @@ def long_story(model, random, length):
 @pytest.mark.parametrize("model", ["queue", "stack"])
 def test_long_histories_are_judged_and_confirmed(model):
     random = Random(5)
-    story = long_story(model, random, 6_000)
+    story = make_long_story(model, random, 6_000)
     assert judge(model, story).answer == "valid"
-    taken = [place for place, part in enumerate(story) if part[0] == "end" and part[3] is None and part[4] is not None]
-    one = taken[len(taken) // 2]
-    other = taken[len(taken) // 2 + 300]
-    story[one], story[other] = (*story[one][:4], story[other][4]), (*story[other][:4], story[one][4])
+
+    # Swap the answers of two removals that are far apart.
+    removals = []
+    for position, entry in enumerate(story):
+        match entry:
+            case ("end", _, "dequeue" | "pop", _, answer) if answer is not None:
+                removals.append(position)
+    first = removals[len(removals) // 2]
+    second = removals[len(removals) // 2 + 300]
+    *first_call, first_answer = story[first]
+    *second_call, second_answer = story[second]
+    story[first] = (*first_call, second_answer)
+    story[second] = (*second_call, first_answer)
+
     verdict = judge(model, story)
     assert verdict.answer == "invalid"
     assert len(verdict.anomalies[0].ops) <= 6

@@ -8,5 +8,5 @@ from tests.support.torture import sample
 
 @pytest.mark.parametrize("model", MODELS)
 @sample(400)
-def test_the_checker_accuses_exactly_the_histories_that_have_no_execution(model, seeds):
+def test_the_checker_flags_exactly_the_histories_that_have_no_execution(model, seeds):
     compare_with_search(model, seeds)

@@ -9,6 +9,7 @@ from splitbrain.harness.cli import main
 from tests.support import ROOT
 
 FOLDER = ROOT / "examples" / "histories" / "delivery"
+# The rows of the README's table: (file, outcome, anomaly or "").
 CASES = re.findall(r"^\| (\S+\.jsonl) \| (\w+) \| (\S*) \|", (FOLDER / "README.md").read_text(), re.MULTILINE)
 
 
@@ -20,15 +21,20 @@ def test_every_history_is_listed():
 @pytest.mark.parametrize(("name", "outcome", "anomaly"), CASES)
 def test_a_history_gets_its_verdict_and_a_page(name, outcome, anomaly, capsys, tmp_path):
     page = tmp_path / "report.html"
-    main(["check", str(FOLDER / name), "--json", "--verify", "all", *(("--html", str(page)) if anomaly else ())])
+    arguments = ["check", str(FOLDER / name), "--json", "--verify", "all"]
+    if anomaly:
+        arguments += ["--html", str(page)]
+    main(arguments)
     result = json.loads(capsys.readouterr().out)
     assert result["outcome"] == outcome.replace("unknown", "inconclusive")
     verdict = result["verdicts"][0]
-    assert {reported["name"] for reported in verdict.get("anomalies", ())} == {anomaly} - {""}
+    names = {reported["name"] for reported in verdict.get("anomalies", ())}
     assert not verdict.get("not_rechecked")
     if anomaly:
+        assert names == {anomaly}
         assert verdict["anomalies"][0]["sentence"] in page.read_text()
-    elif outcome == "unknown":
-        assert ("may have read and committed" if "group" in name else "End the history with a drain") in result[
-            "reason"
-        ]
+    else:
+        assert not names
+        if outcome == "unknown":
+            reason = "may have read and committed" if "group" in name else "End the history with a drain"
+            assert reason in result["reason"]

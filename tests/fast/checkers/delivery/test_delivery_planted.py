@@ -8,42 +8,60 @@ from splitbrain.harness.history import reader
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
 
 
-def operation(f, asked=None, answer=msgspec.UNSET, key=None, revision=None):
-    op = Op(process=0, f=f, key=key, value=asked)
-    return [op, op.ok(answer, revision and (0, revision))]
+def operation(f, argument=None, answer=msgspec.UNSET, key=None, revision=None):
+    """Return the invocation and the completion of a successful operation."""
+    op = Op(process=0, f=f, key=key, value=argument)
+    version = None if revision is None else (0, revision)
+    return [op, op.ok(answer, version)]
+
+
+def failed(op):
+    return [op, op.fail("timeout")]
+
+
+def indeterminate(op):
+    return [op, op.info("timeout")]
 
 
 SEND = operation("send", [["send", "a", 7]], [["send", "a", [0, 7]]])
 POLL = operation("poll", [["poll"]], [["poll", {"a": [[0, 7]]}]])
 WATCH = operation("watch", {"prefix": "", "from": 2})
 PUTS = operation("put", 1, key="a", revision=2) + operation("put", 2, key="a", revision=3)
-FIRST, SECOND = (operation("events", None, [[["put", "a", value, value + 1]]]) for value in (1, 2))
+FIRST_EVENT = operation("events", None, [[["put", "a", 1, 2]]])
+SECOND_EVENT = operation("events", None, [[["put", "a", 2, 3]]])
 END = [Op(process=NEMESIS, type="info", f=FINAL_READS)]
-REFUSED = [op := Op(process=1, f="watch", value={"key": "a"}), op.fail("timeout")]
+FAILED_WATCH = failed(Op(process=1, f="watch", value={"key": "a"}))
 COMMITS = SEND + POLL + operation("commit", {"a": 1, "b": 4}, key="g") + operation("commit", {"a": 2}, key="g")
 JOIN = operation("subscribe", ["a"], key="g")
 SECOND_SEND = operation("send", [["send", "a", 8]], [["send", "a", [1, 8]]])
 LATE_POLL = operation("poll", [["poll"]], [["poll", {"a": [[1, 8]]}]])
 DRAIN = operation("drain", ["a"], {"a": [[0, 7], [1, 8]]})
 SENT = SEND + SECOND_SEND + POLL + DRAIN
-PROCESS = operation("txn", [["poll"], ["commit"]], [["poll", {"a": [[0, 7]]}], ["commit", {"a": 1}]])
-VAGUE = [op := Op(process=5, f="txn", key="g", value=[["poll"], ["commit"]]), op.info("timeout")]
+CONSUME = operation("txn", [["poll"], ["commit"]], [["poll", {"a": [[0, 7]]}], ["commit", {"a": 1}]])
+UNANSWERED_TXN = indeterminate(Op(process=5, f="txn", key="g", value=[["poll"], ["commit"]]))
+
+# name: (events, exit code, a phrase of the output)
+# The exit codes are 0 for valid, 1 for a violation, 2 for inconclusive and 254 for bad input.
 CASES = {
-    "offsets that no answer names": (SENT + VAGUE + operation("committed", ["a"], {"a": 1}, "g"), 2, "names none"),
+    "offsets that no answer names": (
+        SENT + UNANSWERED_TXN + operation("committed", ["a"], {"a": 1}, "g"),
+        2,
+        "names none",
+    ),
     "a new group begins late": (SENT + JOIN + LATE_POLL, 2, "the group may have begun there"),
     "not at its beginning": (SENT + operation("subscribe", {"a": 0}) + LATE_POLL, 1, "group skipped messages"),
     "a member that may seek": (SENT + operation("subscribe", {"a": None}) + LATE_POLL, 0, "Log consistency held"),
     "a commit skips": (SENT + JOIN + operation("commit", {"a": 1}) + LATE_POLL, 0, "Log consistency held"),
     "a group lags": (SENT + JOIN + POLL, 0, "yet to get 1 message"),
     "a group gets nothing": (SENT + JOIN + END, 2, "no member of a consumer group got a message"),
-    "processed again": (SENT + JOIN + PROCESS + PROCESS, 1, "processed a message in two transactions"),
-    "rewound": (SENT + JOIN + PROCESS + operation("commit", {"a": 0}) + PROCESS, 0, "Log consistency held"),
+    "processed again": (SENT + JOIN + CONSUME + CONSUME, 1, "processed a message in two transactions"),
+    "rewound": (SENT + JOIN + CONSUME + operation("commit", {"a": 0}) + CONSUME, 0, "Log consistency held"),
     "a transaction's commit": (
-        SENT + JOIN + PROCESS + operation("committed", ["a"], {"a": 1}),
+        SENT + JOIN + CONSUME + operation("committed", ["a"], {"a": 1}),
         0,
         "offset consistency",
     ),
-    "its commit is lost": (SENT + JOIN + PROCESS + operation("committed", ["a"], {"a": None}), 1, "No order of the"),
+    "its commit is lost": (SENT + JOIN + CONSUME + operation("committed", ["a"], {"a": None}), 1, "No order of the"),
     "the last commit": (
         COMMITS + operation("committed", ["a", "b"], {"a": 2, "b": 4}, "g"),
         0,
@@ -59,16 +77,16 @@ CASES = {
     "sent twice": (SEND + SEND + POLL, 2, "message 7 of log a is sent twice"),
     "another answer": (operation("send", [["send", "a", 8]], SEND[1].value) + POLL, 2, "which it never sent"),
     "no offset": (SEND + operation("poll", [["poll"]], [["poll", {"a": [7]}]]), 254, "line 4: the value of a poll"),
-    "caught up": (WATCH + PUTS + FIRST + END + SECOND, 0, "Watch consistency held"),
-    "stuck": (WATCH + PUTS + END + FIRST, 2, "had not reached the put of 2 to a at revision 3"),
-    "no stream at the end": (WATCH + PUTS + FIRST + END + REFUSED, 2, "p1 could not open a stream"),
+    "caught up": (WATCH + PUTS + FIRST_EVENT + END + SECOND_EVENT, 0, "Watch consistency held"),
+    "stuck": (WATCH + PUTS + END + FIRST_EVENT, 2, "had not reached the put of 2 to a at revision 3"),
+    "no stream at the end": (WATCH + PUTS + FIRST_EVENT + END + FAILED_WATCH, 2, "p1 could not open a stream"),
     "silent": (WATCH + PUTS + operation("events", None, []), 2, "no stream delivered an event"),
-    "a gap": (WATCH + PUTS + SECOND, 1, "p0 watches all keys from revision 2"),
-    "a revision twice": (WATCH + PUTS + PUTS + FIRST, 1, "began after p0 had already seen revision 3"),
-    "no key": (WATCH + operation("put", 1) + FIRST, 2, "needs a string as its key"),
-    "no start": (operation("watch", {"key": "a"}) + FIRST, 2, 'needs "from" in its value, or a version'),
-    "no watch": (FIRST + WATCH, 2, "has no open watch"),
-    "no filter": (operation("watch", {}) + WATCH + FIRST, 254, "line 1: the value of a watch must be"),
+    "a gap": (WATCH + PUTS + SECOND_EVENT, 1, "p0 watches all keys from revision 2"),
+    "a revision twice": (WATCH + PUTS + PUTS + FIRST_EVENT, 1, "began after p0 had already seen revision 3"),
+    "no key": (WATCH + operation("put", 1) + FIRST_EVENT, 2, "needs a string as its key"),
+    "no start": (operation("watch", {"key": "a"}) + FIRST_EVENT, 2, 'needs "from" in its value, or a version'),
+    "no watch": (FIRST_EVENT + WATCH, 2, "has no open watch"),
+    "no filter": (operation("watch", {}) + WATCH + FIRST_EVENT, 254, "line 1: the value of a watch must be"),
 }
 
 
@@ -79,4 +97,6 @@ def test_a_history_gets_its_exit_code_and_a_sentence(events, code, words, long, 
     path = tmp_path / "history.jsonl"
     path.write_bytes(msgspec.json.Encoder().encode_lines(events))
     assert main(["check", str(path), "--html", str(tmp_path / "report.html")]) == code
-    assert words in " ".join("".join(capsys.readouterr()).split())
+    printed = capsys.readouterr()
+    unwrapped = " ".join((printed.out + printed.err).split())
+    assert words in unwrapped

@@ -30,16 +30,18 @@ REFUSALS = ("drop", "returned", "mismatch")
 def is_legal(register: RegisterSteps, order: list[int]) -> bool:
     """Whether an order replays, respects real time, and contains every completed operation."""
     state = register.initial
-    for place, step in enumerate(order):
-        left = after(state, register.kind[step], register.expected[step], register.produced[step])
-        if left == NO_VALUE or any(register.response[later] < register.invoke[step] for later in order[place:]):
+    for position, step in enumerate(order):
+        state = after(state, register.kind[step], register.expected[step], register.produced[step])
+        if state == NO_VALUE:
             return False
-        state = left
+        if any(register.response[later] < register.invoke[step] for later in order[position:]):
+            return False
     definite = {step for step, end in enumerate(register.response) if end != NEVER}
     return definite <= set(order) and len(set(order)) == len(order)
 
 
-def agree(register: RegisterSteps, expected: bool, answer: Any) -> bool:
+def agrees(register: RegisterSteps, expected: bool, answer: Any) -> bool:
+    """Whether an engine's answer, an order or a refutation, matches what brute force expects."""
     if isinstance(answer, list):
         return expected and is_legal(register, answer)
     return not expected and isinstance(answer, Dead | RegisterRefutation)
@@ -47,20 +49,22 @@ def agree(register: RegisterSteps, expected: bool, answer: Any) -> bool:
 
 @pytest.mark.parametrize("refusals", REFUSALS)
 def test_depth_first_search_agrees_with_brute_force(refusals: str) -> None:
-    assert all(
-        agree(register, expected, run_to_end(depth_first(register.steps))) for register, expected in cases(refusals)
-    )
+    for register, expected in cases(refusals):
+        assert agrees(register, expected, run_to_end(depth_first(register.steps)))
 
 
 def test_a_hasty_search_is_right_whenever_it_answers_and_seldom_gives_up_where_there_is_an_order() -> None:
-    answers = [
-        (register, expected, run_to_end(depth_first(register.steps, hasty=True)))
-        for register, expected in cases("returned")
-    ]
-    assert all(agree(register, expected, answer) for register, expected, answer in answers if answer is not None)
-    assert all(answer is not None or NEVER in register.response for register, _, answer in answers)
-    gave_up = [expected for _, expected, answer in answers if answer is None]
-    assert gave_up.count(True) < len(answers) / 50 < gave_up.count(False)
+    expected_verdicts = []
+    abandoned = []  # the expected verdicts of the histories on which the search gave up
+    for register, expected in cases("returned"):
+        expected_verdicts.append(expected)
+        answer = run_to_end(depth_first(register.steps, hasty=True))
+        if answer is None:
+            assert NEVER in register.response  # only indeterminate operations make it give up
+            abandoned.append(expected)
+        else:
+            assert agrees(register, expected, answer)
+    assert abandoned.count(True) < len(expected_verdicts) / 50 < abandoned.count(False)
 
 
 @pytest.mark.parametrize("hasty", [False, True])
@@ -69,32 +73,45 @@ def test_a_search_that_counts_visits_from_the_start_agrees_with_brute_force(
     refusals: str, hasty: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     prunings = count_visits_from_the_start(monkeypatch)
-    answers = [
-        (register, expected, run_to_end(depth_first(register.steps, hasty))) for register, expected in cases(refusals)
-    ]
-    assert all(agree(*answer) for answer in answers if answer[2] is not None)
-    assert hasty or all(answer is not None for _, _, answer in answers)
+    for register, expected in cases(refusals):
+        answer = run_to_end(depth_first(register.steps, hasty))
+        if answer is None:
+            assert hasty
+        else:
+            assert agrees(register, expected, answer)
     assert prunings.count(True) > 10
+
+
+def draw_longer_registers(seed: int) -> list[RegisterSteps]:
+    """Return the registers of a random history that is too long for brute force."""
+    random = Random(seed)
+    shape = Shape(
+        operations=40,
+        processes=random.randint(4, 9),
+        values=random.randint(3, 5),
+        cas=0.5,
+        lies=random.choice((0.0, 0.05)),
+        doubt=0.02,
+        refusals="drop",
+        initial=0,
+    )
+    events = interleaved(random, [random_events(random, shape, 0)])
+    history = History(Header(splitbrain=1, model="cas-register", initial=0), events)
+    return list(registers(history, "cas-register"))
 
 
 def test_a_search_that_counts_visits_agrees_with_the_frontier_on_longer_histories(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     prunings = count_visits_from_the_start(monkeypatch)
-    broken = 0
+    violations = 0
     for seed in range(7_000, 7_150):
-        random = Random(seed)
-        shape = Shape(40, random.randint(4, 9), random.randint(3, 5), 0.5, random.choice((0.0, 0.05)), 0.02, "drop", 0)
-        history = History(
-            Header(splitbrain=1, model="cas-register", initial=0),
-            interleaved(random, [random_events(random, shape, 0)]),
-        )
-        for register in registers(history, "cas-register"):
+        for register in draw_longer_registers(seed):
             expected = run_to_end(frontier(register.steps))
-            broken += isinstance(expected, Dead)
+            violations += isinstance(expected, Dead)
             actual = run_to_end(depth_first(register.steps))
             assert actual == expected or (isinstance(expected, list) and is_legal(register, actual)), seed
-    assert broken > 5
+    assert violations > 5
     assert prunings.count(True) > 100
 
 
@@ -108,20 +125,16 @@ def test_a_search_that_restarts_at_once_fails_where_the_frontier_fails(monkeypat
 
     monkeypatch.setattr("splitbrain.checkers.linearizability.depth_first.RESTART", 1)
     monkeypatch.setattr(_DepthFirst, "_restart", count_and_restart)
-    broken = 0
+    violations = 0
     for seed in range(8_000, 8_150):
-        random = Random(seed)
-        shape = Shape(40, random.randint(4, 9), random.randint(3, 5), 0.5, random.choice((0.0, 0.05)), 0.02, "drop", 0)
-        events = interleaved(random, [random_events(random, shape, 0)])
-        history = History(Header(splitbrain=1, model="cas-register", initial=0), events)
-        for register in registers(history, "cas-register"):
+        for register in draw_longer_registers(seed):
             expected = run_to_end(frontier(register.steps))
-            broken += isinstance(expected, Dead)
+            violations += isinstance(expected, Dead)
             actual = run_to_end(depth_first(register.steps))
             assert actual == expected or (isinstance(expected, list) and is_legal(register, actual)), seed
             hasty = run_to_end(depth_first(register.steps, hasty=True))
-            assert hasty is None or agree(register, isinstance(expected, list), hasty), seed
-    assert broken > 5
+            assert hasty is None or agrees(register, isinstance(expected, list), hasty), seed
+    assert violations > 5
     assert len(restarts) > 100
 
 
@@ -141,29 +154,34 @@ def count_visits_from_the_start(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
 
 @pytest.mark.parametrize("refusals", REFUSALS)
 def test_the_frontier_agrees_with_brute_force(refusals: str) -> None:
-    assert all(
-        agree(register, expected, run_to_end(frontier(register.steps))) for register, expected in cases(refusals)
-    )
+    for register, expected in cases(refusals):
+        assert agrees(register, expected, run_to_end(frontier(register.steps)))
 
 
 def test_depth_first_search_and_the_frontier_fail_at_the_same_response() -> None:
-    broken = [register for register, expected in cases("mismatch") if not expected]
-    assert len(broken) > 100
-    assert all(run_to_end(depth_first(register.steps)) == run_to_end(frontier(register.steps)) for register in broken)
+    invalid_registers = [register for register, expected in cases("mismatch") if not expected]
+    assert len(invalid_registers) > 100
+    for register in invalid_registers:
+        assert run_to_end(depth_first(register.steps)) == run_to_end(frontier(register.steps))
 
 
 def test_a_narrow_frontier_is_right_whenever_it_answers() -> None:
-    answers = [
-        (register, expected, run_to_end(frontier(register.steps, beam=1))) for register, expected in cases("returned")
-    ]
-    assert all(answer is None or agree(register, expected, answer) for register, expected, answer in answers)
-    assert sum(isinstance(answer, list) for _, _, answer in answers) > len(answers) / 3
+    answers = []
+    for register, expected in cases("returned"):
+        answer = run_to_end(frontier(register.steps, beam=1))
+        assert answer is None or agrees(register, expected, answer)
+        answers.append(answer)
+    orders = [answer for answer in answers if isinstance(answer, list)]
+    assert len(orders) > len(answers) / 3
 
 
 def test_the_zones_agree_with_brute_force_where_values_are_all_different() -> None:
-    answers = [(register, expected, decide(register)) for register, expected in cases("returned")]
-    decided = [answer for answer in answers if answer[2] is not None]
-    assert all(agree(*answer) for answer in decided)
+    answers = []
+    for register, expected in cases("returned"):
+        answer = decide(register)
+        assert answer is None or agrees(register, expected, answer)
+        answers.append(answer)
+    decided = [answer for answer in answers if answer is not None]
     assert len(decided) > len(answers) / 4
 
 
@@ -174,27 +192,23 @@ def test_the_stale_read_rule_flags_only_invalid_histories() -> None:
 
 
 def test_all_together_agree_with_brute_force() -> None:
-    assert all(
-        agree(register, expected, answer)
-        for register, expected in cases("mismatch")
-        for answer in decide_register(register, lambda: False)
-    )
+    for register, expected in cases("mismatch"):
+        for answer in decide_register(register, lambda: False):
+            assert agrees(register, expected, answer)
 
 
-def still_broken(refutation: RegisterRefutation, steps: tuple[int, ...]) -> bool:
+def proves_violation(refutation: RegisterRefutation, steps: tuple[int, ...]) -> bool:
     """Whether these steps still prove a violation when all others are optional."""
     register = refutation.register
-    scope = [
-        step
-        for step in range(len(register))
-        if register.invoke[step] < refutation.until
-        and register.response[step] >= refutation.since
-        and (step in steps or register.kind[step] not in (READ, NOT))
-    ]
+    scope = []
+    for step in range(len(register)):
+        is_in_window = register.invoke[step] < refutation.until and register.response[step] >= refutation.since
+        is_read_only = register.kind[step] in (READ, NOT)
+        if is_in_window and (step in steps or not is_read_only):
+            scope.append(step)
     states = possible_states(register, refutation.since)
-    return isinstance(
-        run_to_end(frontier(register.steps, StepWindow(states, scope, frozenset(steps), refutation.until))), Dead
-    )
+    window = StepWindow(states=states, steps=scope, must=frozenset(steps), until=refutation.until)
+    return isinstance(run_to_end(frontier(register.steps, window)), Dead)
 
 
 def test_a_witness_found_by_search_is_minimal() -> None:
@@ -204,21 +218,24 @@ def test_a_witness_found_by_search_is_minimal() -> None:
             continue
         failing = run_to_end(frontier(register.steps))
         proof = smallest_witness(register, failing.step, lambda: False)
-        assert still_broken(proof, proof.steps)
-        fewer = [tuple(step for step in proof.steps if step != left_out) for left_out in proof.steps]
-        assert not any(still_broken(proof, steps) for steps in fewer)
+        assert proves_violation(proof, proof.steps)
+        for left_out in proof.steps:
+            fewer_steps = tuple(step for step in proof.steps if step != left_out)
+            assert not proves_violation(proof, fewer_steps)
         proofs += 1
     assert proofs > 100
 
 
-def long_history(timeout_rate: float) -> RegisterSteps:
+def make_long_history(timeout_rate: float) -> RegisterSteps:
     """A valid history of 300 operations by 8 clients on three values."""
     random = Random(3)
-    shape = random_shape(random, True, "drop")
-    shape = type(shape)(300, 8, 3, 0.3, 0.0, timeout_rate, "drop", None)
+    random_shape(random, True, "drop")  # Only its draws matter: they decide which history follows.
+    shape = Shape(
+        operations=300, processes=8, values=3, cas=0.3, lies=0.0, doubt=timeout_rate, refusals="drop", initial=None
+    )
     events = [
-        Op(i, None, op.process, op.type, op.f, None, op.value)
-        for i, op in enumerate(random_events(random, shape, None))
+        Op(index=index, process=op.process, type=op.type, f=op.f, value=op.value)
+        for index, op in enumerate(random_events(random, shape, None))
     ]
     [register] = registers(History(Header(splitbrain=1, model="cas-register"), events), "cas-register")
     return register
@@ -226,13 +243,13 @@ def long_history(timeout_rate: float) -> RegisterSteps:
 
 @pytest.mark.parametrize("timeout_rate", [0.0, 0.1])
 def test_long_histories_get_orders_from_every_search(timeout_rate: float) -> None:
-    register = long_history(timeout_rate)
+    register = make_long_history(timeout_rate)
     assert is_legal(register, run_to_end(depth_first(register.steps)))
     assert is_legal(register, run_to_end(frontier(register.steps, beam=2)))
 
 
 def test_a_search_without_budget_answers_nothing() -> None:
-    assert search(long_history(0.1).steps, lambda: True) == Undecided(0)
+    assert search(make_long_history(0.1).steps, lambda: True) == Undecided(0)
 
 
 def test_progress_names_the_key_that_is_being_searched() -> None:
@@ -243,4 +260,5 @@ def test_progress_names_the_key_that_is_being_searched() -> None:
         history = History(Header(splitbrain=1, model="cas-register", fail_cas="drop"), events)
         Linearizability().check(history, Budget(listener=progress.append))
     assert progress[-1].startswith("0 of 1 keys decided, searching ")
-    assert progress[-1].endswith(f"({len(next(registers(history, 'cas-register')))} operations)")
+    register = next(registers(history, "cas-register"))
+    assert progress[-1].endswith(f"({len(register)} operations)")

@@ -17,20 +17,25 @@ from tests.support.oracle.rechecked import verify
 Line = tuple[Any, ...]
 
 
-def history(lines: list[Line], **header: Any) -> History:
-    """Lines are (process, type, f, value[, error]), with the key before the process where there are several."""
+def history_of(lines: list[Line], **header: Any) -> History:
+    """Build a history from lines ([key,] process, type, f, value[, error])."""
     events = []
     for index, line in enumerate(lines):
-        key, line = (line[0], line[1:]) if isinstance(line[0], str) else (None, line)
-        process, kind, f, value, *error = line
-        events.append(Op(index, None, process, kind, f, key, value, error=error[0] if error else None))
-    return History(Header(splitbrain=1, **{"model": "cas-register", "fail_cas": "returned", **header}), events)
+        key = None
+        fields = list(line)
+        if isinstance(fields[0], str):
+            key = fields.pop(0)
+        process, kind, f, value, *errors = fields
+        error = errors[0] if errors else None
+        events.append(Op(index=index, process=process, type=kind, f=f, key=key, value=value, error=error))
+    defaults = {"splitbrain": 1, "model": "cas-register", "fail_cas": "returned"}
+    return History(Header(**(defaults | header)), events)
 
 
 def judge(lines: list[Line], **header: Any) -> Verdict:
-    recorded = history(lines, **header)
-    verdict = Linearizability().check(recorded, Budget())
-    assert verify(recorded, verdict) == []
+    history = history_of(lines, **header)
+    verdict = Linearizability().check(history, Budget())
+    assert verify(history, verdict) == []
     return verdict
 
 
@@ -45,7 +50,12 @@ def only_anomaly(lines: list[Line], **header: Any) -> Anomaly:
 
 def operation(process: int, f: str, value: Any, kind: str = "ok") -> list[Line]:
     """Both events of an operation that overlaps no other."""
-    return [(process, "invoke", f, None if f == "read" else value), (process, kind, f, value)]
+    argument = None if f == "read" else value
+    return [(process, "invoke", f, argument), (process, kind, f, value)]
+
+
+def on_key(key: str, lines: list[Line]) -> list[Line]:
+    return [(key, *line) for line in lines]
 
 
 # ── valid histories ──────────────────────────────────────────────────────────────────────────────────────────────────
@@ -79,23 +89,22 @@ def test_an_unfinished_operation_counts_as_indeterminate() -> None:
 
 
 def test_an_unanswered_read_is_ignored() -> None:
-    assert (
-        judge(operation(0, "write", 1) + operation(1, "read", 5, "info") + operation(2, "read", 6, "fail")).answer
-        == "valid"
-    )
+    lines = operation(0, "write", 1) + operation(1, "read", 5, "info") + operation(2, "read", 6, "fail")
+    assert judge(lines).answer == "valid"
 
 
 def test_the_certificate_orders_every_key_by_invocations() -> None:
-    lines = [("x", *line) for line in operation(0, "write", 1) + operation(0, "read", 1)] + [
-        ("y", 1, "invoke", "write", 1)
-    ]
+    lines = on_key("x", operation(0, "write", 1) + operation(0, "read", 1))
+    lines += on_key("y", [(1, "invoke", "write", 1)])
     verdict = judge(lines)
     assert verdict.certificate == {"keys": [{"key": "x", "order": [0, 2]}, {"key": "y", "order": []}]}
     assert verdict.summary == "All 2 keys are linearizable."
-    assert (verdict.counts["keys"], verdict.counts["keys_decided"], verdict.counts["operations"]) == (2, 2, 3)
+    assert verdict.counts["keys"] == 2
+    assert verdict.counts["keys_decided"] == 2
+    assert verdict.counts["operations"] == 3
 
 
-def test_values_are_told_apart_as_json_tells_them_apart() -> None:
+def test_values_are_compared_as_json_values() -> None:
     assert judge(operation(0, "write", 1) + operation(1, "read", 1.0)).answer == "invalid"
     assert judge(operation(0, "write", True) + operation(1, "read", 1)).answer == "invalid"
     assert judge(operation(0, "write", [1, {"a": 2}]) + operation(1, "read", [1, {"a": 2}])).answer == "valid"
@@ -125,7 +134,9 @@ def test_a_write_that_reappears_may_be_the_retry_of_a_client() -> None:
 
 def test_a_stale_read_of_the_initial_value() -> None:
     anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "read", 1) + operation(2, "read", None))
-    assert (anomaly.name, anomaly.rule, anomaly.culprit) == ("stale-read", "blocks", 4)
+    assert anomaly.name == "stale-read"
+    assert anomaly.rule == "blocks"
+    assert anomaly.culprit == 4
     assert "p2 read null after p0 had written 1" in anomaly.sentence
 
 
@@ -137,23 +148,27 @@ def test_two_readers_that_see_two_writes_in_different_orders() -> None:
 
 def test_a_read_from_the_future() -> None:
     anomaly = only_anomaly(operation(0, "read", 1) + operation(1, "write", 1))
-    assert (anomaly.name, anomaly.culprit) == ("future-read", 0)
+    assert anomaly.name == "future-read"
+    assert anomaly.culprit == 0
     assert anomaly.sentence == "p0 read 1 before p1 began to write 1."
 
 
-def test_a_value_from_nowhere_and_one_that_failed() -> None:
+def test_a_read_of_an_unwritten_value_or_of_a_failed_write_is_explained() -> None:
     assert only_anomaly(operation(0, "read", 9)).sentence == "p0 read 9, but 9 was never written."
     aborted = only_anomaly(operation(0, "write", 9, "fail") + operation(1, "read", 9))
     assert aborted.name == "aborted-read"
     assert aborted.sentence == "p1 read 9, although p0's write of 9 had failed."
     changed = only_anomaly(operation(0, "cas", [3, 9], "fail") + operation(1, "read", 9))
-    assert (changed.name, changed.rule, changed.ops) == ("aborted-read", "unwritten-value", (0, 2))
+    assert changed.name == "aborted-read"
+    assert changed.rule == "unwritten-value"
+    assert changed.ops == (0, 2)
     assert changed.sentence == "p1 read 9, although p0's change to 9 had failed."
 
 
 def test_a_lost_update_is_two_changes_of_the_same_value() -> None:
     anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "cas", [1, 2]) + operation(2, "cas", [1, 3]))
-    assert (anomaly.name, anomaly.rule) == ("lost-update", "double-cas")
+    assert anomaly.name == "lost-update"
+    assert anomaly.rule == "double-cas"
     assert anomaly.ops == (0, 2, 4)
     assert anomaly.sentence.startswith("p1 changed 1 to 2 and p2 changed 1 to 3. The value was 1 only once")
 
@@ -165,7 +180,9 @@ def test_changes_that_need_each_other() -> None:
 
 def test_a_read_of_a_value_that_was_changed_before() -> None:
     anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "cas", [1, 2]) + operation(2, "read", 1))
-    assert (anomaly.name, anomaly.rule, anomaly.culprit) == ("stale-read", "chain-order", 4)
+    assert anomaly.name == "stale-read"
+    assert anomaly.rule == "chain-order"
+    assert anomaly.culprit == 4
     assert anomaly.sentence == "p2 still read 1 after p1 had changed 1 to 2."
 
 
@@ -183,13 +200,17 @@ def test_repeated_values_are_judged_by_search() -> None:
         + operation(1, "read", 1)
     )
     anomaly = only_anomaly(lines)
-    assert (anomaly.rule, anomaly.ops, anomaly.before) == ("search", (6, 8), "1")
+    assert anomaly.rule == "search"
+    assert anomaly.ops == (6, 8)
+    assert anomaly.before == "1"
     assert anomaly.sentence.startswith("p1 read 1 after p0 had written 2, and nothing made it 1 in between. Either ")
 
 
 def test_a_proof_by_search_holds_only_what_it_needs() -> None:
-    busy = [line for value in (3, 4, 3, 4) for line in operation(0, "write", value) + operation(0, "read", value)]
-    lines = [*busy, (0, "invoke", "write", 1), (1, "invoke", "write", 2)]
+    lines: list[Line] = []
+    for value in (3, 4, 3, 4):  # irrelevant to the violation
+        lines += operation(0, "write", value) + operation(0, "read", value)
+    lines += [(0, "invoke", "write", 1), (1, "invoke", "write", 2)]
     lines += operation(2, "read", 1) + operation(2, "read", 2) + operation(2, "read", 1)
     anomaly = only_anomaly(lines)
     assert anomaly.ops == (18, 20, 22)
@@ -200,6 +221,7 @@ def test_a_proof_by_search_holds_only_what_it_needs() -> None:
 
 
 def refused(value: list[Any], error: str = "mismatch") -> list[Line]:
+    """Both events of a failed compare-and-set. `value` is [old, new], or [old, new, the state that it found]."""
     return [(5, "invoke", "cas", value[:2]), (5, "fail", "cas", value, error)]
 
 
@@ -243,25 +265,27 @@ def test_an_operation_that_the_model_lacks_is_refused() -> None:
         judge(operation(0, "cas", 3))
 
 
-def test_a_model_that_is_not_known_leaves_the_verdict_open() -> None:
-    verdict = Linearizability().check(history(operation(0, "fly", 1), model="bird"), Budget())
+def test_the_verdict_is_unknown_for_an_unknown_model() -> None:
+    verdict = Linearizability().check(history_of(operation(0, "fly", 1), model="bird"), Budget())
     assert verdict.answer == "unknown"
     assert verdict.reason.startswith("This checker knows the models cas-register, counter, fenced-lock, grow-set, kv,")
     assert verdict.reason.endswith("; the history is of a bird.")
 
 
 def test_the_model_given_wins_over_the_header() -> None:
-    recorded = history(operation(0, "acquire", None), model="")
-    assert Linearizability("mutex").check(recorded, Budget()).answer == "valid"
+    history = history_of(operation(0, "acquire", None), model="")
+    assert Linearizability("mutex").check(history, Budget()).answer == "valid"
 
 
 # ── budget ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_past_its_budget_the_checker_says_what_it_did_not_decide() -> None:
-    ticks = iter(range(0, 10**15, 10**9))
-    lines = [(key, *line) for key in "abcdef" for line in operation(0, "write", 1) + operation(0, "write", 1)]
-    verdict = Linearizability().check(history(lines), Budget(seconds=8.5, now_ns=lambda: next(ticks)))
+    ticks = iter(range(0, 10**15, 10**9))  # a second passes between two readings of the clock
+    lines: list[Line] = []
+    for key in "abcdef":
+        lines += on_key(key, operation(0, "write", 1) + operation(0, "write", 1))
+    verdict = Linearizability().check(history_of(lines), Budget(seconds=8.5, now_ns=lambda: next(ticks)))
     assert verdict.answer == "unknown"
     assert verdict.certificate == {}
     assert verdict.counts["keys_decided"] < 6
@@ -270,10 +294,11 @@ def test_past_its_budget_the_checker_says_what_it_did_not_decide() -> None:
 
 
 def test_a_violation_counts_even_if_the_budget_ends_elsewhere() -> None:
-    ticks = iter([0, *[1] * 4, *[10**15] * 100])
-    lines = [("bad", *line) for line in operation(0, "read", 9)]
-    lines += [(key, *line) for key in "abc" for line in operation(0, "write", 1) + operation(0, "write", 1)]
-    verdict = Linearizability().check(history(lines), Budget(seconds=1, now_ns=lambda: next(ticks)))
+    ticks = iter([0, *[1] * 4, *[10**15] * 100])  # the budget is spent after five readings of the clock
+    lines = on_key("bad", operation(0, "read", 9))
+    for key in "abc":
+        lines += on_key(key, operation(0, "write", 1) + operation(0, "write", 1))
+    verdict = Linearizability().check(history_of(lines), Budget(seconds=1, now_ns=lambda: next(ticks)))
     assert verdict.answer == "invalid"
     assert verdict.counts["keys_decided"] == 1
     assert "1 of 4 keys were decided" in verdict.reason

@@ -36,15 +36,26 @@ def judge(checker, story):
 def story_with_writes(*values, versions=(), **header):
     """Start a story with writes by other sessions."""
     story = Story(**header)
-    for process, value in enumerate(values, 90):
-        story.write(process, value, versions[process - 90] if versions else None)
+    for number, value in enumerate(values):
+        version = versions[number] if versions else None
+        story.write(90 + number, value, version)
     return story
+
+
+def list_anomalies(verdict):
+    """Return the anomalies of a verdict and of all its parts."""
+    return [anomaly for part in flat([verdict]) for anomaly in part.anomalies]
+
+
+def read_in_opposite_orders(story):
+    """Let p1 read 5 and then 7, and p2 read 7 and then 5. Returns the four reads."""
+    return (story.read(1, 5), story.read(1, 7), story.read(2, 7), story.read(2, 5))
 
 
 def only_anomaly(checker, story):
     verdict = judge(checker, story)
     assert verdict.answer == "invalid"
-    (anomaly,) = [anomaly for part in flat([verdict]) for anomaly in part.anomalies]
+    (anomaly,) = list_anomalies(verdict)
     return anomaly
 
 
@@ -56,7 +67,9 @@ def test_a_client_that_reads_two_writes_backwards_breaks_monotonic_reads():
     writes = [story.write(0, value) for value in (1, 2)]
     reads = [story.read(1, value) for value in (2, 1)]
     anomaly = only_anomaly(Sessions(), story)
-    assert (anomaly.guarantee, anomaly.ops, anomaly.culprit) == ("monotonic-reads", (*writes, *reads), reads[1])
+    assert anomaly.guarantee == "monotonic-reads"
+    assert anomaly.ops == (*writes, *reads)
+    assert anomaly.culprit == reads[1]
     assert anomaly.sentence == ("p1 read 2, then the older 1. The write of 1 had ended before the write of 2 began.")
 
 
@@ -67,6 +80,7 @@ def test_every_verdict_names_its_definition():
     broken = Story()
     broken.write(0, 1)
     broken.read(0, None)
+    # The phrases lack their first letter, so that they match in upper and lower case.
     for definition, phrase in (
         (Definition(), "ne order of writes that respects real time"),
         (Definition("convergent"), "ne order of writes, regardless of real time"),
@@ -85,7 +99,8 @@ def test_a_history_without_real_time_is_held_to_a_weaker_definition():
         story.read(2, value)
     story.write(3, 3)
     verdict = judge(Sessions(("read-your-writes", "monotonic-reads")), story)
-    assert (verdict.answer, "regardless of real time" in verdict.summary) == ("valid", True)
+    assert verdict.answer == "valid"
+    assert "regardless of real time" in verdict.summary
     assert judge(Sessions(), story).answer == "invalid"  # monotonic writes order 1 before 2
 
 
@@ -93,7 +108,7 @@ def test_guarantees_that_only_fail_together_are_named_together():
     story = Story()
     first = story.write(1, 1, key="a")
     story.write(1, 2, key="b")
-    shown = [story.read(2, 2, key="b"), story.read(2, None, key="a")]
+    reads = [story.read(2, 2, key="b"), story.read(2, None, key="a")]
     for checker in (RYW, MR, MW, WFR):
         assert judge(checker, story).answer == "valid"
     verdict = judge(Sessions(), story)
@@ -106,7 +121,7 @@ def test_guarantees_that_only_fail_together_are_named_together():
         "monotonic-reads+monotonic-writes": "invalid",
     }
     anomaly = only_anomaly(Sessions(), story)
-    assert anomaly.ops == (first, *shown)
+    assert anomaly.ops == (first, *reads)
     assert anomaly.sentence == (
         "p2 read null, as if nothing had been written, although p2 had read 2 at b,"
         " and before writing that, p1 had written 1 at a."
@@ -118,9 +133,9 @@ def test_sessions_that_merely_disagree_keep_a_weaker_definition():
     story.event(8, "invoke", "write", 5)
     story.write(9, 7)
     story.event(8, "ok", "write", 5)
-    shown = [story.read(process, value) for process, values in ((1, (5, 7)), (2, (7, 5))) for value in values]
+    reads = read_in_opposite_orders(story)
     anomaly = only_anomaly(MR, story)
-    assert anomaly.ops == tuple(shown)
+    assert anomaly.ops == reads
     assert anomaly.sentence == "No order of these writes fits: p1 read 5, then read 7; p2 read 7, then read 5."
     assert judge(MonotonicReads(definition=Definition("weak")), story).answer == "valid"
 
@@ -134,7 +149,9 @@ def test_a_session_that_misses_its_write_is_shown_by_two_operations():
     write = story.write(3, 17, (1, 12))
     read = story.read(3, 9, (1, 8), node="n4")
     anomaly = only_anomaly(RYW, story)
-    assert (anomaly.ops, anomaly.culprit, anomaly.key) == ((write, read), read, "k")
+    assert anomaly.ops == (write, read)
+    assert anomaly.culprit == read
+    assert anomaly.key == "k"
     assert anomaly.sentence == "p3 wrote 17 (version 1.12), then read the older 9 (version 1.8) from n4."
     assert judge(MR, story).answer == "valid"
 
@@ -147,7 +164,8 @@ def test_versions_order_writes_that_overlap():
     first = story.read(1, 7, (1, 2), node="n1")
     second = story.read(1, 5, (1, 1), node="n4")
     anomaly = only_anomaly(Sessions(), story)
-    assert (anomaly.guarantee, anomaly.ops) == ("monotonic-reads", (first, second))
+    assert anomaly.guarantee == "monotonic-reads"
+    assert anomaly.ops == (first, second)
     assert anomaly.sentence == "p1 read 7 (version 1.2) from n1, then the older 5 (version 1.1) from n4."
 
 
@@ -155,7 +173,8 @@ def test_versions_against_real_time_break_the_order_of_writes_itself():
     story = Story()
     ops = (story.write(1, 1, (1, 9)), story.write(2, 2, (1, 4)))
     anomaly = only_anomaly(RYW, story)
-    assert (anomaly.guarantee, anomaly.ops) == ("write-order", ops)
+    assert anomaly.guarantee == "write-order"
+    assert anomaly.ops == ops
     assert judge(ANY_TIME, story).answer == "valid"
 
 
@@ -168,12 +187,13 @@ def test_a_session_whose_second_write_is_older_breaks_monotonic_writes():
     assert "1 has a newer version than 2; p1 wrote 1 before 2" in anomaly.sentence
 
 
-@pytest.mark.parametrize("lie", [(1, 12), None, (1, 5)], ids=["of another write", "missing", "of no write"])
-def test_inconsistent_versions_are_ignored(lie):
+@pytest.mark.parametrize("wrong_version", [(1, 12), None, (1, 5)], ids=["of another write", "missing", "of no write"])
+def test_inconsistent_versions_are_ignored(wrong_version):
     story = story_with_writes(9, versions=[(1, 12)])
     story.event(1, "invoke", "write", 17)
-    story.read(2, 9, lie)
-    story.event(1, "ok", "write", 17, version=(1, 12) if lie == (1, 12) else (1, 13))
+    story.read(2, 9, wrong_version)
+    version = (1, 12) if wrong_version == (1, 12) else (1, 13)
+    story.event(1, "ok", "write", 17, version=version)
     story.read(2, 17, (1, 2))
     assert judge(Sessions(), story).answer == "valid"
 
@@ -226,13 +246,13 @@ def test_a_read_of_the_initial_value_is_valid_even_if_that_value_is_written_late
     assert judge(MR, story).answer == "valid"
 
 
-def test_values_are_told_apart_as_json_has_them():
+def test_values_are_compared_as_json_values():
     story = Story()
     for value in (1, 1.0, True):
         story.write(1, value)
     story.read(1, 1.0)
     assert judge(RYW, story).answer == "invalid"
-    story.events = story.events[:-2]
+    story.events = story.events[:-2]  # take the read back
     story.read(1, True)
     assert judge(RYW, story).answer == "valid"
 
@@ -245,7 +265,7 @@ def test_every_checker_finds_garbage_aborted_and_future_reads(checker):
     aborted = story.read(1, 8)
     future = story.read(1, 7)
     story.write(2, 7)
-    anomalies = [anomaly for part in flat([judge(checker, story)]) for anomaly in part.anomalies]
+    anomalies = list_anomalies(judge(checker, story))
     assert {anomaly.name: anomaly.culprit for anomaly in anomalies} == {
         "garbage-read": garbage,
         "aborted-read": aborted,
@@ -302,10 +322,11 @@ def test_a_compare_and_set_writes_and_a_failed_one_reads_where_the_header_says_s
     cas = story.cas(1, 9, 17)
     failed = story.cas(1, 3, 4, end="fail", current=[9])
     anomaly = only_anomaly(RYW, story)
-    assert (anomaly.culprit, set(anomaly.ops) >= {cas, failed}) == (failed, True)
-    silent = Story(fail_cas="mismatch")
-    silent.events = story.events
-    assert judge(RYW, silent).answer == "valid"
+    assert anomaly.culprit == failed
+    assert set(anomaly.ops) >= {cas, failed}
+    without_returned_state = Story(fail_cas="mismatch")
+    without_returned_state.events = story.events
+    assert judge(RYW, without_returned_state).answer == "valid"
 
 
 # ── levels ───────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -324,9 +345,7 @@ def test_an_answer_without_its_question_breaks_causality_but_not_pram():
 
 def test_causality_and_pram_let_sessions_disagree_on_the_order_of_writes():
     story = story_with_writes(5, 7)
-    for process, values in ((1, (5, 7)), (2, (7, 5))):
-        for value in values:
-            story.read(process, value)
+    read_in_opposite_orders(story)
     assert judge(Causal(), story).answer == judge(Pram(), story).answer == "valid"
     assert judge(CausalConvergent(), story).answer == "invalid"
 
@@ -357,7 +376,8 @@ def test_a_hundred_anomalies_are_kept_and_all_are_counted():
     for _ in range(150):
         story.read(1, None)
     verdict = judge(RYW, story)
-    assert (len(verdict.anomalies), verdict.counts["anomalies"]) == (100, 150)
+    assert len(verdict.anomalies) == 100
+    assert verdict.counts["anomalies"] == 150
 
 
 def test_a_spent_budget_leaves_the_rest_undecided(monkeypatch):
@@ -366,9 +386,8 @@ def test_a_spent_budget_leaves_the_rest_undecided(monkeypatch):
     story.event(8, "invoke", "write", 5)
     story.write(9, 7)
     story.event(8, "ok", "write", 5)
-    for process, values in ((1, (5, 7)), (2, (7, 5))):
-        for value in values:
-            story.read(process, value)
-    late = Budget(1.0, now_ns=lambda: 2_000_000_000, started_ns=0)
-    verdict = Sessions().check(story.history(), late)
-    assert (verdict.answer, "the time ran out" in verdict.reason) == ("unknown", True)
+    read_in_opposite_orders(story)
+    spent = Budget(1.0, now_ns=lambda: 2_000_000_000, started_ns=0)
+    verdict = Sessions().check(story.history(), spent)
+    assert verdict.answer == "unknown"
+    assert "the time ran out" in verdict.reason

@@ -19,6 +19,7 @@ def judge(story):
 
 
 def read(story, value, version, applied, token=None):
+    """Add a read from n3, which says that it has applied the version `applied`. Returns the index of the invocation."""
     begin = story.event(2, "invoke", "read")
     story.event(2, "ok", "read", value, version=version, applied=applied, token=token, node="n3")
     return begin
@@ -29,17 +30,19 @@ def test_a_node_that_answers_before_it_has_reached_the_token_ignores_it():
     story.write(1, 5, (1, 4))
     culprit = read(story, 5, (1, 4), (1, 8), token=(1, 9))
     (anomaly,) = judge(story).anomalies
-    assert (anomaly.name, anomaly.culprit) == ("token-ignored", culprit)
+    assert anomaly.name == "token-ignored"
+    assert anomaly.culprit == culprit
     assert anomaly.sentence == "At k, n3 answered a read that carried the token 1.9 when it was only at 1.8."
 
 
-def test_a_node_that_returns_less_than_it_says_it_has_is_dishonest():
+def test_a_node_that_returns_an_older_version_than_it_claims_to_have_is_dishonest():
     story = Story()
     story.write(1, 5, (1, 4))
     newer = story.write(1, 6, (1, 7))
     culprit = read(story, 5, (1, 4), (1, 9), token=(1, 7))
     (anomaly,) = judge(story).anomalies
-    assert (anomaly.name, anomaly.ops) == ("token-dishonest", (newer, culprit))
+    assert anomaly.name == "token-dishonest"
+    assert anomaly.ops == (newer, culprit)
     assert anomaly.sentence == (
         "At k, n3 said that it was at 1.9, but returned 5 (1.4), although the key was written at 1.7."
     )
@@ -52,7 +55,9 @@ def test_a_lagging_node_that_says_so_is_honest():
     read(story, 5, (1, 4), (1, 6), token=(1, 5))
     read(story, None, (0, 0), (1, 3))
     verdict = judge(story)
-    assert (verdict.answer, verdict.counts["reads_with_token"], verdict.counts["reads_with_applied"]) == ("valid", 1, 2)
+    assert verdict.answer == "valid"
+    assert verdict.counts["reads_with_token"] == 1
+    assert verdict.counts["reads_with_applied"] == 2
 
 
 def test_reads_without_a_token_are_not_judged():
@@ -71,25 +76,37 @@ def test_an_indeterminate_write_counts_once_it_has_been_read():
     assert judge(story).anomalies[0].name == "token-dishonest"
 
 
+def version_at(index):
+    """Return the version of a log entry, if a new generation begins at every third entry."""
+    return (1 + index // 3, index)
+
+
 def test_many_random_reads_are_judged_as_the_definition_says():
     random = Random(5)
+
+    def draw_below(limit):
+        return int(random.random() * limit)
+
     violations = 0
     for _ in range(3000):
         story = Story()
-        versions = {}
-        for index in range(1, 2 + int(random.random() * 4)):
-            versions[index] = (1 + index // 3, index)
-            story.write(1, index, versions[index])
-        bad = set()
+        versions = {None: (0, 0)}  # value: version; None is the initial value
+        for value in range(1, 2 + draw_below(4)):
+            versions[value] = version_at(value)
+            story.write(1, value, versions[value])
+
+        culprits = set()
         for _ in range(2):
-            value = int(random.random() * (len(versions) + 1)) or None
-            applied, token = ((1 + n // 3, n) for n in (2 + int(random.random() * 4), int(random.random() * 4)))
-            begin = read(story, value, versions.get(value, (0, 0)), applied, token)
-            newest = max((v for v in versions.values() if v <= applied), default=(0, 0))
-            if applied < token or newest > versions.get(value, (0, 0)):
-                bad.add(begin)
-        assert {anomaly.culprit for anomaly in judge(story).anomalies} == bad
-        violations += bool(bad)
+            value = draw_below(len(versions)) or None
+            applied = version_at(2 + draw_below(4))
+            token = version_at(draw_below(4))
+            begin = read(story, value, versions[value], applied, token)
+            newest = max(version for version in versions.values() if version <= applied)
+            if applied < token or newest > versions[value]:
+                culprits.add(begin)
+
+        assert {anomaly.culprit for anomaly in judge(story).anomalies} == culprits
+        violations += bool(culprits)
     assert 500 < violations < 2990
 
 
@@ -100,7 +117,7 @@ def test_the_verifier_refuses_false_claims():
     history = story.history()
 
     def problems(rule, **certificate):
-        anomaly = Anomaly(rule, "token", "", rule=rule, certificate=certificate)
+        anomaly = Anomaly(name=rule, guarantee="token", sentence="", rule=rule, certificate=certificate)
         return verify(history, Verdict("token", "invalid", anomalies=(anomaly,)))
 
     assert "is not token-ignored" in problems("token-ignored", read=honest)[0]
@@ -129,7 +146,7 @@ def test_a_read_of_true_is_no_read_of_the_initial_value_1():
     assert verify(history, verdict) == []
 
 
-def test_a_node_is_not_accused_if_it_lacks_what_another_one_served_in_an_earlier_generation():
+def test_a_node_is_not_blamed_if_it_lacks_what_another_one_served_in_an_earlier_generation():
     story = Story()
     story.write(1, 5, (1, 4))
     story.write(1, 6, (1, 7))

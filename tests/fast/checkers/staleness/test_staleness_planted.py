@@ -17,31 +17,40 @@ def judge(story, **bounds):
     return verdict
 
 
-def lagging(versions=True):
+def story_with_lag(versions=True):
     """Three writes, then a read that misses two of them, by 6 and 4 ms, and one that misses none."""
+
+    def version_of(value):
+        return (1, value) if versions else None
+
     story = Story()
-    for number in (1, 2, 3):
-        story.write(1, number, (1, number) if versions else None)
+    for value in (1, 2, 3):
+        story.write(1, value, version_of(value))
     story.wait(0.001)
-    story.read(2, 1, (1, 1) if versions else None, node="n2")
-    story.read(2, 3, (1, 3) if versions else None, node="n3")
+    story.read(2, 1, version_of(1), node="n2")
+    story.read(2, 3, version_of(3), node="n3")
     return story
 
 
 @pytest.mark.parametrize("versions", [True, False])
 def test_writes_that_were_complete_and_missed_are_counted_in_writes_and_in_time(versions):
-    verdict = judge(lagging(versions))
+    verdict = judge(story_with_lag(versions))
     assert verdict.answer == "valid"
-    assert (verdict.counts["reads"], verdict.counts["stale_reads"], verdict.counts["k_max"]) == (2, 1, 3)
+    assert verdict.counts["reads"] == 2
+    assert verdict.counts["stale_reads"] == 1
+    assert verdict.counts["k_max"] == 3
     assert verdict.measures["delta_ms_max"] == 4.0
     assert verdict.measures["stale_share"] == verdict.measures["stale_after_1_ms"] == 0.5
     assert "stale_after_10_ms" not in verdict.measures
-    summary = "1 of 2 reads missed completed writes: {}2 at worst, 4.0 ms behind (99 of 100: 4.0 ms)."
-    assert verdict.summary == (summary.format("") if versions else "At least " + summary.format("at least "))
+    figures = "2 at worst, 4.0 ms behind (99 of 100: 4.0 ms)."
+    if versions:
+        assert verdict.summary == f"1 of 2 reads missed completed writes: {figures}"
+    else:
+        assert verdict.summary == f"At least 1 of 2 reads missed completed writes: at least {figures}"
 
 
 def test_a_bound_on_k_turns_the_measure_into_a_verdict():
-    story = lagging()
+    story = story_with_lag()
     verdict = judge(story, k_max=2)
     assert verdict.answer == "invalid"
     (anomaly,) = verdict.anomalies
@@ -55,8 +64,8 @@ def test_a_bound_on_k_turns_the_measure_into_a_verdict():
 
 
 def test_a_bound_on_time_turns_the_measure_into_a_verdict():
-    assert judge(lagging(), delta_ms_max=3.9).answer == "invalid"
-    assert judge(lagging(), delta_ms_max=4.0).answer == "valid"
+    assert judge(story_with_lag(), delta_ms_max=3.9).answer == "invalid"
+    assert judge(story_with_lag(), delta_ms_max=4.0).answer == "valid"
 
 
 def test_each_node_and_each_fault_has_its_own_figures():
@@ -121,7 +130,7 @@ def test_nothing_to_measure_is_unknown():
 
 
 def test_the_verifier_refuses_wrong_figures():
-    story = lagging()
+    story = story_with_lag()
     history = story.history()
     valid = Staleness().check(history, Budget(10))
     forged = msgspec.structs.replace(
@@ -135,12 +144,12 @@ def test_the_verifier_refuses_wrong_figures():
     invalid = Staleness(k_max=2).check(history, Budget(10))
     certificate = invalid.anomalies[0].certificate
 
-    def changed(**fields):
-        anomaly = Anomaly("stale-read", "staleness", "", certificate=certificate | fields)
+    def verify_with(**fields):
+        anomaly = Anomaly(name="stale-read", guarantee="staleness", sentence="", certificate=certificate | fields)
         return verify(history, msgspec.structs.replace(invalid, anomalies=(anomaly,)))
 
-    assert "has other figures" in changed(k=9)[0]
-    assert "has other figures" in changed(read=8)[0]
-    assert "not staler" in changed(bounds={"k_max": 5, "delta_ms_max": None})[0]
-    assert "cannot be read" in changed(bounds={})[0]
+    assert "has other figures" in verify_with(k=9)[0]
+    assert "has other figures" in verify_with(read=8)[0]
+    assert "not staler" in verify_with(bounds={"k_max": 5, "delta_ms_max": None})[0]
+    assert "cannot be read" in verify_with(bounds={})[0]
     assert verify(history, msgspec.structs.replace(invalid, anomalies=())) == ["it shows no anomaly."]

@@ -13,9 +13,9 @@ def test_a_register_is_found_broken_at_the_event_that_breaks_it(seeds, sweep, mo
 
 
 @sample(400)
-@pytest.mark.parametrize("tells", [False, True], ids=["silent", "telling"])
-def test_a_counter_is_found_broken_at_the_event_that_breaks_it(seeds, tells):
-    compare_counter_stream(seeds, tells)
+@pytest.mark.parametrize("returns_value", [False, True], ids=["without values", "with values"])
+def test_a_counter_is_found_broken_at_the_event_that_breaks_it(seeds, returns_value):
+    compare_counter_stream(seeds, returns_value)
 
 
 @sample(400)

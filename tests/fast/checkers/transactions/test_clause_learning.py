@@ -9,59 +9,79 @@ from splitbrain.checkers.transactions.clause_learning import ClauseSearch, Formu
 from splitbrain.checkers.transactions.clingo_search import solve_with_clingo
 
 
-def random_part(seed):
-    """A few conditions about arcs between five nodes, and other variables."""
+def make_random_formula(seed):
+    """Return conditions on the variables 1 to 8. The first six stand for arcs between five nodes."""
     random = Random(seed)
-    arcs = {number: tuple(random.sample(range(5), 2)) for number in range(1, 7)}
-    conditions = [
-        [random.choice((1, 1, -1)) * name for name in random.sample(range(1, 9), random.randint(1, 3))]
-        for _ in range(random.randint(4, 16))
-    ]
-    return Formula(conditions, arcs, [(0, 1), (1, 2)])
+    arcs = {variable: tuple(random.sample(range(5), 2)) for variable in range(1, 7)}
+    conditions = []
+    for _ in range(random.randint(4, 16)):
+        variables = random.sample(range(1, 9), random.randint(1, 3))
+        # A third of the literals are negated.
+        conditions.append([random.choice((1, 1, -1)) * variable for variable in variables])
+    return Formula(conditions=conditions, arcs=arcs, known=[(0, 1), (1, 2)])
 
 
-def is_solution(part, true):
-    after = [part.arcs[name] for name in true if name in part.arcs] + list(part.known)
-    nodes = {node for arc in after for node in arc}
-    while free := {node for node in nodes if all(b != node for _, b in after)}:
-        nodes -= free
-        after = [(a, b) for a, b in after if a not in free]
-    return not nodes and all(any((abs(lit) in true) == (lit > 0) for lit in condition) for condition in part.conditions)
+def has_cycle(arcs):
+    """Remove nodes without incoming arcs until there are none. If any node is left, there is a cycle."""
+    nodes = {node for arc in arcs for node in arc}
+    while True:
+        sources = nodes - {head for _, head in arcs}
+        if not sources:
+            return bool(nodes)
+        nodes -= sources
+        arcs = [(tail, head) for tail, head in arcs if tail not in sources]
 
 
-def can_hold(part):
-    every = product((False, True), repeat=8)
-    return any(is_solution(part, {name for name, value in enumerate(values, 1) if value}) for values in every)
+def is_solution(formula, true_variables):
+    def holds(literal):
+        return (abs(literal) in true_variables) == (literal > 0)
+
+    chosen_arcs = [formula.arcs[variable] for variable in true_variables if variable in formula.arcs]
+    if has_cycle([*chosen_arcs, *formula.known]):
+        return False
+    return all(any(map(holds, condition)) for condition in formula.conditions)
 
 
-def compare(solve, count):
+def is_satisfiable(formula):
+    for values in product((False, True), repeat=8):
+        true_variables = {variable for variable, value in enumerate(values, 1) if value}
+        if is_solution(formula, true_variables):
+            return True
+    return False
+
+
+def compare_with_brute_force(solve, count):
     answers = set()
     for seed in range(count):
-        part = random_part(seed)
-        true = solve(part)
-        assert can_hold(part) is (true is not None), seed
-        assert true is None or is_solution(part, true), seed
-        answers.add(true is None)
+        formula = make_random_formula(seed)
+        true_variables = solve(formula)
+        assert is_satisfiable(formula) is (true_variables is not None), seed
+        assert true_variables is None or is_solution(formula, true_variables), seed
+        answers.add(true_variables is None)
     assert answers == {False, True}
 
 
 def test_search_agrees_with_brute_force():
-    compare(lambda part: ClauseSearch(part, lambda name: name % 2 == 0).solve(lambda: 60.0), 400)
+    def solve(formula):
+        search = ClauseSearch(formula, lambda variable: variable % 2 == 0)
+        return search.solve(lambda: 60.0)
+
+    compare_with_brute_force(solve, 400)
 
 
-def chain_of_arcs(length):
-    """A part without a conflict, in which each arc makes the search walk all earlier ones."""
+def make_chain_of_arcs(length):
+    """Return a formula without a conflict, in which each arc makes the search walk all earlier ones."""
     arcs = {number: (number, number - 1) for number in range(1, length + 1)}
-    return Formula([[number] for number in arcs], arcs, [])
+    return Formula(conditions=[[number] for number in arcs], arcs=arcs, known=[])
 
 
 def test_search_looks_at_the_clock_even_if_it_meets_no_conflict():
     with pytest.raises(OutOfTimeError):
-        ClauseSearch(chain_of_arcs(300), bool).solve(lambda: 0.0)
+        ClauseSearch(make_chain_of_arcs(300), bool).solve(lambda: 0.0)
 
 
 def test_search_stops_after_the_granted_steps_and_can_resume():
-    search = ClauseSearch(chain_of_arcs(300), bool)
+    search = ClauseSearch(make_chain_of_arcs(300), bool)
     with pytest.raises(OutOfStepsError):
         search.solve(lambda: 60.0, steps_max=1_000)
     assert 1_000 < search.steps < 1_200
@@ -69,13 +89,13 @@ def test_search_stops_after_the_granted_steps_and_can_resume():
 
 
 def test_clingo_agrees_with_brute_force():
-    compare(lambda part: solve_with_clingo(part, 60.0), 100)
+    compare_with_brute_force(lambda formula: solve_with_clingo(formula, 60.0), 100)
 
 
 def test_clingo_is_awaited_in_short_steps_so_that_ctrl_c_gets_through(monkeypatch):
     waits_s = []
     monkeypatch.setattr("clingo.SolveHandle.wait", lambda _, seconds: waits_s.append(seconds))
     with pytest.raises(OutOfTimeError):
-        solve_with_clingo(random_part(0), 60.0)
+        solve_with_clingo(make_random_formula(0), 60.0)
     assert max(waits_s) < 1
     assert sum(waits_s) == pytest.approx(60, abs=1)

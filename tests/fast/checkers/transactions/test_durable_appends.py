@@ -25,13 +25,13 @@ def history_of(final_reads, outcome="ok"):
 
 KEPT = history_of([("n1", "x", []), ("n2", "x", [1])])
 LOST = history_of([("n1", "x", []), ("n2", "x", [])])
-UNASKED = history_of([("n1", "x", []), ("n2", "y", [])])
+ONE_NODE_NOT_READ = history_of([("n1", "x", []), ("n2", "y", [])])
 FAILED = history_of([("n1", "x", []), ("n2", "x", [])], outcome="fail")
 
 
 @pytest.mark.parametrize(
     ("history", "answer", "others"),
-    [(KEPT, "valid", [LOST, UNASKED, FAILED]), (LOST, "invalid", [KEPT, UNASKED, FAILED])],
+    [(KEPT, "valid", [LOST, ONE_NODE_NOT_READ, FAILED]), (LOST, "invalid", [KEPT, ONE_NODE_NOT_READ, FAILED])],
     ids=["kept", "lost"],
 )
 def test_a_certificate_holds_only_for_its_own_history(history, answer, others):

@@ -20,7 +20,8 @@ from splitbrain.reports.story.kinds import find_kind
 from splitbrain.reports.story.links import name_transactions
 from tests.support.oracle.rechecked import verify
 
-HEADER = Header(1, "transactions")
+HEADER = Header(splitbrain=1, model="transactions")
+# name: (history, the weakest level that it breaks or "")
 CASES = {
     "the same value twice": ("0 ok wx1; 0 ok wx1; 1 ok rx1", ""),
     "overwritten twice": ("0 ok wx1; 0 ok wx2; 1 ok wx2; 2 ok rx1", "strong-snapshot-isolation"),
@@ -34,48 +35,84 @@ CASES = {
     "fractured read, healed by a third": ("0 ok wx1 wy1; 1 ok wx2 wy2; 3 ok wy1; 2 ok rx2 ry1", ""),
     "long fork": ("0 ok wx1 | 1 ok wy1 | 2 ok rx1 ry | 3 ok rx ry1", "snapshot-isolation"),
 }
-"""A history, and the weakest levels that it breaks."""
 
 
 def parse(text):
-    """Parse "0 ok wx1; 1 ok rx1 | 2 ok rx": process, outcome, steps. Transactions joined by | overlap."""
+    """Parse "0 ok wx1; 1 ok rx1 | 2 ok rx": process, outcome, steps. Transactions joined by | overlap.
+
+    The step "wx1" writes 1 to x, "rx1" reads 1 from x, and "rx" reads null.
+    """
     events = []
     for group in text.split(";"):
-        txns = [txn.split() for txn in group.split("|")]
-        for is_invocation in (True, False):
-            for process, outcome, *words in txns:
-                steps = [[word[0], word[1], int(word[2:]) if word[2:] else None] for word in words]
-                events.append(
-                    Op(len(events), None, int(process), "invoke" if is_invocation else outcome, "txn", None, steps)
-                )
+        transactions = [transaction.split() for transaction in group.split("|")]
+        for process, _, *words in transactions:
+            append_event(events, int(process), "invoke", [parse_step(word) for word in words])
+        for process, outcome, *words in transactions:
+            append_event(events, int(process), outcome, [parse_step(word) for word in words])
     return events
 
 
+def parse_step(word):
+    f, key, *digits = word
+    value = int("".join(digits)) if digits else None
+    return [f, key, value]
+
+
+def append_event(events, process, event_type, steps):
+    events.append(Op(index=len(events), process=process, type=event_type, f="txn", value=steps))
+
+
+def one_after_another(*steps):
+    """Return a history with one transaction for each step, one after the other."""
+    events = []
+    for step in steps:
+        append_event(events, 0, "invoke", [step])
+        append_event(events, 0, "ok", [step])
+    return events
+
+
+def draw_steps(random):
+    steps = []
+    for f in random.choices("rw", k=random.randint(1, 3)):
+        key = random.choice("xyz")
+        value = random.randint(1, 4) if f == "w" else None
+        steps.append([f, key, value])
+    return steps
+
+
+def execute(steps, state):
+    """Apply a transaction to `state`, and return its steps with the values that it read."""
+    results = []
+    for f, key, value in steps:
+        if f == "w":
+            state[key] = value
+        results.append([f, key, state.get(key)])
+    return results
+
+
 def simulate(seed, length, indeterminate):
-    """Return the history of four clients of a correct store; a share of the answers is lost."""
+    """Return `length` transactions of four clients on a correct store. The share `indeterminate` gets no answer."""
     random = Random(seed)
     state = {}
-    running = {}
+    running = {}  # client: (steps, results); the results are None until the transaction has taken effect
     events = []
-    processes = [0, 1, 2, 3]
+    processes = [0, 1, 2, 3]  # the current process of each client
     while length or running:
         client = random.randrange(4)
         steps, results = running.pop(client, (None, None))
         if results:
-            outcome, value = ("ok", results) if random.random() > indeterminate else ("info", steps)
-            events.append(Op(len(events), None, processes[client], outcome, "txn", None, value))
-            processes[client] += 4 * (outcome == "info")
+            if random.random() > indeterminate:
+                append_event(events, processes[client], "ok", results)
+            else:
+                append_event(events, processes[client], "info", steps)
+                processes[client] += 4  # the client continues as a new process
         elif steps:
-            running[client] = steps, []
-            for f, key, value in steps:
-                state |= {key: value} if f == "w" else {}
-                running[client][1].append([f, key, state.get(key)])
+            running[client] = (steps, execute(steps, state))
         elif length:
             length -= 1
-            fs = random.choices("rw", k=random.randint(1, 3))
-            steps = [[f, random.choice("xyz"), random.randint(1, 4) if f == "w" else None] for f in fs]
-            running[client] = steps, None
-            events.append(Op(len(events), None, processes[client], "invoke", "txn", None, steps))
+            steps = draw_steps(random)
+            running[client] = (steps, None)
+            append_event(events, processes[client], "invoke", steps)
     return events
 
 
@@ -91,7 +128,8 @@ def test_a_case_breaks_exactly_its_levels(name):
     text, weakest = CASES[name]
     for level in LEVELS:
         is_broken = any(level.implies(BY_NAME[other]) for other in weakest.split())
-        assert judge(parse(text), level.name).answer == ("invalid" if is_broken else "valid"), level
+        expected = "invalid" if is_broken else "valid"
+        assert judge(parse(text), level.name).answer == expected, level
 
 
 @pytest.mark.parametrize("seed", [267, 336, 589])
@@ -144,7 +182,8 @@ REPEATS = "9 ok wq1; 9 ok wq1; 9 ok rq1;"
     ],
 )
 def test_a_repeated_value_elsewhere_does_not_rename_an_anomaly(text, level, name):
-    assert [judge(parse(before + text), level).anomalies[0].name for before in ("", REPEATS)] == [name, name]
+    assert judge(parse(text), level).anomalies[0].name == name
+    assert judge(parse(REPEATS + text), level).anomalies[0].name == name
 
 
 def test_a_witness_lists_reads_in_the_order_in_which_they_ran():
@@ -153,12 +192,12 @@ def test_a_witness_lists_reads_in_the_order_in_which_they_ran():
 
 
 def test_a_repeated_value_beside_a_list_says_why_it_is_not_judged():
-    verdict = judge(in_turn(["append", "y", 1], ["w", "x", 1], ["w", "x", 1], ["r", "x", 1]))
+    verdict = judge(one_after_another(["append", "y", 1], ["w", "x", 1], ["w", "x", 1], ["r", "x", 1]))
     assert verdict.reason.endswith("values may repeat only in a history without lists.")
 
 
 def test_write_skew_is_named():
-    (anomaly,) = judge(parse("0 ok wx1 wy1; 0 ok wx1 wy1; 1 ok rx1 wy2 | 2 ok ry1 wx2")).anomalies[:1]
+    anomaly = judge(parse("0 ok wx1 wy1; 0 ok wx1 wy1; 1 ok rx1 wy2 | 2 ok ry1 wx2")).anomalies[0]
     assert "This is write skew" in anomaly.sentence
 
 
@@ -168,14 +207,16 @@ def test_a_stale_read_with_many_writers_names_only_the_one_that_overwrote_them()
 
 
 @pytest.mark.parametrize(
-    ("f", "query", "asked"), [("rp", [">", 5], "with a value > 5"), ("rr", ["a", "b"], "from a to b")]
+    ("f", "query", "description"), [("rp", [">", 5], "with a value > 5"), ("rr", ["a", "b"], "from a to b")]
 )
-def test_a_row_that_a_scan_did_not_ask_for_breaks_every_level(f, query, asked):
-    verdict = judge(in_turn(["w", "x", 1], [f, query, {"x": 1}]))
+def test_a_row_that_a_scan_did_not_ask_for_breaks_every_level(f, query, description):
+    verdict = judge(one_after_another(["w", "x", 1], [f, query, {"x": 1}]))
     (anomaly,) = verdict.anomalies
-    assert (anomaly.name, anomaly.guarantee) == ("stray-row", "read-uncommitted")
-    assert anomaly.sentence.startswith(f"T1 read x = 1, but it had asked only for keys {asked}.")
-    assert verify(History(HEADER, in_turn(["w", "x", 1], ["rp", ["<", 5], {"x": 1}])), verdict)
+    assert anomaly.name == "stray-row"
+    assert anomaly.guarantee == "read-uncommitted"
+    assert anomaly.sentence.startswith(f"T1 read x = 1, but it had asked only for keys {description}.")
+    matching_scan = one_after_another(["w", "x", 1], ["rp", ["<", 5], {"x": 1}])
+    assert verify(History(HEADER, matching_scan), verdict)
 
 
 @pytest.mark.parametrize(
@@ -189,14 +230,17 @@ def test_a_row_that_a_scan_did_not_ask_for_breaks_every_level(f, query, asked):
     ],
 )
 def test_each_key_starts_with_its_own_value(initial, steps, wrong):
-    assert judge(in_turn(*steps), initial=initial).answer == "valid"
-    assert judge(in_turn(*steps[:-1], [*steps[-1][:2], wrong]), initial=initial).answer == "invalid"
+    assert judge(one_after_another(*steps), initial=initial).answer == "valid"
+    f, key, _ = steps[-1]
+    assert judge(one_after_another(*steps[:-1], [f, key, wrong]), initial=initial).answer == "invalid"
 
 
 @pytest.mark.parametrize("values", [(1, 2), (1, 1, 2)])
 def test_a_key_may_look_like_the_companion_of_a_predicate(values):
     key = {"key": "x", "is": []}
-    assert judge(in_turn(*(["w", key, value] for value in values), ["r", key, 1])).anomalies[0].key == key
+    writes = [["w", key, value] for value in values]
+    verdict = judge(one_after_another(*writes, ["r", key, 1]))
+    assert verdict.anomalies[0].key == key
 
 
 def test_the_smaller_of_two_violations_is_the_witness():
@@ -211,7 +255,8 @@ def test_a_large_witness_is_confirmed_without_trying_all_orders():
     keys = "abcdefghijklmnopqrstuvwxyz"
     ring = "|".join(f"{number} ok r{keys[number - 1]} w{key}1" for number, key in enumerate(keys))
     (anomaly,) = judge(parse(f"{ring}; 0 ok wA1; 0 ok wA1; 0 ok rA1"), "serializable").anomalies
-    assert (anomaly.rule, len(anomaly.ops)) == ("txn-witness", 26)
+    assert anomaly.rule == "txn-witness"
+    assert len(anomaly.ops) == 26
 
 
 def test_the_story_numbers_transactions_as_the_checker_does():
@@ -221,11 +266,6 @@ def test_the_story_numbers_transactions_as_the_checker_does():
     names = name_transactions(choose_example(History(HEADER, events), anomaly.name, [anomaly]))
     assert 1 < len(names) < len(keys)
     assert all(f"{name}: event {index} " in anomaly.sentence for index, name in names.items())
-
-
-def in_turn(*steps):
-    """Return a history with one transaction for each step, one after the other."""
-    return [replace(op, value=[steps[op.index // 2]]) for op in parse(";".join(["0 ok"] * len(steps)))]
 
 
 @pytest.mark.parametrize(
@@ -238,7 +278,7 @@ def in_turn(*steps):
     ],
 )
 def test_a_null_row_means_the_same_as_no_row(f, query, answer):
-    assert judge(in_turn(["w", "x", 1], [f, query, {"x": None}])).answer == answer
+    assert judge(one_after_another(["w", "x", 1], [f, query, {"x": None}])).answer == answer
 
 
 @pytest.mark.parametrize(
@@ -253,19 +293,19 @@ def test_a_null_row_means_the_same_as_no_row(f, query, answer):
     ],
 )
 def test_scans_find_number_keys_by_their_names_and_compare_them_as_numbers(scan, answer):
-    assert judge(in_turn(["w", 9, 5], ["w", 10, 6], ["w", "a", 7], scan)).answer == answer
+    assert judge(one_after_another(["w", 9, 5], ["w", 10, 6], ["w", "a", 7], scan)).answer == answer
 
 
 @pytest.mark.parametrize(("key", "reason"), [("1", 'the key 1 from the key "1"'), (1.5, "and 1.5 is not")])
 def test_a_scan_is_not_judged_if_its_result_cannot_name_a_key(key, reason):
-    verdict = judge(in_turn(["w", 1, 5], ["w", key, 5], ["rp", [">", 3], {}]))
+    verdict = judge(one_after_another(["w", 1, 5], ["w", key, 5], ["rp", [">", 3], {}]))
     assert verdict.answer == "unknown"
     assert reason in verdict.reason
 
 
 @pytest.mark.parametrize("obstacle", [["w", 1.5, 5], ["append", "y", 1]])
 def test_a_scan_that_cannot_be_judged_does_not_hide_a_garbage_read(obstacle):
-    (anomaly,) = judge(in_turn(["w", "x", 1], obstacle, ["rr", ["a", "b"], {}], ["r", "x", 7])).anomalies
+    (anomaly,) = judge(one_after_another(["w", "x", 1], obstacle, ["rr", ["a", "b"], {}], ["r", "x", 7])).anomalies
     assert anomaly.name == "garbage-read"
 
 
@@ -286,8 +326,8 @@ def test_the_headline_names_write_skew():
 
 
 def test_an_inconclusive_verdict_has_figures_and_advice():
-    ticks = count(step=20 * 10**9)  # the budget is spent at the first look at the clock within the search
-    verdict = Transactions().check(History(HEADER, simulate(1, 200, 0.1)), Budget(60, ticks.__next__))
+    clock_readings = count(step=20 * 10**9)  # the budget is spent at the first look at the clock within the search
+    verdict = Transactions().check(History(HEADER, simulate(1, 200, 0.1)), Budget(60, clock_readings.__next__))
     figures = r"[\d,]+ conditions about \d+ reads stay open; \d+ reads have up to \d+ possible writers"
     assert re.fullmatch(rf"{figures}\. More different values, or fewer clients, would help\.", verdict.reason)
 
@@ -347,9 +387,13 @@ def watch(monkeypatch):
 
 @pytest.mark.parametrize(("seen", "is_violation"), [(1, False), (None, True)])
 def test_a_single_write_counts_as_a_transaction_during_a_run(watch, seen, is_violation):
-    events = [Op(0, None, 0, "invoke", "write", "x", 1), Op(1, None, 0, "ok", "write", "x")]
-    for kind in ("invoke", "ok") * 4:
-        events.append(Op(len(events), None, 0, kind, "txn", None, [["r", "x", seen if kind == "ok" else None]]))
+    events = [
+        Op(index=0, process=0, type="invoke", f="write", key="x", value=1),
+        Op(index=1, process=0, type="ok", f="write", key="x"),
+    ]
+    for _ in range(4):
+        append_event(events, 0, "invoke", [["r", "x", None]])
+        append_event(events, 0, "ok", [["r", "x", seen]])
     assert bool(watch(events)) is is_violation
 
 
@@ -366,6 +410,9 @@ def test_streaming_accepts_an_indeterminate_write_that_takes_effect_after_the_wi
 def test_streaming_finds_a_stale_read_of_a_key_that_outlives_the_window(watch, read):
     events = parse("0 ok wx1; 0 ok rx1;" * 24 + "0 ok wx2; 1 ok rx")
     events[-2:] = [replace(op, value=[read]) for op in events[-2:]]
-    (early,), (late,) = watch(events), judge(events).anomalies
-    assert (early.name, early.guarantee, early.culprit) == (late.name, late.guarantee, 98)
+    (early,) = watch(events)
+    (late,) = judge(events).anomalies
+    assert early.name == late.name
+    assert early.guarantee == late.guarantee
+    assert early.culprit == 98
     assert "event 98 of process 1" in early.sentence

@@ -1,8 +1,14 @@
 """Planted mistakes of transactions are found, explained and verified; their corrected twins pass.
 
-A story is a list of transactions, one word a step: "x+1" appends 1 to x, "x=1,2" reads that list, "x:=3" writes 3 and
-"x->3" reads 3. A story word "<0" begins the next transaction of process 0 without ending it; "0>" ends it.
+A story is a list of transactions such as "0 x+1 y=": the process, and then one word for each step.
+
+    x+1     appends 1 to x          0!    the transaction of process 0 fails
+    x=1,2   reads the list [1, 2]   0?    it is indeterminate
+    x:=3    writes 3                <0    it begins here, and ends later
+    x->3    reads 3                 0>    it ends here
 """
+
+from typing import NamedTuple
 
 import msgspec
 import pytest
@@ -17,34 +23,49 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
 
 
-def step(word):
+def parse_step(word):
+    key = word[0]
     if ":=" in word:
-        return ["w", word[0], int(word[3:])]
+        return ["w", key, int(word[3:])]
+    if word.endswith("->"):
+        return ["r", key, None]
     if "->" in word:
-        return ["r", word[0], int(word[3:]) if word[3:] else None]
+        return ["r", key, int(word[3:])]
     if "+" in word:
-        return ["append", word[0], int(word[2:])]
-    return ["r", word[0], [int(element) for element in word[2:].split(",") if element]]
+        return ["append", key, int(word[2:])]
+    return ["r", key, [int(element) for element in word[2:].split(",") if element]]
+
+
+def hide_result(micro_op):
+    """Return a step as its invocation shows it: a read has no value yet."""
+    f, key, value = micro_op
+    if f == "r":
+        return [f, key, None]
+    return [f, key, value]
 
 
 def history_of(story, **header):
-    """ "0 x+1 y=" is a transaction of process 0; "0! x+1" one that failed, "0? x+1" an indeterminate one."""
     events = []
 
     def emit(process, kind, steps):
-        events.append(Op(len(events), None, process, kind, "txn", None, steps))
+        events.append(Op(index=len(events), process=process, type=kind, f="txn", value=steps))
 
     for line in story:
-        who, *words = line.split()
-        done = [step(word) for word in words]
-        asked = [[f, key, None] if f == "r" else [f, key, value] for f, key, value in done]
-        process = int(who.strip("<>!?"))
-        if not who.endswith(">"):
-            emit(process, "invoke", asked)
-        if not who.startswith("<"):
-            kind = {"!": "fail", "?": "info"}.get(who[-1], "ok")
-            emit(process, kind, done if kind == "ok" else asked)
-    return History(Header(1, "transactions", **header), events)
+        prefix, *words = line.split()
+        completed = [parse_step(word) for word in words]
+        invoked = [hide_result(micro_op) for micro_op in completed]
+        process = int(prefix.strip("<>!?"))
+        if not prefix.endswith(">"):
+            emit(process, "invoke", invoked)
+        if prefix.startswith("<"):
+            continue
+        if prefix.endswith("!"):
+            emit(process, "fail", invoked)
+        elif prefix.endswith("?"):
+            emit(process, "info", invoked)
+        else:
+            emit(process, "ok", completed)
+    return History(Header(splitbrain=1, model="transactions", **header), events)
 
 
 def judge(history, level=""):
@@ -53,239 +74,332 @@ def judge(history, level=""):
     return verdict
 
 
-# name: story, index and replacement that make the twin, anomaly, broken level, size of the witness, expected text
+class PlantedAnomaly(NamedTuple):
+    story: list[str]
+    wrong_line: int
+    correction: str  # replaces the wrong line in the valid twin
+    anomaly: str
+    level: str  # the level that the anomaly breaks
+    witness_size: int
+    phrase: str  # a part of the explanation
+
+
 PLANTED = {
-    "own append unseen": (["0 x+1 x="], 0, "0 x+1 x=1", "internal", "read-committed", 1, "left there itself"),
-    "own write unseen": (
-        ["0 x:=1 x->2", "1 x:=2"],
-        0,
-        "0 x:=1 x->1",
-        "internal",
-        "read-committed",
-        1,
-        "left there itself",
+    "own append unseen": PlantedAnomaly(
+        story=["0 x+1 x="],
+        wrong_line=0,
+        correction="0 x+1 x=1",
+        anomaly="internal",
+        level="read-committed",
+        witness_size=1,
+        phrase="left there itself",
     ),
-    "own append seen too early": (["0 x=1 x+1"], 0, "0 x= x+1", "future-read", "read-committed", 1, "only later"),
-    "own write seen too early": (["0 x->1 x:=1"], 0, "0 x-> x:=1", "future-read", "read-committed", 1, "only later"),
-    "garbage in a list": (["0 x=9"], 0, "0 x=", "garbage-read", "read-uncommitted", 1, "was never written"),
-    "garbage in a register": (
-        ["0 x:=1", "1 x->9"],
-        1,
-        "1 x->1",
-        "garbage-read",
-        "read-uncommitted",
-        1,
-        "was never written",
+    "own write unseen": PlantedAnomaly(
+        story=["0 x:=1 x->2", "1 x:=2"],
+        wrong_line=0,
+        correction="0 x:=1 x->1",
+        anomaly="internal",
+        level="read-committed",
+        witness_size=1,
+        phrase="left there itself",
     ),
-    "an element twice": (["0 x+1", "1 x=1,1"], 1, "1 x=1", "duplicate-elements", "read-uncommitted", 1, "twice"),
-    "an element twice, in a list that another contradicts": (
-        ["0 x+1", "1 x+2 x+3", "2 x=1,2,3", "3 x=1,1"],
-        3,
-        "3 x=1,2,3",
-        "duplicate-elements",
-        "read-uncommitted",
-        1,
-        "twice",
+    "own append seen too early": PlantedAnomaly(
+        story=["0 x=1 x+1"],
+        wrong_line=0,
+        correction="0 x= x+1",
+        anomaly="future-read",
+        level="read-committed",
+        witness_size=1,
+        phrase="only later",
     ),
-    "an element that was there before it was appended": (
-        ["0 x+1 x=1,1"],
-        0,
-        "0 x+1 x=1",
-        "duplicate-elements",
-        "read-uncommitted",
-        1,
-        "twice",
+    "own write seen too early": PlantedAnomaly(
+        story=["0 x->1 x:=1"],
+        wrong_line=0,
+        correction="0 x-> x:=1",
+        anomaly="future-read",
+        level="read-committed",
+        witness_size=1,
+        phrase="only later",
     ),
-    "an element twice, and the last one missing": (
-        ["0 x+1", "1 x+2 x=1,1"],
-        1,
-        "1 x+2 x=1,2",
-        "duplicate-elements",
-        "read-uncommitted",
-        1,
-        "twice",
+    "garbage in a list": PlantedAnomaly(
+        story=["0 x=9"],
+        wrong_line=0,
+        correction="0 x=",
+        anomaly="garbage-read",
+        level="read-uncommitted",
+        witness_size=1,
+        phrase="was never written",
     ),
-    "aborted append": (["0! x+1", "1 x=1"], 1, "1 x=", "G1a", "read-committed", 2, "had failed"),
-    "aborted write": (["0! x:=1", "1 x->1"], 1, "1 x->", "G1a", "read-committed", 2, "had failed"),
-    "update of what was aborted": (
-        ["0! x+1", "1 x+2", "2 x=1,2"],
-        2,
-        "2 x=2",
-        "dirty-update",
-        "read-committed",
-        3,
-        "had failed",
+    "garbage in a register": PlantedAnomaly(
+        story=["0 x:=1", "1 x->9"],
+        wrong_line=1,
+        correction="1 x->1",
+        anomaly="garbage-read",
+        level="read-uncommitted",
+        witness_size=1,
+        phrase="was never written",
     ),
-    "between two appends": (["0 x+1 x+2", "1 x=1"], 1, "1 x=1,2", "G1b", "read-committed", 2, "halfway"),
-    "between two writes": (["0 x:=1 x:=2", "1 x->1"], 1, "1 x->2", "G1b", "read-committed", 2, "halfway"),
-    "two lists": (
-        ["<0 x+1", "1 x+2", "0> x+1", "2 x=1,2", "3 x=2,1"],
-        4,
-        "3 x=1,2",
-        "incompatible-order",
-        "read-uncommitted",
-        2,
-        "Neither is the beginning",
+    "an element twice": PlantedAnomaly(
+        story=["0 x+1", "1 x=1,1"],
+        wrong_line=1,
+        correction="1 x=1",
+        anomaly="duplicate-elements",
+        level="read-uncommitted",
+        witness_size=1,
+        phrase="twice",
     ),
-    "appends the wrong way round": (
-        ["0 x+1 x+2", "1 x=2,1"],
-        1,
-        "1 x=1,2",
-        "write-order",
-        "read-uncommitted",
-        1,
-        "does not come before",
+    "an element twice, in a list that another contradicts": PlantedAnomaly(
+        story=["0 x+1", "1 x+2 x+3", "2 x=1,2,3", "3 x=1,1"],
+        wrong_line=3,
+        correction="3 x=1,2,3",
+        anomaly="duplicate-elements",
+        level="read-uncommitted",
+        witness_size=1,
+        phrase="twice",
     ),
-    "two versions in one transaction": (
-        ["0 x:=1", "<1 x->1 x->2", "0 x:=2", "1> x->1 x->2"],
-        3,
-        "1> x->1 x->1",
-        "non-repeatable-read",
-        "read-atomic",
-        1,
-        "before that",
+    "an element that was there before it was appended": PlantedAnomaly(
+        story=["0 x+1 x=1,1"],
+        wrong_line=0,
+        correction="0 x+1 x=1",
+        anomaly="duplicate-elements",
+        level="read-uncommitted",
+        witness_size=1,
+        phrase="twice",
     ),
-    "a part of a transaction": (
-        ["0 x+1 y+2", "1 y= x=1"],
-        1,
-        "1 y=2 x=1",
-        "fractured-read",
-        "read-atomic",
-        2,
-        "which T2 did not see",
+    "an element twice, and the last one missing": PlantedAnomaly(
+        story=["0 x+1", "1 x+2 x=1,1"],
+        wrong_line=1,
+        correction="1 x+2 x=1,2",
+        anomaly="duplicate-elements",
+        level="read-uncommitted",
+        witness_size=1,
+        phrase="twice",
     ),
-    "an older version than before": (
-        ["0 x:=1", "0 x:=2 y:=3", "<1 y->3 x->1", "1> y->3 x->1"],
-        3,
-        "1> y->3 x->2",
-        "non-monotonic-read",
-        "monotonic-read-committed",
-        2,
-        "could see that (wr)",
+    "aborted append": PlantedAnomaly(
+        story=["0! x+1", "1 x=1"],
+        wrong_line=1,
+        correction="1 x=",
+        anomaly="G1a",
+        level="read-committed",
+        witness_size=2,
+        phrase="had failed",
     ),
-    "an effect without its cause": (
-        ["0 x+1", "1 x=1 y+2", "2 y=2 x="],
-        2,
-        "2 y=2 x=1",
-        "causality-violation",
-        "causal-cerone",
-        3,
-        "which T",
+    "aborted write": PlantedAnomaly(
+        story=["0! x:=1", "1 x->1"],
+        wrong_line=1,
+        correction="1 x->",
+        anomaly="G1a",
+        level="read-committed",
+        witness_size=2,
+        phrase="had failed",
     ),
-    "append lost": (["0 x+1", "1 x="], 1, "1 x=1", "G-single-realtime", "strong-snapshot-isolation", 2, "was over"),
-    "append seen, then not": (
-        ["0 x+1", "1 x=1", "1 x="],
-        2,
-        "1 x=1",
-        "went-back",
-        "causal",
-        3,
-        "which T",
+    "update of what was aborted": PlantedAnomaly(
+        story=["0! x+1", "1 x+2", "2 x=1,2"],
+        wrong_line=2,
+        correction="2 x=2",
+        anomaly="dirty-update",
+        level="read-committed",
+        witness_size=3,
+        phrase="had failed",
     ),
-    "each missed the other": (
-        ["<0 x= y+1", "1 y= x+2", "0> x= y+1"],
-        2,
-        "0> x=2 y+1",
-        "G2-item",
-        "serializable",
-        2,
-        "which T1 did not see",
+    "between two appends": PlantedAnomaly(
+        story=["0 x+1 x+2", "1 x=1"],
+        wrong_line=1,
+        correction="1 x=1,2",
+        anomaly="G1b",
+        level="read-committed",
+        witness_size=2,
+        phrase="halfway",
     ),
-    "two updates of one version": (
-        ["<0 x= x+1", "1 x= x+2", "0> x= x+1", "2 x=1,2"],
-        1,
-        "1 x=1 x+2",
-        "lost-update",
-        "parallel-snapshot-isolation",
-        2,
-        "one update is lost",
+    "between two writes": PlantedAnomaly(
+        story=["0 x:=1 x:=2", "1 x->1"],
+        wrong_line=1,
+        correction="1 x->2",
+        anomaly="G1b",
+        level="read-committed",
+        witness_size=2,
+        phrase="halfway",
     ),
-    "two updates of one register": (
-        ["0 x:=1", "<1 x->1 x:=2", "2 x->1 x:=3", "1> x->1 x:=2"],
-        2,
-        "2 x->2 x:=3",
-        "lost-update",
-        "parallel-snapshot-isolation",
-        2,
-        "one update is lost",
+    "two lists": PlantedAnomaly(
+        story=["<0 x+1", "1 x+2", "0> x+1", "2 x=1,2", "3 x=2,1"],
+        wrong_line=4,
+        correction="3 x=1,2",
+        anomaly="incompatible-order",
+        level="read-uncommitted",
+        witness_size=2,
+        phrase="Neither is the beginning",
     ),
-    "a long fork": (
-        ["<0 x+1", "<1 y+2", "<2 x=1 y=", "3 x= y=2", "0> x+1", "1> y+2", "2> x=1 y="],
-        3,
-        "3 x=1 y=2",
-        "G-nonadjacent",
-        "snapshot-isolation",
-        4,
-        "did not see",
+    "appends the wrong way round": PlantedAnomaly(
+        story=["0 x+1 x+2", "1 x=2,1"],
+        wrong_line=1,
+        correction="1 x=1,2",
+        anomaly="write-order",
+        level="read-uncommitted",
+        witness_size=1,
+        phrase="does not come before",
     ),
-    "both in doubt, in two orders": (
-        ["0? x+1 y+3", "1? x+2 y+4", "2 x=1,2", "3 y=4,3"],
-        3,
-        "3 y=3,4",
-        "G0",
-        "read-committed",
-        2,
-        "after it",
+    "two versions in one transaction": PlantedAnomaly(
+        story=["0 x:=1", "<1 x->1 x->2", "0 x:=2", "1> x->1 x->2"],
+        wrong_line=3,
+        correction="1> x->1 x->1",
+        anomaly="non-repeatable-read",
+        level="read-atomic",
+        witness_size=1,
+        phrase="before that",
     ),
-    "each read the other": (
-        ["<0 x:=1 y->2", "1 y:=2 x->1", "0> x:=1 y->2"],
-        1,
-        "1 y:=2 x->",
-        "G1c",
-        "read-committed",
-        2,
-        "so T2 comes before T1",
+    "a part of a transaction": PlantedAnomaly(
+        story=["0 x+1 y+2", "1 y= x=1"],
+        wrong_line=1,
+        correction="1 y=2 x=1",
+        anomaly="fractured-read",
+        level="read-atomic",
+        witness_size=2,
+        phrase="which T2 did not see",
     ),
-    "an overwritten register": (
-        ["0 x:=1", "0 x:=2", "1 x->1"],
-        2,
-        "1 x->2",
-        "G-single-realtime",
-        "strong-snapshot-isolation",
-        2,
-        "follows from others",
+    "an older version than before": PlantedAnomaly(
+        story=["0 x:=1", "0 x:=2 y:=3", "<1 y->3 x->1", "1> y->3 x->1"],
+        wrong_line=3,
+        correction="1> y->3 x->2",
+        anomaly="non-monotonic-read",
+        level="monotonic-read-committed",
+        witness_size=2,
+        phrase="could see that (wr)",
+    ),
+    "an effect without its cause": PlantedAnomaly(
+        story=["0 x+1", "1 x=1 y+2", "2 y=2 x="],
+        wrong_line=2,
+        correction="2 y=2 x=1",
+        anomaly="causality-violation",
+        level="causal-cerone",
+        witness_size=3,
+        phrase="which T",
+    ),
+    "append lost": PlantedAnomaly(
+        story=["0 x+1", "1 x="],
+        wrong_line=1,
+        correction="1 x=1",
+        anomaly="G-single-realtime",
+        level="strong-snapshot-isolation",
+        witness_size=2,
+        phrase="was over",
+    ),
+    "append seen, then not": PlantedAnomaly(
+        story=["0 x+1", "1 x=1", "1 x="],
+        wrong_line=2,
+        correction="1 x=1",
+        anomaly="went-back",
+        level="causal",
+        witness_size=3,
+        phrase="which T",
+    ),
+    "each missed the other": PlantedAnomaly(
+        story=["<0 x= y+1", "1 y= x+2", "0> x= y+1"],
+        wrong_line=2,
+        correction="0> x=2 y+1",
+        anomaly="G2-item",
+        level="serializable",
+        witness_size=2,
+        phrase="which T1 did not see",
+    ),
+    "two updates of one version": PlantedAnomaly(
+        story=["<0 x= x+1", "1 x= x+2", "0> x= x+1", "2 x=1,2"],
+        wrong_line=1,
+        correction="1 x=1 x+2",
+        anomaly="lost-update",
+        level="parallel-snapshot-isolation",
+        witness_size=2,
+        phrase="one update is lost",
+    ),
+    "two updates of one register": PlantedAnomaly(
+        story=["0 x:=1", "<1 x->1 x:=2", "2 x->1 x:=3", "1> x->1 x:=2"],
+        wrong_line=2,
+        correction="2 x->2 x:=3",
+        anomaly="lost-update",
+        level="parallel-snapshot-isolation",
+        witness_size=2,
+        phrase="one update is lost",
+    ),
+    "a long fork": PlantedAnomaly(
+        story=["<0 x+1", "<1 y+2", "<2 x=1 y=", "3 x= y=2", "0> x+1", "1> y+2", "2> x=1 y="],
+        wrong_line=3,
+        correction="3 x=1 y=2",
+        anomaly="G-nonadjacent",
+        level="snapshot-isolation",
+        witness_size=4,
+        phrase="did not see",
+    ),
+    "both indeterminate, in two orders": PlantedAnomaly(
+        story=["0? x+1 y+3", "1? x+2 y+4", "2 x=1,2", "3 y=4,3"],
+        wrong_line=3,
+        correction="3 y=3,4",
+        anomaly="G0",
+        level="read-committed",
+        witness_size=2,
+        phrase="after it",
+    ),
+    "each read the other": PlantedAnomaly(
+        story=["<0 x:=1 y->2", "1 y:=2 x->1", "0> x:=1 y->2"],
+        wrong_line=1,
+        correction="1 y:=2 x->",
+        anomaly="G1c",
+        level="read-committed",
+        witness_size=2,
+        phrase="so T2 comes before T1",
+    ),
+    "an overwritten register": PlantedAnomaly(
+        story=["0 x:=1", "0 x:=2", "1 x->1"],
+        wrong_line=2,
+        correction="1 x->2",
+        anomaly="G-single-realtime",
+        level="strong-snapshot-isolation",
+        witness_size=2,
+        phrase="follows from others",
     ),
 }
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
-    story, _, _, anomaly_name, level, operations, words = PLANTED[name]
-    verdict = judge(history_of(story))
+    case = PLANTED[name]
+    verdict = judge(history_of(case.story))
     assert verdict.answer == "invalid"
     assert "broken: " in verdict.summary
     by_name = {anomaly.name: anomaly for anomaly in reversed(verdict.anomalies)}
-    anomaly = by_name[anomaly_name]
-    assert words in anomaly.sentence
-    assert (anomaly.guarantee, len(anomaly.ops)) == (level, operations)
+    anomaly = by_name[case.anomaly]
+    assert case.phrase in anomaly.sentence
+    assert anomaly.guarantee == case.level
+    assert len(anomaly.ops) == case.witness_size
     assert anomaly.culprit in anomaly.ops
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_twin_of_a_planted_mistake_is_valid(name):
-    assert judge(history_of(twin(name))).answer == "valid"
+    assert judge(history_of(make_twin(name))).answer == "valid"
 
 
-def twin(name):
-    story, place, correction, *_ = PLANTED[name]
-    return [*story[:place], correction, *story[place + 1 :]]
+def make_twin(name):
+    case = PLANTED[name]
+    story = list(case.story)
+    story[case.wrong_line] = case.correction
+    return story
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_verifier_refuses_the_anomaly_on_the_twin(name):
-    for anomaly in judge(history_of(PLANTED[name][0])).anomalies:
-        assert verify(history_of(twin(name)), Verdict("transactions", "invalid", anomalies=(anomaly,))) != []
+    for anomaly in judge(history_of(PLANTED[name].story)).anomalies:
+        assert verify(history_of(make_twin(name)), Verdict("transactions", "invalid", anomalies=(anomaly,))) != []
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_verifier_refuses_to_call_a_planted_mistake_valid(name):
-    assert verify(history_of(PLANTED[name][0]), judge(history_of(twin(name)))) != []
+    verdict_on_twin = judge(history_of(make_twin(name)))
+    assert verify(history_of(PLANTED[name].story), verdict_on_twin) != []
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_history_that_breaks_a_level_breaks_all_stronger_ones(name):
-    history = history_of(PLANTED[name][0])
-    level = PLANTED[name][4]
+    history = history_of(PLANTED[name].story)
+    level = PLANTED[name].level
     for stronger in LEVELS:
         if stronger.implies(BY_NAME[level]):
             assert judge(history, stronger.name).answer == "invalid", stronger
@@ -294,23 +408,37 @@ def test_a_history_that_breaks_a_level_breaks_all_stronger_ones(name):
 def test_the_verifier_refuses_empty_and_malformed_certificates():
     history = history_of(["0 x+1"])
     assert verify(history, Verdict("transactions", "invalid")) != []
-    nothing = Anomaly("x", "y", "z", "k", (0,), 0, "", "txn-cycle", {"ops": [77], "edges": [[1]]})
-    assert verify(history, Verdict("transactions", "invalid", anomalies=(nothing,))) != []
+    malformed = Anomaly(
+        name="x",
+        guarantee="y",
+        sentence="z",
+        key="k",
+        ops=(0,),
+        culprit=0,
+        before="",
+        rule="txn-cycle",
+        certificate={"ops": [77], "edges": [[1]]},
+    )
+    assert verify(history, Verdict("transactions", "invalid", anomalies=(malformed,))) != []
     for certificate in ({}, {"level": "serializable", "order": [99]}, {"level": "none", "order": [0]}):
         assert verify(history, Verdict("transactions", "valid", certificate=certificate)) != []
 
 
-@pytest.mark.parametrize("part", ["order", "schedule", "commits", "versions"])
+# part of a certificate: (story, a level whose certificate has that part)
+CERTIFIED_STORIES = {
+    "order": (["0 x+1", "1 x=1"], "strict-serializable"),
+    "schedule": (["<0 x= y+1", "1 y= x+2", "0> x= y+1", "1 x=2 y=1"], "strong-snapshot-isolation"),
+    "commits": (["0 x:=1", "<1 x->1 x->2", "0 x:=2", "1> x->1 x->2"], "read-committed"),
+    "versions": (
+        ["<0 x:=1", "1 x->1 x:=2", "0> x:=1", "<2 y= z+1", "3 z= y+2", "2> y= z+1"],
+        "parallel-snapshot-isolation",
+    ),
+}
+
+
+@pytest.mark.parametrize("part", CERTIFIED_STORIES)
 def test_the_verifier_refuses_a_reversed_order(part):
-    story, level = {
-        "order": (["0 x+1", "1 x=1"], "strict-serializable"),
-        "schedule": (["<0 x= y+1", "1 y= x+2", "0> x= y+1", "1 x=2 y=1"], "strong-snapshot-isolation"),
-        "commits": (["0 x:=1", "<1 x->1 x->2", "0 x:=2", "1> x->1 x->2"], "read-committed"),
-        "versions": (
-            ["<0 x:=1", "1 x->1 x:=2", "0> x:=1", "<2 y= z+1", "3 z= y+2", "2> y= z+1"],
-            "parallel-snapshot-isolation",
-        ),
-    }[part]
+    story, level = CERTIFIED_STORIES[part]
     history = history_of(story)
     verdict = judge(history, level)
     assert part in verdict.certificate
@@ -344,9 +472,10 @@ def test_lists_without_the_appends_that_may_have_been_undone_must_fit_one_order(
     strict = judge(history)
     assert (strict.anomalies[0].guarantee == "read-uncommitted") is (answer == "invalid")
     if answer == "valid":
-        claims = [msgspec.structs.replace(anomaly, guarantee="read-uncommitted") for anomaly in strict.anomalies]
-        for claim in (claim for claim in claims if claim.rule == "txn-read"):
-            assert verify(history, Verdict("transactions", "invalid", anomalies=(claim,))) != []
+        for anomaly in strict.anomalies:
+            if anomaly.rule == "txn-read":
+                forged = msgspec.structs.replace(anomaly, guarantee="read-uncommitted")
+                assert verify(history, Verdict("transactions", "invalid", anomalies=(forged,))) != []
 
 
 # ── the levels of Adya and Elle ──────────────────────────────────────────────────────────────────────────────────────
@@ -374,7 +503,7 @@ def test_a_history_breaks_exactly_the_levels_that_imply_its_weakest(story, weake
     assert judge(history).summary.startswith(f"Weakest level broken: {weakest_broken}.")
 
 
-def test_every_other_name_of_a_level_leads_to_one_that_is_judged():
+def test_every_synonym_and_every_suggested_weaker_level_can_be_judged():
     for name in (*SYNONYMS, *NEXT_WEAKER.values()):
         assert judge(history_of(["0 x+1"]), name).answer == "valid"
 
@@ -415,8 +544,7 @@ def test_reading_the_initial_value_is_valid_even_if_a_failed_write_had_that_valu
     assert judge(history_of(["0! x:=7", "1 x->7"], initial=7), level).answer == "valid"
     verdict = judge(history_of(["0! x:=7", "1 x->7"], initial=6), level)
     assert [anomaly.name for anomaly in verdict.anomalies] == ["G1a"]
-    forged = msgspec.structs.replace(verdict, anomalies=verdict.anomalies)
-    assert verify(history_of(["0! x:=7", "1 x->7"], initial=7), forged) != []
+    assert verify(history_of(["0! x:=7", "1 x->7"], initial=7), verdict) != []
 
 
 @pytest.mark.parametrize("level", ["strong-session-serializable", "strong-session-snapshot-isolation", "causal"])
@@ -426,15 +554,14 @@ def test_a_session_that_goes_on_after_an_indeterminate_transaction_keeps_its_ord
     assert judge(history_of(["0 y:=1", "0? x+3", "0 y->", "1 x=3"]), level).answer == "invalid"
     history = history_of(story)
     verdict = judge(history, level)
-    part = "schedule" if "schedule" in verdict.certificate else "order"
-    if part == "order" and level != "causal":
+    if "schedule" not in verdict.certificate and level != "causal":
         order = verdict.certificate["order"]
         forged = msgspec.structs.replace(verdict, certificate=verdict.certificate | {"order": [*order[1:], order[0]]})
         assert verify(history, forged) != []
 
 
 def test_the_verdict_is_unknown_if_the_budget_is_spent():
-    ticks = iter(range(0, 100_000_000_000, 10_000_000_000))
+    ticks = iter(range(0, 100_000_000_000, 10_000_000_000))  # 10 s pass between two readings of the clock
     verdict = Transactions().check(history_of(["0 x+1"]), Budget(1, now_ns=lambda: next(ticks)))
     assert verdict.answer == "unknown"
     assert "time ran out" in verdict.reason

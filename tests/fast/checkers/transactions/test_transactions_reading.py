@@ -1,4 +1,6 @@
-"""Reading transactions straight into columns: the same table as by the general reader, or nothing at all."""
+"""The fast reader of transactions gives the same table as the general reader, or declines the file."""
+
+import json
 
 import numpy as np
 import pytest
@@ -7,28 +9,28 @@ from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.reading import read_transactions
 from splitbrain.checkers.transactions.table import table_of
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.reader import read_history
 
-HEAD = '{"splitbrain":1,"model":"list-append"}\n'
+HEADER_LINE = '{"splitbrain":1,"model":"list-append"}\n'
 
 
-def line(process, kind, value, f="txn", **more):
-    import json
-
+def format_event(process, kind, value, f="txn", **more):
     return json.dumps({"process": process, "type": kind, "f": f, "value": value, **more}) + "\n"
 
 
-STORY = (
-    line(0, "invoke", [["append", "x", 1], ["r", "y", None]], time=5)
-    + line(1, "invoke", [["append", "x", 2], ["r", "x", None]])
-    + line("nemesis", "info", {"kind": "partition"}, "start-partition")
-    + line(1, "ok", [["append", "x", 2], ["r", "x", [2]]])
-    + line(0, "info", [["append", "x", 1], ["r", "y", None]], error="timeout")
-    + line(2, "invoke", [["w", 7, 3], ["r", "x", None]])
-    + line(2, "fail", [["w", 7, 3], ["r", "x", None]])
-    + line(3, "invoke", [["r", 7, None], ["r", "x", None], ["r", "y", None]])
-    + line(3, "ok", [["r", 7, None], ["r", "x", [2, 1]], ["r", "y", []]])
-    + line(3, "invoke", [["append", "y", 4]])
+EVENTS = (
+    format_event(0, "invoke", [["append", "x", 1], ["r", "y", None]], time=5)
+    + format_event(1, "invoke", [["append", "x", 2], ["r", "x", None]])
+    + format_event("nemesis", "info", {"kind": "partition"}, "start-partition")
+    + format_event(1, "ok", [["append", "x", 2], ["r", "x", [2]]])
+    + format_event(0, "info", [["append", "x", 1], ["r", "y", None]], error="timeout")
+    + format_event(2, "invoke", [["w", 7, 3], ["r", "x", None]])
+    + format_event(2, "fail", [["w", 7, 3], ["r", "x", None]])
+    + format_event(3, "invoke", [["r", 7, None], ["r", "x", None], ["r", "y", None]])
+    + format_event(3, "ok", [["r", 7, None], ["r", "x", [2, 1]], ["r", "y", []]])
+    + format_event(3, "invoke", [["append", "y", 4]])
 )
 
 
@@ -38,18 +40,21 @@ def write_history(tmp_path, text):
     return path
 
 
-def rows(table):
+def list_steps(table):
     """Return (transaction, f, key, value) for every step."""
     steps = []
     for step in range(len(table.step_f)):
-        value = table.list_at(step) if table.step_len[step] > 0 else table.decode(int(table.step_value[step]))
+        if table.step_len[step] > 0:
+            value = table.list_at(step)
+        else:
+            value = table.decode(int(table.step_value[step]))
         key = table.keys[table.step_key[step]]
         steps.append((int(table.step_txn[step]), int(table.step_f[step]), key, value))
     return steps
 
 
 def test_a_plain_file_gives_the_same_table_as_the_general_reader(tmp_path):
-    path = write_history(tmp_path, HEAD + STORY)
+    path = write_history(tmp_path, HEADER_LINE + EVENTS)
     history = read_transactions(path)
     assert history is not None
     table = history.table
@@ -57,43 +62,55 @@ def test_a_plain_file_gives_the_same_table_as_the_general_reader(tmp_path):
     assert history.header.model == "list-append"
     for name in ("invoke", "response", "status"):
         assert np.array_equal(getattr(table, name), getattr(general, name)), name
-    assert rows(table) == rows(general)
+    assert list_steps(table) == list_steps(general)
     verdict = Transactions().check(history, Budget(10))
     assert verdict == Transactions().check(read_history(path), Budget(10))
     assert verdict.answer == "valid"
 
 
 def test_a_file_that_was_cut_off_is_read_up_to_its_last_whole_line(tmp_path):
-    for head, kept in ((HEAD, 12), ("", 11)):
-        path = write_history(tmp_path, head + STORY + '{"process":9,"ty')
+    for head, last_line in ((HEADER_LINE, 12), ("", 11)):
+        path = write_history(tmp_path, head + EVENTS + '{"process":9,"ty')
         history = read_transactions(path)
         assert history.truncated == read_history(path).truncated != ""
-        assert f"inside line {kept};" in history.truncated
+        assert f"inside line {last_line};" in history.truncated
         assert len(history.events) == 10
 
 
 UNSUPPORTED = {
-    "a word as a value": HEAD + line(0, "invoke", [["append", "x", "a"]]) + line(0, "ok", [["append", "x", "a"]]),
-    "a fraction": HEAD + line(0, "invoke", [["append", "x", 1.0]]) + line(0, "ok", [["append", "x", 1.0]]),
-    "a truth": HEAD + line(0, "invoke", [["append", "x", True]]) + line(0, "ok", [["append", "x", True]]),
-    "another operation": HEAD + line(0, "invoke", 1, "write", key="x") + line(0, "ok", 1, "write", key="x"),
-    "a completion without invocation": HEAD + line(0, "ok", [["append", "x", 1]]),
-    "two invocations": HEAD + line(0, "invoke", [["append", "x", 1]]) * 2,
-    "a broken line": HEAD + STORY + '{"process":9,"ty\n' + STORY,
-    "a session": HEAD + line(0, "invoke", [["r", "x", None]], session="s"),
-    "an error that is no word": HEAD + line(0, "invoke", []) + line(0, "info", [], error={"why": 1}),
-    "a list that is written": HEAD + line(0, "invoke", [["w", "x", [1]]]) + line(0, "ok", [["w", "x", [1]]]),
-    "nothing that is appended": HEAD + line(0, "invoke", [["append", "x", None]]),
-    "a list that a register shows": HEAD
-    + line(0, "invoke", [["w", "x", 1], ["r", "x", None]])
-    + line(0, "ok", [["w", "x", 1], ["r", "x", [1]]]),
-    "an empty list that a register shows": HEAD
-    + line(0, "invoke", [["r", "x", None], ["w", "x", 1]])
-    + line(0, "ok", [["r", "x", []], ["w", "x", 1]]),
-    "a large number": HEAD + line(0, "invoke", []) + line(0, "ok", [["append", "x", 1 << 62]]),
-    "an array": "[" + line(0, "invoke", []) + "]",
-    "nothing": HEAD,
-    "a huge number": HEAD + line(0, "invoke", []) + line(0, "ok", [["append", "x", 1 << 70]]),
+    "a string as a value": HEADER_LINE
+    + format_event(0, "invoke", [["append", "x", "a"]])
+    + format_event(0, "ok", [["append", "x", "a"]]),
+    "a fraction": HEADER_LINE
+    + format_event(0, "invoke", [["append", "x", 1.0]])
+    + format_event(0, "ok", [["append", "x", 1.0]]),
+    "a boolean": HEADER_LINE
+    + format_event(0, "invoke", [["append", "x", True]])
+    + format_event(0, "ok", [["append", "x", True]]),
+    "another operation": HEADER_LINE
+    + format_event(0, "invoke", 1, "write", key="x")
+    + format_event(0, "ok", 1, "write", key="x"),
+    "a completion without invocation": HEADER_LINE + format_event(0, "ok", [["append", "x", 1]]),
+    "two invocations": HEADER_LINE + format_event(0, "invoke", [["append", "x", 1]]) * 2,
+    "a broken line": HEADER_LINE + EVENTS + '{"process":9,"ty\n' + EVENTS,
+    "a session": HEADER_LINE + format_event(0, "invoke", [["r", "x", None]], session="s"),
+    "an error that is no string": HEADER_LINE
+    + format_event(0, "invoke", [])
+    + format_event(0, "info", [], error={"why": 1}),
+    "a list that is written": HEADER_LINE
+    + format_event(0, "invoke", [["w", "x", [1]]])
+    + format_event(0, "ok", [["w", "x", [1]]]),
+    "an append of null": HEADER_LINE + format_event(0, "invoke", [["append", "x", None]]),
+    "a list that a register shows": HEADER_LINE
+    + format_event(0, "invoke", [["w", "x", 1], ["r", "x", None]])
+    + format_event(0, "ok", [["w", "x", 1], ["r", "x", [1]]]),
+    "an empty list that a register shows": HEADER_LINE
+    + format_event(0, "invoke", [["r", "x", None], ["w", "x", 1]])
+    + format_event(0, "ok", [["r", "x", []], ["w", "x", 1]]),
+    "a large number": HEADER_LINE + format_event(0, "invoke", []) + format_event(0, "ok", [["append", "x", 1 << 62]]),
+    "an array": "[" + format_event(0, "invoke", []) + "]",
+    "nothing": HEADER_LINE,
+    "a huge number": HEADER_LINE + format_event(0, "invoke", []) + format_event(0, "ok", [["append", "x", 1 << 70]]),
 }
 
 
@@ -107,15 +124,12 @@ def test_a_missing_file_is_left_to_the_general_reader(tmp_path):
 
 
 def test_values_of_any_kind_are_judged():
-    from splitbrain.harness.history import Header, History
-    from splitbrain.harness.history.op import Op
-
-    def history(*values):
+    def history(*transactions):
         events = []
-        for process, steps in enumerate(values):
-            events.append(Op(len(events), None, process, "invoke", "txn", None, steps))
-            events.append(Op(len(events), None, process, "ok", "txn", None, steps))
-        return History(Header(1, "transactions"), events)
+        for process, steps in enumerate(transactions):
+            events.append(Op(index=len(events), process=process, type="invoke", f="txn", value=steps))
+            events.append(Op(index=len(events), process=process, type="ok", f="txn", value=steps))
+        return History(Header(splitbrain=1, model="transactions"), events)
 
     mixed = [["append", "x", "a"], ["append", "x", 1.0], ["append", "x", True], ["w", [1, 2], {"b": None}]]
     correct = [["r", "x", ["a", 1.0, True]], ["r", [1, 2], {"b": None}]]
