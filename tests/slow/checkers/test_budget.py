@@ -1,6 +1,6 @@
 """Every check ends soon after its budget, and keeps the violations that it has found.
 
-Each history here takes a search of minutes and more, in the checker, in its explanation, or in the verifier.
+Each history here needs a search of minutes or more, in the checker, in its explanation, or in the verifier.
 """
 
 import gc
@@ -36,35 +36,38 @@ def no_garbage_collection():
     gc.enable()
 
 
-def history(events, model, initial=None):
-    header = Header(1, model, initial)
+def history_of(events, model, initial=None):
+    header = Header(splitbrain=1, model=model, initial=initial)
     return History(header, [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)])
 
 
-def crowd(name, calls, seed):
+def crowded(name, calls, seed):
     """Calls that are nearly all open at once."""
     spec = OBJECTS[name]
-    return history(crowded_history(Random(seed), spec, calls, calls), name, spec.header(name).initial)
+    return history_of(crowded_history(Random(seed), spec, calls, calls), name, spec.header(name).initial)
 
 
-def busy_strings(last):
-    """Fourteen clients append a or b to a string, and read it; in the end somebody reads `last`."""
+def busy_string_history(last):
+    """Fourteen clients append a or b to a string, and read it. At the end, one more client reads `last`."""
     random = Random(1)
     events = []
     state = ""
-    open_now = {}
+    pending = {}
     for _ in range(400):
         process = random.randrange(14)
-        if process in open_now:
-            events.append(open_now.pop(process))
+        if process in pending:
+            events.append(pending.pop(process))
             continue
-        f, value = ("get", None) if random.random() < 0.5 else ("append", random.choice("ab"))
-        op = Op(process=process, f=f, value=value)
-        state += value or ""
+        if random.random() < 0.5:
+            op = Op(process=process, f="get")
+            pending[process] = op.ok(state)
+        else:
+            op = Op(process=process, f="append", value=random.choice("ab"))
+            state += op.value
+            pending[process] = op.ok(op.value)
         events.append(op)
-        open_now[process] = op.ok(state if f == "get" else value)
-    events += [*open_now.values(), Op(process=99, f="get"), Op(process=99, type="ok", f="get", value=last)]
-    return history(events, "kv", "")
+    events += [*pending.values(), Op(process=99, f="get"), Op(process=99, type="ok", f="get", value=last)]
+    return history_of(events, "kv", "")
 
 
 def blind_writes(transactions):
@@ -73,47 +76,43 @@ def blind_writes(transactions):
     state = {}
     versions = [{}]
     events = []
-    open_now = {}
+    pending = {}
     for number in range(transactions):
         process = random.randrange(20)
-        if process in open_now:
-            events.append(open_now.pop(process))
+        if process in pending:
+            events.append(pending.pop(process))
         seen = random.choice(versions) if random.random() < 0.3 else dict(state)
-        steps = [["r", key, seen.get(key)] for key in random.sample(range(10), 3)]
-        writes = [["w", key, 10 * number + place] for place, key in enumerate(random.sample(range(10), 3))]
+        reads = [["r", key, seen.get(key)] for key in random.sample(range(10), 3)]
+        written_keys = random.sample(range(10), 3)
+        writes = [["w", key, 10 * number + position] for position, key in enumerate(written_keys)]
         state |= {key: value for _, key, value in writes}
         versions.append(dict(state))
-        asked = [["r", key, None] for _, key, _ in steps] + writes
-        events.append(Op(process=process, f="txn", value=asked))
-        open_now[process] = events[-1].ok(steps + writes)
-    return history([*events, *open_now.values()], "rw-register")
+        invocation = Op(process=process, f="txn", value=[["r", key, None] for _, key, _ in reads] + writes)
+        events.append(invocation)
+        pending[process] = invocation.ok(reads + writes)
+    return history_of([*events, *pending.values()], "rw-register")
 
 
-def amounts():
-    """A counter that four hundred clients change by different amounts at once; its reads fit no sum but that of all."""
+def mixed_amounts():
+    """400 clients change a counter by different amounts at once. A read then returns their sum plus one."""
     random = Random(1)
     adds = [(number, random.choice((3, 5, 7, 11, -2, -13))) for number in range(400)]
     events = [Op(process=process, f="increment", value=amount) for process, amount in adds]
     total = sum(amount for _, amount in adds)
     events += [Op(process=process, type="info", f="increment", value=amount) for process, amount in adds[:200]]
     events += [Op(process=500, f="read"), Op(process=500, type="ok", f="read", value=total + 1)]
-    return history(events, "counter")
-
-
-def repeats():
-    """A list to which few different elements are appended, nearly all at once, and whose reads show them swapped."""
-    return crowd("log", 400, 2)
+    return history_of(events, "counter")
 
 
 CASES = {
-    "a string": (Linearizability("kv"), busy_strings("b" * 41)),
-    "a counter": (Linearizability("counter"), crowd("counter", 400, 0)),
-    "amounts": (LinearizableCounter(), amounts()),
-    "a queue": (Linearizability("queue"), crowd("queue", 300, 0)),
-    "a stack": (Linearizability("stack"), crowd("stack", 1000, 0)),
-    "a log": (Linearizability("log"), crowd("log", 100, 0)),
-    "a list": (AppendOnly(), repeats()),
-    "a lock": (Linearizability("mutex"), crowd("mutex", 300, 0)),
+    "a string": (Linearizability("kv"), busy_string_history("b" * 41)),
+    "a counter": (Linearizability("counter"), crowded("counter", 400, 0)),
+    "amounts": (LinearizableCounter(), mixed_amounts()),
+    "a queue": (Linearizability("queue"), crowded("queue", 300, 0)),
+    "a stack": (Linearizability("stack"), crowded("stack", 1000, 0)),
+    "a log": (Linearizability("log"), crowded("log", 100, 0)),
+    "a list": (AppendOnly(), crowded("log", 400, 2)),
+    "a lock": (Linearizability("mutex"), crowded("mutex", 300, 0)),
     "transactions": (Transactions(), blind_writes(400)),
     "serializable transactions": (Transactions("serializable"), blind_writes(3000)),
 }
@@ -121,25 +120,25 @@ CASES = {
 
 def concurrent_writes(f, values, reads):
     """Write all values concurrently, then read sequentially."""
-    asked = [Op(process=process, f=f, value=value) for process, value in enumerate(values)]
-    events = [*asked, *(op.ok(op.value) for op in asked)]
+    invocations = [Op(process=process, f=f, value=value) for process, value in enumerate(values)]
+    events = invocations + [op.ok(op.value) for op in invocations]
     for read in reads:
         events += [Op(process=50, f="read"), Op(process=50, type="ok", f="read", value=read)]
     return events
 
 
-REGISTER = history(concurrent_writes("write", [1, 1, 2], [1, 2, 1, 2]), "register")
-LIST = history(concurrent_writes("append", [1, 2], []) + concurrent_writes("append", [1], [[1, 1, 2]]), "log")
-KEYS = history(concurrent_writes("write", [1, 2], [1, 2, 1]), "rw-register")
+REGISTER = history_of(concurrent_writes("write", [1, 1, 2], [1, 2, 1, 2]), "register")
+LIST = history_of(concurrent_writes("append", [1, 2], []) + concurrent_writes("append", [1], [[1, 1, 2]]), "log")
+KEYS = history_of(concurrent_writes("write", [1, 2], [1, 2, 1]), "rw-register")
 
 
 @pytest.mark.parametrize("name", CASES)
 def test_a_check_is_over_soon_after_its_budget(name):
-    checker, recorded = CASES[name]
+    checker, history = CASES[name]
     began = time.process_time()
     budget = Budget(BUDGET_S)
-    verdict = run_checker(recorded, checker, budget)
-    problem, _ = recheck(recorded, verdict, checker, budget.limit_s(RECHECK_ENDS))
+    verdict = run_checker(history, checker, budget)
+    problem, _ = recheck(history, verdict, checker, budget.limit_s(RECHECK_ENDS))
     assert time.process_time() - began < AT_MOST_S
     assert problem == ""
 
@@ -170,20 +169,23 @@ def test_a_violation_is_reported_even_without_time_to_explain_it(checker, broken
 
 
 def test_a_verifier_that_gives_up_refutes_nothing():
-    recorded = busy_strings("b" * 41)
-    verdict = run_checker(recorded, Linearizability("kv"), Budget(10.0))
+    history = busy_string_history("b" * 41)
+    verdict = run_checker(history, Linearizability("kv"), Budget(10.0))
     assert verdict.answer == "invalid"
     for seconds in (0.001, 0.0):
-        assert recheck(recorded, verdict, Linearizability("kv"), seconds) == ("", f"not re-checked: {TOO_LONG}")
+        assert recheck(history, verdict, Linearizability("kv"), seconds) == ("", f"not re-checked: {TOO_LONG}")
 
 
 def test_a_verifier_that_fails_refutes_nothing_either():
-    class Broken(Linearizability):
+    class FailingVerifier(Linearizability):
         def verify(self, history, verdict):
             raise MemoryError("no room")
 
     message = "not re-checked: the verifier failed with MemoryError: no room"
-    assert recheck(history([], "register"), Verdict("linearizability", "valid"), Broken(), 5.0) == ("", message)
+    assert recheck(history_of([], "register"), Verdict("linearizability", "valid"), FailingVerifier(), 5.0) == (
+        "",
+        message,
+    )
 
 
 class IgnoresBudget:
@@ -197,14 +199,14 @@ class IgnoresBudget:
 
 
 def test_a_checker_that_does_not_look_at_its_budget_is_stopped():
-    verdict = run_checker(history([], "register"), IgnoresBudget(), Budget(0.05))
+    verdict = run_checker(history_of([], "register"), IgnoresBudget(), Budget(0.05))
     assert verdict.answer == "unknown"
     assert "its budget of 0.05 s" in verdict.reason
 
 
 def test_a_violation_of_one_key_is_not_lost_to_the_search_of_another():
-    slow = [msgspec.structs.replace(op, key="slow") for op in crowd("counter", 400, 0).events]
+    slow = [msgspec.structs.replace(op, key="slow") for op in crowded("counter", 400, 0).events]
     wrong = [Op(process=9_999, key="wrong", f="read"), Op(process=9_999, type="ok", key="wrong", f="read", value=5)]
     for checker in (Linearizability("counter"), LinearizableCounter()):
-        verdict = run_checker(history([*slow, *wrong], "counter"), checker, Budget(BUDGET_S))
+        verdict = run_checker(history_of([*slow, *wrong], "counter"), checker, Budget(BUDGET_S))
         assert "wrong" in [anomaly.key for anomaly in verdict.anomalies], checker

@@ -1,6 +1,6 @@
-"""A checker's work divided by key: the same answer, counts and anomalies as on the whole.
+"""A check that worker processes divide by key gives the same answer, counts and anomalies as a single check.
 
-These tests start a process, open a socket or take long; the others are in tests/fast.
+The tests that start no process are in tests/fast.
 """
 
 from concurrent.futures import ProcessPoolExecutor
@@ -14,15 +14,20 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from tests.support.oracle.rechecked import verify
 
 
+def append_operation(events, f, key, argument, result):
+    events.append(Op(index=len(events), process=0, type="invoke", f=f, key=key, value=argument))
+    events.append(Op(index=len(events), process=0, type="ok", f=f, key=key, value=result))
+
+
 def history(keys, broken=()):
-    """Two writes and a read per key, one key after another; where it is broken the read is of the older write."""
-    events = [Op(process=NEMESIS, type="info", f="start-kill")]
+    """Return two writes and a read per key, one key after another. The keys in `broken` get a stale read."""
+    events = [Op(index=0, process=NEMESIS, type="info", f="start-kill")]
     for key in range(keys):
-        for f, value in (("write", 1), ("write", 2), ("read", 1 if key in broken else 2)):
-            events += [Op(process=0, f=f, key=key, value=None if f == "read" else value)]
-            events += [Op(process=0, type="ok", f=f, key=key, value=value)]
-    numbered = [Op(i, None, op.process, op.type, op.f, op.key, op.value) for i, op in enumerate(events)]
-    return History(Header(model="register"), numbered)
+        append_operation(events, "write", key, 1, 1)
+        append_operation(events, "write", key, 2, 2)
+        seen = 1 if key in broken else 2
+        append_operation(events, "read", key, None, seen)
+    return History(Header(model="register"), events)
 
 
 def test_worker_processes_find_the_same_violations_as_a_single_check():
@@ -30,6 +35,8 @@ def test_worker_processes_find_the_same_violations_as_a_single_check():
     with ProcessPoolExecutor(2, get_context("spawn")) as workers:  # a fork could inherit a lock of another thread
         verdict = check_by_key(whole, Linearizability("register"), Budget(60), workers)
     alone = Linearizability("register").check(whole, Budget(60))
-    assert (verdict.answer, verdict.anomalies, verdict.counts) == (alone.answer, alone.anomalies, alone.counts)
+    assert verdict.answer == alone.answer
+    assert verdict.anomalies == alone.anomalies
+    assert verdict.counts == alone.counts
     assert verdict.summary == alone.summary == "2 of 40 keys are not linearizable."
     assert verify(whole, verdict) == []

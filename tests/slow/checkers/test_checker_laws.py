@@ -2,7 +2,7 @@
 
 The laws of linearizability are in `test_model_laws` and `test_structures`.
 
-`why_not` lists the laws that do not apply to a checker, with the reason.
+`exempt_from` lists the laws that do not apply to a checker, with the reason.
 """
 
 from __future__ import annotations
@@ -42,25 +42,30 @@ SEEDS = range(90_000, 90_060)
 Law = Callable[[Random, list[Op]], Sequence[Op]]
 
 
-def numbered(events: Sequence[Op]) -> list[Op]:
+def renumber(events: Sequence[Op]) -> list[Op]:
     return [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
 
 
 # ── laws ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def written(op: Op) -> list[tuple[Any, Any]]:
-    """(key, value) of everything that an operation changes."""
+def list_writes(op: Op) -> list[tuple[Any, Any]]:
+    """Return (key, value) for everything that an operation writes."""
     if op.f in ("txn", "write") and isinstance(op.value, list):
-        return [(step[1], step[2]) for step in op.value if step[0] != "r"]
-    return [(op.key, op.value)] if op.f in ("write", "append", "add", "enqueue") else []
+        return [(key, value) for f, key, value in op.value if f != "r"]
+    if op.f in ("write", "append", "add", "enqueue"):
+        return [(op.key, op.value)]
+    return []
 
 
-def without_the_unseen(random: Random, events: list[Op]) -> Sequence[Op]:
+def drop_unseen_write(random: Random, events: list[Op]) -> Sequence[Op]:
     """Drop an indeterminate write that was never observed."""
     observed = msgspec.json.encode([op.value for op in events if op.type == "ok"]).decode()
-    indeterminate = [op for op in events if op.type == "info" and written(op)]
-    unseen = [op for op in indeterminate if not any(str(value) in observed for _, value in written(op))]
+
+    def was_observed(op: Op) -> bool:
+        return any(str(value) in observed for _, value in list_writes(op))
+
+    unseen = [op for op in events if op.type == "info" and list_writes(op) and not was_observed(op)]
     if not unseen:
         return events
     process = random.choice(unseen).process
@@ -69,56 +74,65 @@ def without_the_unseen(random: Random, events: list[Op]) -> Sequence[Op]:
     return [op for op in events if op.index not in (begun, last)]
 
 
-def widened(random: Random, events: list[Op]) -> Sequence[Op]:
+def widen(random: Random, events: list[Op]) -> Sequence[Op]:
     """Swap a response with the invocation that follows it, a few times."""
     events = list(events)
     for _ in range(3):
-        places = [
-            place
-            for place, (first, second) in enumerate(pairwise(events))
-            if first.type != "invoke" and second.type == "invoke" and first.process != second.process
-        ]
-        if places:
-            place = random.choice(places)
-            events[place : place + 2] = events[place + 1], events[place]
+        positions = []
+        for position, (first, second) in enumerate(pairwise(events)):
+            if first.type != "invoke" and second.type == "invoke" and first.process != second.process:
+                positions.append(position)
+        if positions:
+            position = random.choice(positions)
+            events[position], events[position + 1] = events[position + 1], events[position]
     return events
 
 
-def cut(random: Random, events: list[Op]) -> Sequence[Op]:
+def truncate(random: Random, events: list[Op]) -> Sequence[Op]:
     """Truncate the history after a response."""
     ends = [op.index for op in events if op.type != "invoke"]
-    return events[: random.choice(ends) + 1] if ends else events
+    if not ends:
+        return events
+    return events[: random.choice(ends) + 1]
 
 
-def other_values(value: Any) -> Any:
+def rename_value(value: Any) -> Any:
     """Map values to others in the same order. Function names, dicts, booleans and None stay."""
     if isinstance(value, list):
-        if value[:1] and value[0] in ("r", "w", "append"):
-            return [value[0], value[1], other_values(value[2])]
-        return [other_values(part) for part in value]
+        if value and value[0] in ("r", "w", "append"):
+            f, key, argument = value
+            return [f, key, rename_value(argument)]
+        return [rename_value(part) for part in value]
     if isinstance(value, dict) or value is None or isinstance(value, bool):
         return value
-    return value * 7 + 3 if isinstance(value, int) else f"another {value}"
+    if isinstance(value, int):
+        return value * 7 + 3
+    return f"another {value}"
 
 
-def renamed(_: Random, events: list[Op]) -> Sequence[Op]:
-    return [msgspec.structs.replace(op, value=other_values(op.value)) for op in events]
+def rename_values(_: Random, events: list[Op]) -> Sequence[Op]:
+    return [msgspec.structs.replace(op, value=rename_value(op.value)) for op in events]
 
 
-def other_keys(random: Random, events: list[Op]) -> Sequence[Op]:
-    """Permute the keys."""
-    of_steps = {step[1] for op in events if op.f == "txn" for step in op.value}
-    keys = sorted({op.key for op in events if op.key is not None} | of_steps)
-    names = dict(zip(keys, random.sample(keys, len(keys)), strict=True))
+def permute_keys(random: Random, events: list[Op]) -> Sequence[Op]:
+    keys = {op.key for op in events if op.key is not None}
+    for op in events:
+        if op.f == "txn":
+            keys.update(key for _, key, _ in op.value)
+    old_keys = sorted(keys)
+    new_key_of = dict(zip(old_keys, random.sample(old_keys, len(old_keys)), strict=True))
 
-    def value(op: Op) -> Any:
-        return [[f, names[key], argument] for f, key, argument in op.value] if op.f == "txn" else op.value
+    def permute(op: Op) -> Op:
+        value = op.value
+        if op.f == "txn":
+            value = [[f, new_key_of[key], argument] for f, key, argument in op.value]
+        return msgspec.structs.replace(op, key=new_key_of.get(op.key), value=value)
 
-    return [msgspec.structs.replace(op, key=names.get(op.key), value=value(op)) for op in events]
+    return [permute(op) for op in events]
 
 
-LAWS: tuple[Law, ...] = (without_the_unseen, widened, cut)
-RENAMINGS: tuple[Law, ...] = (renamed, other_keys)
+LAWS: tuple[Law, ...] = (drop_unseen_write, widen, truncate)
+RENAMINGS: tuple[Law, ...] = (rename_values, permute_keys)
 """These must not change any verdict."""
 
 
@@ -126,37 +140,54 @@ RENAMINGS: tuple[Law, ...] = (renamed, other_keys)
 
 
 @dataclass(frozen=True)
-class Case:
+class CheckerCase:
     """A checker, its history generator, and the laws that do not apply to it."""
 
     checker: Any
     make: Callable[[int], list[Op]]
-    why_not: dict[str, str] = field(default_factory=dict)
+    exempt_from: dict[str, str] = field(default_factory=dict)
     model: str = "register"
 
 
-def sessions(seed: int) -> list[Op]:
-    return Replicas(seed).history(8, 2, ("none", "global", "none", "key")[seed % 4])
+def session_events(seed: int) -> list[Op]:
+    versions = ("none", "global", "none", "key")[seed % 4]
+    return Replicas(seed).history(8, 2, versions)
 
 
-def objects(fake: Any, length: int) -> Callable[[int], list[Op]]:
+def object_events(fake: Any, length: int) -> Callable[[int], list[Op]]:
     def make(seed: int) -> list[Op]:
         maker = Maker(seed)
-        for maker.key in range(3):
+        for key in range(3):
+            maker.key = key
             maker.part(fake(), 2 + maker.below(length - 1))
         return maker.events
 
     return make
 
 
-NO_NAMES = {"renamed": "its numbers are amounts"}
-NOT_YET = {"cut": "what comes out later is missing before"}
-OBJECTS = {"counter": NO_NAMES, "queue": NOT_YET, "lock": {}, "list": {}, "set": {}}
+def invariant_events(fake: Any) -> Callable[[int], list[Op]]:
+    return lambda seed: made.made(seed, fake())
+
+
+def transaction_events(seed: int) -> list[Op]:
+    events, _ = made_transactions(seed)
+    return events
+
+
+# Exemptions, as {name of the law: reason}.
+HAS_AMOUNTS = {"rename_values": "its numbers are amounts"}
+OBJECTS = {
+    "counter": HAS_AMOUNTS,
+    "queue": {"truncate": "an element that is dequeued after the cut looks lost"},
+    "lock": {},
+    "list": {},
+    "set": {},
+}
 INVARIANTS = {
-    "set-final": {"cut": "another read is the last one", "widened": "another read is the last one"},
-    "counter-bounds": NO_NAMES | {"without_the_unseen": "a number may show it"},
-    "bank": NO_NAMES,
-    "long-fork": {"renamed": "its values are all the same"},
+    "set-final": {"truncate": "another read is the last one", "widen": "another read is the last one"},
+    "counter-bounds": HAS_AMOUNTS | {"drop_unseen_write": "a sum may include it"},
+    "bank": HAS_AMOUNTS,
+    "long-fork": {"rename_values": "its values are all the same"},
 }
 SESSIONS = (
     ReadYourWrites(),
@@ -170,63 +201,61 @@ SESSIONS = (
     Staleness(k_max=1),
 )
 
-ALL = {
-    **{checker.info.name: Case(checker, sessions) for checker in SESSIONS},
-    **{
-        CASES[name][0].info.name: Case(CASES[name][0], objects(CASES[name][1], CASES[name][3]), why_not)
-        for name, why_not in OBJECTS.items()
-    },
-    **{
-        kind.checker.info.name: Case(kind.checker, lambda seed, kind=kind: made.made(seed, kind.fake()), why_not)
-        for name, kind in KINDS.items()
-        for why_not in [INVARIANTS.get(name, {})]
-    },
-    **{
-        level: Case(Transactions(level), lambda seed: made_transactions(seed)[0], {}, "transactions")
-        for level in JUDGES
-    },
-}
+
+def build_cases() -> dict[str, CheckerCase]:
+    cases = {checker.info.name: CheckerCase(checker, session_events) for checker in SESSIONS}
+    for name, exemptions in OBJECTS.items():
+        checker, fake, _, length, _ = CASES[name]
+        cases[checker.info.name] = CheckerCase(checker, object_events(fake, length), exemptions)
+    for name, kind in KINDS.items():
+        cases[kind.checker.info.name] = CheckerCase(kind.checker, invariant_events(kind.fake), INVARIANTS.get(name, {}))
+    for level in JUDGES:
+        cases[level] = CheckerCase(Transactions(level), transaction_events, model="transactions")
+    return cases
 
 
-def answer(case: Case, events: Sequence[Op]) -> str:
-    history = History(Header(1, model=case.model), numbered(events))
+ALL_CASES = build_cases()
+
+
+def judge(case: CheckerCase, events: Sequence[Op]) -> str:
+    history = History(Header(splitbrain=1, model=case.model), renumber(events))
     return str(case.checker.check(history, Budget(60)).answer)
 
 
-@pytest.mark.parametrize("name", ALL)
+@pytest.mark.parametrize("name", ALL_CASES)
 def test_a_transformation_never_makes_a_valid_history_invalid(name: str) -> None:
-    case = ALL[name]
+    case = ALL_CASES[name]
     changed = dict.fromkeys((law.__name__ for law in LAWS), 0)
     for seed in SEEDS:
-        events = numbered(case.make(seed))
-        if answer(case, events) != "valid":
+        events = renumber(case.make(seed))
+        if judge(case, events) != "valid":
             continue
         for law in LAWS:
-            if law.__name__ not in case.why_not:
+            if law.__name__ not in case.exempt_from:
                 other = list(law(Random(seed), events))
                 changed[law.__name__] += other != events
-                assert answer(case, other) != "invalid", (seed, law.__name__)
-    assert all(changed[law] > 5 for law in ("widened", "cut") if law not in case.why_not), changed
+                assert judge(case, other) != "invalid", (seed, law.__name__)
+    assert all(changed[law] > 5 for law in ("widen", "truncate") if law not in case.exempt_from), changed
 
 
-@pytest.mark.parametrize("name", ALL)
+@pytest.mark.parametrize("name", ALL_CASES)
 def test_renaming_keys_or_values_keeps_the_verdict(name: str) -> None:
-    case = ALL[name]
+    case = ALL_CASES[name]
     changed = 0
     for seed in SEEDS:
-        events = numbered(case.make(seed))
-        expected = answer(case, events)
+        events = renumber(case.make(seed))
+        expected = judge(case, events)
         for law in RENAMINGS:
-            if law.__name__ not in case.why_not:
+            if law.__name__ not in case.exempt_from:
                 other = list(law(Random(seed), events))
                 changed += other != events
-                assert answer(case, other) == expected, (seed, law.__name__)
-    assert changed > 5 or case.why_not
+                assert judge(case, other) == expected, (seed, law.__name__)
+    assert changed > 5 or case.exempt_from
 
 
 def test_each_law_that_drops_something_finds_something_to_drop() -> None:
     dropped = {}
-    for name, case in ALL.items():
-        made_events = [numbered(case.make(seed)) for seed in SEEDS]
-        dropped[name] = sum(len(without_the_unseen(Random(1), events)) < len(events) for events in made_events)
-    assert sum(count > 3 for count in dropped.values()) > len(ALL) // 2, dropped
+    for name, case in ALL_CASES.items():
+        made_events = [renumber(case.make(seed)) for seed in SEEDS]
+        dropped[name] = sum(len(drop_unseen_write(Random(1), events)) < len(events) for events in made_events)
+    assert sum(count > 3 for count in dropped.values()) > len(ALL_CASES) // 2, dropped

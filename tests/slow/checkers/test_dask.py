@@ -1,4 +1,4 @@
-"""Checkers on the executor of a Dask cluster: the same verdicts as here. The cluster is one thread of this process."""
+"""Checkers give the same verdicts on a Dask cluster as locally. The cluster is one thread of this process."""
 
 import gc
 import warnings
@@ -38,7 +38,7 @@ def cluster() -> Iterator[Executor]:
         gc.collect()  # anything that Dask left open must not warn during a later test
 
 
-def story():
+def make_history():
     """Two keys; the read of the second misses a write of its own session."""
     story = Story()
     story.write(2, 7, (1, 7), key="j")
@@ -50,7 +50,7 @@ def story():
 
 
 def test_several_checkers_run_on_its_workers(cluster):
-    history = story()
+    history = make_history()
     checkers = [ReadYourWrites(), MonotonicReads(), Linearizability("register")]
     verdicts = [cluster.submit(run_checker, history, checker, Budget(60)).result() for checker in checkers]
     assert verdicts == check_all(history, checkers, Budget(60))
@@ -58,6 +58,6 @@ def test_several_checkers_run_on_its_workers(cluster):
 
 
 def test_the_keys_of_one_checker_are_divided_among_its_workers(cluster):
-    history = story()
+    history = make_history()
     divided = check_by_key(history, Linearizability("register"), Budget(60), cluster)
     assert divided.answer == Linearizability("register").check(history, Budget(60)).answer == "invalid"

@@ -19,7 +19,10 @@ WRITE_SKEW = [
     (0, "invoke", FIRST), (1, "invoke", SECOND), (0, "ok", FIRST), (1, "ok", SECOND),
     (2, "invoke", READER), (2, "ok", READER),
 ]
-ops = [Op(index=i, time=i, process=p, type=kind, f="txn", value=steps) for i, (p, kind, steps) in enumerate(WRITE_SKEW)]
+ops = [
+    Op(index=index, time=index, process=process, type=kind, f="txn", value=steps)
+    for index, (process, kind, steps) in enumerate(WRITE_SKEW)
+]
 history = History(Header(model="list-append", level="serializable"), ops)
 
 
@@ -39,4 +42,5 @@ print(run_checker(history, Transactions(), Budget(60)).answer)
 
 def test_the_check_after_it_finds_the_violation():
     ended = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=False)
-    assert (ended.stdout, ended.stderr) == ("invalid\n", "")
+    assert ended.stdout == "invalid\n"
+    assert ended.stderr == ""

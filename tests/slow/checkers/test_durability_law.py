@@ -25,7 +25,9 @@ def test_writes_are_lost_exactly_where_no_order_explains_the_final_reads(seeds):
 
 @SEEDS
 def test_a_write_of_a_repeated_value_is_called_lost_only_if_it_is(seeds):
-    lost = broken = 0
+    lost = 0
+    broken = 0
+    # Every write has the value 1 or 2.
     repeated = bundles_with_final_reads(seeds[::5], lambda _maker: None, lambda maker, _number: 1 + maker.below(2))
     for seed, parts, final_from, history in repeated:
         reported = {anomaly.ops[0] for anomaly in judge(Durability(), history).anomalies}

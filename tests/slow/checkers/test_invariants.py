@@ -29,10 +29,13 @@ def test_a_final_set_is_judged_by_key():
         alone = [FinalSet().check(History(Header(), part), Budget(60)).answer for part in parts]
         events = []
         for key, part in enumerate(parts):
-            at = len(events)
-            events += [
-                Op(at + op.index, None, 100 * key + op.process, op.type, op.f, key, op.value, error=op.error)
-                for op in part
-            ]
+            offset = len(events)
+            for op in part:
+                index = offset + op.index
+                process = 100 * key + op.process
+                events.append(
+                    Op(index=index, process=process, type=op.type, f=op.f, key=key, value=op.value, error=op.error)
+                )
         together = FinalSet().check(History(Header(), events), Budget(60)).answer
-        assert together == ("invalid" if "invalid" in alone else "unknown" if "unknown" in alone else "valid")
+        worst = max(alone, key=["valid", "unknown", "invalid"].index)
+        assert together == worst

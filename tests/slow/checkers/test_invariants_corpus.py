@@ -1,7 +1,7 @@
-"""Histories that others recorded for simple invariants, by the checkers that `splitbrain check` does not take first.
+"""Histories that others recorded for simple invariants, judged by checkers that are not the command's default.
 
-What we say of each, and why, is in docs/explanation/corpus-differences.md. In elle-cli-comments process 0 runs two
-operations at a time, which the reader takes apart; here the read gets a process of its own by hand.
+docs/explanation/corpus-differences.md explains our verdict on each. In elle-cli-comments, process 0 runs two operations
+at a time. The reader separates them; the test here gives the read a process of its own by hand.
 """
 
 from __future__ import annotations
@@ -44,7 +44,8 @@ def test_a_history_gets_the_documented_verdict(corpus: Path, checker: Checker, f
 def test_the_bank_gains_and_loses_money(corpus: Path) -> None:
     history = read_history(corpus / "elle-cli-bank-tidb.jsonl")
     totals = {sum(op.value.values()) for op in history.events if op.type == "ok" and op.f == "read"}
-    assert (min(totals), max(totals)) == (97, 267)
+    assert min(totals) == 97
+    assert max(totals) == 267
     verdict = check_and_verify(Bank(), history)
     assert verdict.counts["anomalies"] == 1731
     assert {anomaly.name for anomaly in verdict.anomalies} == {"wrong-total"}
@@ -58,7 +59,9 @@ def test_the_summary_says_that_no_counter_was_read(corpus: Path) -> None:
 def test_a_reply_is_shown_without_its_comment(corpus: Path) -> None:
     lines = (corpus / "elle-cli-comments.jsonl").read_bytes().splitlines()[1:]
     events = [msgspec.json.decode(line, type=Op) for line in lines]
-    apart = [msgspec.structs.replace(op, process=1) if op.f == "read" else op for op in events]
-    verdict = check_and_verify(Comments(), History(Header(), apart))
+    for index, op in enumerate(events):
+        if op.f == "read":
+            events[index] = msgspec.structs.replace(op, process=1)
+    verdict = check_and_verify(Comments(), History(Header(), events))
     [anomaly] = verdict.anomalies
     assert anomaly.sentence == "Process 1 saw 430 without 425, which was acknowledged before 430 was begun."

@@ -24,7 +24,7 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
-HISTORY = History(Header(model="register"), (Op(0, None, 0, "invoke", "read"),))
+HISTORY = History(Header(model="register"), (Op(index=0, process=0, type="invoke", f="read"),))
 WITHOUT_LINUX = """
 import pathlib, resource
 del resource.setrlimit
@@ -54,32 +54,34 @@ class FakeChecker:
             # After an exec, Linux starts the peak at that of the parent.
             blocks = range(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024 + 300)
             _kept = [np.ones(1 << 20, dtype=np.int8) for _ in blocks]
-        anomaly = Anomaly("lost", "durability", "one was lost", ops=(0,), culprit=0)
-        return Verdict(self.info.name, "invalid", f"{len(history.events)} events", (anomaly,))
+        anomaly = Anomaly(name="lost", guarantee="durability", sentence="one was lost", ops=(0,), culprit=0)
+        return Verdict(
+            checker=self.info.name, answer="invalid", summary=f"{len(history.events)} events", anomalies=(anomaly,)
+        )
 
 
-def isolated(how, seconds=300.0, mebibytes=0, listener=None):
+def check_fake(how, seconds=300.0, mebibytes=0, listener=None):
     return check_isolated(HISTORY, FakeChecker(how), Budget(seconds, mebibytes=mebibytes, listener=listener))
 
 
 def test_the_verdict_comes_back_as_the_checker_gave_it():
-    assert isolated("answer") == with_facts(FakeChecker("answer").check(HISTORY, Budget()), FakeChecker.info)
+    assert check_fake("answer") == with_facts(FakeChecker("answer").check(HISTORY, Budget()), FakeChecker.info)
 
 
 def test_progress_is_passed_on():
     progress = []
-    isolated("answer", listener=progress.append)
+    check_fake("answer", listener=progress.append)
     assert progress == ["1 of 2 keys decided"]
 
 
 def test_a_checker_that_hangs_is_killed_and_its_progress_is_reported():
-    verdict = isolated("sleep", seconds=4)
+    verdict = check_fake("sleep", seconds=4)
     assert verdict.answer == "unknown"
     assert verdict.reason == "it did not end within its budget of 4 s and was ended; 1 of 2 keys decided."
 
 
 def test_a_checker_that_needs_too_much_memory_is_unknown():
-    verdict = isolated("grow", mebibytes=200)
+    verdict = check_fake("grow", mebibytes=200)
     assert verdict.answer == "unknown"
     assert verdict.reason == "it needed more than its 200 MiB; 1 of 2 keys decided."
 
@@ -89,26 +91,26 @@ def test_memory_is_limited_without_what_only_linux_has(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
     monkeypatch.setattr(separate_process, "_STATUS", tmp_path / "none")
     separate_process.end_idle_processes()
-    assert isolated("creep", mebibytes=50).reason == "it needed more than its 50 MiB; 1 of 2 keys decided."
-    assert isolated("answer", mebibytes=50).answer == "invalid"
+    assert check_fake("creep", mebibytes=50).reason == "it needed more than its 50 MiB; 1 of 2 keys decided."
+    assert check_fake("answer", mebibytes=50).answer == "invalid"
 
 
 def test_a_checker_whose_process_dies_is_unknown():
-    verdict = isolated("die")
+    verdict = check_fake("die")
     assert verdict.reason == "its process ended with status 9 before it had a verdict; 1 of 2 keys decided."
 
 
 def test_a_checker_that_raises_is_unknown_with_its_error():
-    assert isolated("raise").reason == "the checker failed with ValueError: a bug."
+    assert check_fake("raise").reason == "the checker failed with ValueError: a bug."
 
 
 # ── plug-ins ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-READ = Op(0, None, 0, "invoke", "read")
-READS_SEVEN = History(Header(model="register"), (READ, Op(1, None, 0, "ok", "read", value=7)))
+READ = Op(index=0, process=0, type="invoke", f="read")
+READS_SEVEN = History(Header(model="register"), (READ, Op(index=1, process=0, type="ok", f="read", value=7)))
 
 
-class Endless:
+class EndlessChecker:
     """Never returns, and stays in one call into C, where no exception could reach it."""
 
     info = CheckerInfo("endless")
@@ -120,21 +122,21 @@ class Endless:
         return [lambda: sum(range(10**18))]
 
 
-class ProcessId:
+class ProcessIdChecker:
     info = CheckerInfo("process-id")
 
     def check(self, history, budget):
         return Verdict(self.info.name, "valid", counts={"process": os.getpid()})
 
 
-def test_a_checker_that_never_polls_costs_no_violation_that_others_find():
-    checkers = [Endless(), FakeChecker("answer"), Linearizability()]
+def test_a_checker_that_never_polls_does_not_hide_the_violations_that_others_find():
+    checkers = [EndlessChecker(), FakeChecker("answer"), Linearizability()]
     verdicts = check_all(READS_SEVEN, checkers, Budget(1.0))
     assert [verdict.answer for verdict in verdicts] == ["unknown", "invalid", "invalid"]
 
 
 def test_a_verifier_that_never_polls_is_ended():
-    assert recheck(HISTORY, Verdict("endless", "valid"), Endless(), 0.1) == ("", f"not re-checked: {TOO_LONG}")
+    assert recheck(HISTORY, Verdict("endless", "valid"), EndlessChecker(), 0.1) == ("", f"not re-checked: {TOO_LONG}")
 
 
 @pytest.mark.parametrize(
@@ -146,18 +148,18 @@ def test_a_verifier_that_never_polls_is_ended():
     ],
 )
 def test_a_model_is_judged_even_if_it_is_made_of_lambdas_and_is_ended_if_it_never_returns(step, seconds, answer):
-    checker = Linearizability(Model("mine", ("read",), step))
+    checker = Linearizability(Model(name="mine", fs=("read",), step=step))
     assert run_checker(READS_SEVEN, checker, Budget(seconds)).answer == answer
 
 
 def test_many_checks_share_one_process():
-    processes = {run_checker(HISTORY, ProcessId(), Budget(60)).counts["process"] for _ in range(20)}
+    processes = {run_checker(HISTORY, ProcessIdChecker(), Budget(60)).counts["process"] for _ in range(20)}
     assert len(processes) == 1
     assert os.getpid() not in processes
 
 
 def test_a_checker_that_polls_stays_in_this_process():
-    checker = ProcessId()
+    checker = ProcessIdChecker()
     checker.info = replace(checker.info, polls_budget=True)
     assert run_checker(HISTORY, checker, Budget(60)).counts["process"] == os.getpid()
 
@@ -178,7 +180,7 @@ def test_a_checker_from_a_file_outside_the_search_path_is_found(tmp_path, monkey
 
 
 def test_a_checker_that_cannot_be_copied_is_told_what_to_do():
-    checker = ProcessId()
+    checker = ProcessIdChecker()
     checker.lock = threading.Lock()
     verdict = run_checker(HISTORY, checker, Budget(60))
     assert verdict.answer == "unknown"

@@ -1,4 +1,4 @@
-"""One history, one verdict: as lines, an array or EDN, short or long, whole or streamed."""
+"""A history has one verdict, whether it is JSON lines, an array or EDN, short or long, read whole or streamed."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Outcome = tuple[str, Any]
 PARSER = command.build_parser()
 
 
-def options_of(words: list[str]) -> CheckOptions:
+def parse_options(words: list[str]) -> CheckOptions:
     return CheckOptions.of(PARSER.parse_args(words))
 
 
@@ -45,31 +45,33 @@ def judge(history: History | Outcome, options: Any) -> Outcome:
     if not isinstance(history, History):
         return history
     try:
-        return answers_of(checking._judge(history, options, options.new_budget(str)))
+        return list_answers(checking._judge(history, options, options.new_budget(str)))
     except SplitbrainError as error:
         return "refused", str(error).removeprefix(str(options.path))
 
 
-def streamed(path: Path, text: str, options: Any) -> Outcome:
+def judge_streamed(path: Path, text: str, options: Any) -> Outcome:
     """Return the outcome of `splitbrain check --stream`."""
     path.write_text(text, encoding="utf-8")
     try:
         result = checking._check_stream(options, str)
         assert result is not None
-        return answers_of(result)
+        return list_answers(result)
     except SplitbrainError as error:
         return "refused", str(error).removeprefix(str(path))
 
 
-def answers_of(result: Result) -> Outcome:
+def list_answers(result: Result) -> Outcome:
     reasons = [verdict.reason for verdict in result.verdicts]
     assert not any("the checker failed" in reason for reason in reasons), reasons
     return result.outcome, [(verdict.checker, verdict.answer) for verdict in result.verdicts]
 
 
-def content(history: History | Outcome) -> bytes:
+def serialize(history: History | Outcome) -> bytes:
     """Serialize everything that a verdict depends on."""
-    fields = history if isinstance(history, tuple) else (history.header, list(history.events), history.unknown)
+    fields: Any = history
+    if isinstance(history, History):
+        fields = (history.header, list(history.events), history.unknown)
     return msgspec.json.encode(fields, order="deterministic")
 
 
@@ -82,35 +84,56 @@ class InlineExecutor(Executor):
         return future
 
 
-def backwards(fields: dict[str, Any]) -> dict[str, Any]:
-    return {"remark": {"value": None}, **dict(reversed(fields.items()))} if "f" in fields else fields
+def reverse_fields(fields: dict[str, Any]) -> dict[str, Any]:
+    """Reverse the fields of an event, and add one that readers must ignore. A header stays as it is."""
+    if "f" not in fields:
+        return fields
+    return {"remark": {"value": None}, **dict(reversed(fields.items()))}
 
 
 def compare_formats(file: File, path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[str, str]:
-    """Return the outcome of a file, and a description of the first format that disagrees, or ""."""
-    options = options_of([str(path), *file.options])
+    """Return the outcome of a file, and a description of the first format that disagrees, or "".
+
+    The outcome ends with ", streamed" if the streaming check reached it as well.
+    """
+    arguments = [str(path), *file.options]
+    options = parse_options(arguments)
     plain = read(path, file.lines(), options)
     verdict = judge(plain, options)
-    texts = {"array": file.array(), "other order of fields": file.lines(backwards)}
-    texts |= {} if file.header else {"edn": file.edn()}
+    outcome, _ = verdict
+
+    # Other formats give the same history.
+    texts = {"array": file.array(), "other order of fields": file.lines(reverse_fields)}
+    if not file.header:
+        texts["edn"] = file.edn()
     for name, text in texts.items():
         other = read(path, text, options)
-        if content(other) != content(plain):
-            return verdict[0], f"{name}: {other}, lines: {plain}"
+        if serialize(other) != serialize(plain):
+            return outcome, f"{name}: {other}, lines: {plain}"
+
+    # The reader of long files gives the same verdict, unless it leaves the file to the plain reader anyway.
     with monkeypatch.context() as patch:
         patch.setattr(reader, "LONG", 0)
         long = read(path, file.lines(), options)
-    if isinstance(long, History) and isinstance(long.events, list):
-        long = plain if content(long) == content(plain) else long  # it was left to the plain reader
-    if long is not plain and judge(long, options) != verdict:
-        return verdict[0], f"long: {judge(long, options)}, short: {verdict}"
-    if (divided := judge(plain, options_of([str(path), *file.options, "--jobs", "2"]))) != verdict:
-        return verdict[0], f"two jobs: {divided}, one: {verdict}"
-    stream_outcome = streamed(path, file.lines(), options_of([str(path), *file.options, "--stream"]))
-    tested = isinstance(plain, History) and bool((plain.operations.status == OK).any())
-    if stream_outcome[0] not in ("inconclusive", verdict[0]) and (tested or verdict[0] != "inconclusive"):
-        return verdict[0], f"streamed: {stream_outcome}, whole: {verdict}"
-    return f"{verdict[0]}, streamed" if stream_outcome[0] == verdict[0] else verdict[0], ""
+    was_read_plainly = (
+        isinstance(long, History) and isinstance(long.events, list) and serialize(long) == serialize(plain)
+    )
+    if not was_read_plainly and judge(long, options) != verdict:
+        return outcome, f"long: {judge(long, options)}, short: {verdict}"
+
+    divided = judge(plain, parse_options([*arguments, "--jobs", "2"]))
+    if divided != verdict:
+        return outcome, f"two jobs: {divided}, one: {verdict}"
+
+    # A stream may be inconclusive. It may also decide an inconclusive history in which nothing succeeded.
+    stream_verdict = judge_streamed(path, file.lines(), parse_options([*arguments, "--stream"]))
+    stream_outcome, _ = stream_verdict
+    if stream_outcome == outcome:
+        return f"{outcome}, streamed", ""
+    has_success = isinstance(plain, History) and bool((plain.operations.status == OK).any())
+    if stream_outcome != "inconclusive" and (has_success or outcome != "inconclusive"):
+        return outcome, f"streamed: {stream_verdict}, whole: {verdict}"
+    return outcome, ""
 
 
 @some_and_many(150)

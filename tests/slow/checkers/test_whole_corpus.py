@@ -1,7 +1,7 @@
 """Every history that others recorded, judged as `splitbrain check FILE` does: verdict, exit code, certificates.
 
-Where we differ from what is known, or nobody knows, docs/explanation/corpus-differences.md says what we think and why;
-it names those files and no others.
+Where our verdict differs from the known one, or none is known, docs/explanation/corpus-differences.md explains ours.
+That page names those files and no others.
 """
 
 from __future__ import annotations
@@ -26,10 +26,12 @@ OUTCOMES = {"valid": "valid", "invalid": "violation", "untested": "untested"}
 def documented_differences() -> dict[str, tuple[str, str]]:
     """Map each file that the document lists to its known outcome and ours."""
     rows = re.findall(r"^\| `([^`]+\.jsonl)` \| ([^|]+) \| (\w+)[^|]* \| ([^|]+) \|$", DIFFERENCES.read_text(), re.M)
-    assert all(len(why) > 40 for *_, why in rows), "each has its argument"
-    return {
-        file: (OUTCOMES.get(re.split(r"\W", known)[0], "nobody knows"), OUTCOMES[ours]) for file, known, ours, _ in rows
-    }
+    differences = {}
+    for file, known, ours, explanation in rows:
+        assert len(explanation) > 40, f"{file} needs an explanation"
+        first_word = re.split(r"\W", known)[0]
+        differences[file] = (OUTCOMES.get(first_word, "nobody knows"), OUTCOMES[ours])
+    return differences
 
 
 def test_every_recorded_history_gets_its_known_or_documented_verdict(
@@ -50,7 +52,8 @@ def test_every_recorded_history_gets_its_known_or_documented_verdict(
         assert code == EXIT_CODES.get(outcome), f"{row['file']}: {outcome}, exit code {code}"
         known = KNOWN[row["expected"]]
         if row["file"].startswith("polysi-"):  # no other test judges these at their own level
-            assert outcome == known and not any(one.get("not_rechecked") for one in result["verdicts"]), row["file"]
+            assert outcome == known, row["file"]
+            assert not any(verdict.get("not_rechecked") for verdict in result["verdicts"]), row["file"]
         if outcome != known:
             differing[row["file"]] = (known, outcome)
         outcomes.append(outcome)

@@ -4,7 +4,7 @@ Checkers read a history from columns, verifiers read its events. So one cell of 
 status, a time, a process or a key.
 """
 
-from collections import Counter as Count
+from collections import Counter
 from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Any
@@ -33,12 +33,12 @@ from tests.support.torture import some_and_many
 
 
 @dataclass(frozen=True)
-class Case:
-    """A checker, and random histories for it: seed → events."""
+class MisreadCase:
+    """A checker, and a function that returns the events of a random history for a seed."""
 
     checker: Any
     events: Any
-    header: Header = field(default_factory=lambda: Header(1))
+    header: Header = field(default_factory=lambda: Header(splitbrain=1))
 
 
 def register_events(seed):
@@ -62,27 +62,46 @@ def structure_events(fake):
 
 
 def session_events(seed):
-    return Replicas(seed).history(8, 2, ("none", "global", "key")[seed % 3])
+    versions = ("none", "global", "key")[seed % 3]
+    return Replicas(seed).history(8, 2, versions)
 
 
-POOLS = {"queue": ("enqueue", "dequeue", False), "stack": ("push", "pop", True)}
+def transaction_events(seed):
+    events, _ = made_transactions.made(seed)
+    return events
+
+
+def fake_queue():
+    return made_structures.FakePool("enqueue", "dequeue", newest=False, puts=0.6)
+
+
+def fake_stack():
+    return made_structures.FakePool("push", "pop", newest=True, puts=0.6)
+
+
 SESSIONS = (Sessions(), ReadYourWrites(), Pram(), Causal(), CausalConvergent(), Sequential(), Staleness(k_max=1))
-CHECKED = {
-    "register": Case(Linearizability("cas-register"), register_events),
-    "set": Case(FastPathChecker("set"), structure_events(made_structures.FakeMembers)),
-    "mutex": Case(FastPathChecker("mutex"), structure_events(made_structures.FakeMutex)),
-    **{
-        n: Case(FastPathChecker(n), structure_events(lambda n=n: made_structures.FakePool(*POOLS[n], 0.6)))
-        for n in POOLS
-    },
-    **{name: Case(checker, object_events(make, length)) for name, (checker, make, _, length, _) in CASES.items()},
-    **{checker.info.name: Case(checker, session_events, Header(1, "register")) for checker in SESSIONS},
-    **{name: Case(kind.checker, structure_events(kind.fake)) for name, kind in KINDS.items()},
-    **{
-        level: Case(Transactions(level), lambda seed: made_transactions.made(seed)[0], Header(1, "transactions"))
-        for level in ("read-committed", "causal", "snapshot-isolation", "strict-serializable")
-    },
-}
+
+
+def build_cases():
+    cases = {
+        "register": MisreadCase(Linearizability("cas-register"), register_events),
+        "set": MisreadCase(FastPathChecker("set"), structure_events(made_structures.FakeMembers)),
+        "mutex": MisreadCase(FastPathChecker("mutex"), structure_events(made_structures.FakeMutex)),
+        "queue": MisreadCase(FastPathChecker("queue"), structure_events(fake_queue)),
+        "stack": MisreadCase(FastPathChecker("stack"), structure_events(fake_stack)),
+    }
+    for name, (checker, make, _, length, _) in CASES.items():
+        cases[name] = MisreadCase(checker, object_events(make, length))
+    for checker in SESSIONS:
+        cases[checker.info.name] = MisreadCase(checker, session_events, Header(splitbrain=1, model="register"))
+    for name, kind in KINDS.items():
+        cases[name] = MisreadCase(kind.checker, structure_events(kind.fake))
+    for level in ("read-committed", "causal", "snapshot-isolation", "strict-serializable"):
+        cases[level] = MisreadCase(Transactions(level), transaction_events, Header(splitbrain=1, model="transactions"))
+    return cases
+
+
+CHECKED = build_cases()
 
 
 def misread(rows, cell, random):
@@ -90,34 +109,35 @@ def misread(rows, cell, random):
     row = random.randrange(len(rows))
     source_row = random.randrange(len(rows))
 
-    def changed(name, value):
+    def column_with(name, value):
         column = np.array(getattr(rows, name))
         column[row] = value
         return column
 
     if cell == "value":
         name = random.choice(("argument", "result"))
-        return replace(rows, **{name: changed(name, getattr(rows, name)[source_row])})
+        return replace(rows, **{name: column_with(name, getattr(rows, name)[source_row])})
     if cell == "status":
-        known = rows.status[row] == OK
-        response = NEVER if known else max(int(rows.completion[row]), int(rows.invoke[row]) + 1)
-        return replace(rows, status=changed("status", INFO if known else OK), response=changed("response", response))
+        if rows.status[row] == OK:
+            return replace(rows, status=column_with("status", INFO), response=column_with("response", NEVER))
+        response = max(int(rows.completion[row]), int(rows.invoke[row]) + 1)
+        return replace(rows, status=column_with("status", OK), response=column_with("response", response))
     if cell == "time":
-        return replace(rows, response=changed("response", rows.invoke[row] + 1))
+        return replace(rows, response=column_with("response", rows.invoke[row] + 1))
     if cell == "process":
         return replace(
             rows,
-            process=changed("process", rows.process[source_row]),
-            session=changed("session", rows.session[source_row]),
+            process=column_with("process", rows.process[source_row]),
+            session=column_with("session", rows.session[source_row]),
         )
-    return replace(rows, key=changed("key", rows.key[source_row]))
+    return replace(rows, key=column_with("key", rows.key[source_row]))
 
 
 @some_and_many(150)
 @pytest.mark.parametrize("name", CHECKED)
 def test_a_verdict_on_a_misread_table_is_refuted(name, seeds):
     case = CHECKED[name]
-    outcomes = Count()
+    outcomes = Counter()
     for seed in seeds:
         history = History(case.header, case.events(seed))
         if not len(history.operations):
@@ -125,6 +145,7 @@ def test_a_verdict_on_a_misread_table_is_refuted(name, seeds):
         right = run_checker(history, case.checker, Budget(60))
         for cell in ("value", "status", "time", "process", "key"):
             other = History(case.header, history.events)
+            # `operations` is a cached property, so this is what checkers read.
             other.__dict__["operations"] = misread(history.operations, cell, Random(seed))
             wrong = run_checker(other, case.checker, Budget(60))
             if {right.answer, wrong.answer} == {"valid", "invalid"}:

@@ -25,7 +25,7 @@ from tests.support.oracle.rechecked import verify
 VALUES = (None, 1, 2, "a", [1], [1, 1], {"a": 1}, {"a": None}, True, False, -1, 1.5, "", [None], [[1]])
 VALUES += ([["r", 1, None], ["w", 2, 1]], [["r", "x", 1]])
 ERRORS = (None, "held", "empty", "not-holder")
-FS = [
+FUNCTIONS = [
     "enqueue",
     "dequeue",
     "push",
@@ -45,13 +45,24 @@ FS = [
 CHECKERS = [
     *(FastPathChecker(model) for model in FAST_PATHS),
     Eventual(),
-    *(FinalSet(), UniqueIds(), CounterBounds(), Bank(), LongFork(), Comments(), Availability(), LogPattern()),
-    *(TotalQueue(), SetFull(), AppendOnly(), FencedLock(), LinearizableCounter()),
+    FinalSet(),
+    UniqueIds(),
+    CounterBounds(),
+    Bank(),
+    LongFork(),
+    Comments(),
+    Availability(),
+    LogPattern(),
+    TotalQueue(),
+    SetFull(),
+    AppendOnly(),
+    FencedLock(),
+    LinearizableCounter(),
 ]
 
 
-def garbage(random):
-    fs = random.sample(FS, random.choice((1, 2, 2, 3)))
+def make_garbage(random):
+    functions = random.sample(FUNCTIONS, random.choice((1, 2, 2, 3)))
     running = {}
     events = []
     for index in range(random.randint(1, 16)):
@@ -63,9 +74,9 @@ def garbage(random):
         else:
             kind = "invoke"
             error = None
-            f = random.choice(fs)
+            f = random.choice(functions)
             running[process] = f
-        events.append(Op(index, None, process, kind, f, None, random.choice(VALUES), error=error))
+        events.append(Op(index=index, process=process, type=kind, f=f, value=random.choice(VALUES), error=error))
     return History(Header(initial=random.choice((None, None, 0, True, [], {}, "x"))), events)
 
 
@@ -73,16 +84,16 @@ def garbage(random):
 def test_garbage_is_judged_without_a_crash(checker):
     random = Random(11)
     for _ in range(800):
-        history = garbage(random)
+        history = make_garbage(random)
         assert verify(history, checker.check(history, Budget(60)), checker) == [], history.events
 
 
 def test_sets_of_which_only_some_are_read_are_not_rechecked():
-    asked = [("x", "add", 1, 1), ("x", "read", None, [1]), ("y", "add", 1, 1), ("y", "contains", 1, True)]
+    calls = [("x", "add", 1, 1), ("x", "read", None, [1]), ("y", "add", 1, 1), ("y", "contains", 1, True)]
     events = []
-    for key, f, argument, result in asked:
-        events.append(Op(len(events), None, 0, "invoke", f, key, argument))
-        events.append(Op(len(events), None, 0, "ok", f, key, result))
+    for key, f, argument, result in calls:
+        events.append(Op(index=len(events), process=0, type="invoke", f=f, key=key, value=argument))
+        events.append(Op(index=len(events), process=0, type="ok", f=f, key=key, value=result))
     history = History(Header(), events)
     checker = FastPathChecker("set")
     verdict = checker.check(history, Budget(60))

@@ -34,9 +34,11 @@ def test_sets_with_elements_added_again_match_brute_force(seeds):
     with_retries = 0
     for seed in seeds:
         events, parts = bundle(seed, FakeSetWithRetries, 8)
-        broken = {anomaly.key for anomaly in judge(SetFull(), Header(1, "set"), events).anomalies}
+        broken = {anomaly.key for anomaly in judge(SetFull(), Header(splitbrain=1, model="set"), events).anomalies}
         assert broken == {key for key, part in enumerate(parts) if not idempotent_holds(part)}, seed
-        adds = [[op.value for op in part if op.f == "add" and op.type == "ok"] for part in parts]
-        with_retries += sum(len(adds[key]) > len({*adds[key]}) for key in broken)
+        for key in broken:
+            added = [op.value for op in parts[key] if op.f == "add" and op.type == "ok"]
+            if len(added) > len(set(added)):
+                with_retries += 1
     seeds.note(with_retries)
     assert with_retries > len(seeds) // 4

@@ -36,12 +36,11 @@ def check_all(corpus: Path) -> list[tuple[Path, str, bool, Verdict]]:
 
 
 def test_every_queue_stack_and_mutex_gets_its_known_verdict(corpus: Path) -> None:
-    verdicts = check_all(corpus)
-    wrong = [
-        f"{path.name}: {verdict.answer}, {verdict.reason}"
-        for path, _, expected, verdict in verdicts
-        if verdict.answer not in ("unknown", "valid" if expected else "invalid")
-    ]
+    wrong = []
+    for path, _, is_valid, verdict in check_all(corpus):
+        known = "valid" if is_valid else "invalid"
+        if verdict.answer not in ("unknown", known):
+            wrong.append(f"{path.name}: {verdict.answer}, {verdict.reason}")
     assert not wrong, "\n".join(wrong)
 
 
@@ -53,12 +52,13 @@ def test_only_stacks_of_nulls_are_handed_over(corpus: Path) -> None:
 
 
 def test_violations_are_shown_by_few_operations(corpus: Path) -> None:
-    sizes = {
-        path.name: len(verdict.anomalies[0].ops) for path, model, _, verdict in check_all(corpus) if verdict.anomalies
-    }
+    sizes = {}
+    for path, _, _, verdict in check_all(corpus):
+        if verdict.anomalies:
+            sizes[path.name] = len(verdict.anomalies[0].ops)
     assert max(sizes.values()) <= 12, sizes
 
 
 def test_there_are_histories_of_both_kinds(corpus: Path) -> None:
-    counts = {(model, expected) for _, model, expected in known_verdicts(corpus)}
-    assert {("queue", True), ("queue", False), ("stack", True), ("stack", False), ("mutex", False)} <= counts
+    kinds = {(model, expected) for _, model, expected in known_verdicts(corpus)}
+    assert {("queue", True), ("queue", False), ("stack", True), ("stack", False), ("mutex", False)} <= kinds

@@ -15,7 +15,7 @@ from tests.support.torture import some_and_many
 
 @pytest.mark.parametrize("model", MODELS)
 @some_and_many(800, least=800)
-def test_the_checker_accuses_exactly_the_histories_that_have_no_execution(model, seeds):
+def test_the_checker_flags_exactly_the_histories_that_have_no_execution(model, seeds):
     compare_with_search(model, seeds)
 
 
@@ -23,14 +23,15 @@ def test_the_checker_accuses_exactly_the_histories_that_have_no_execution(model,
 def test_the_verifier_accepts_neither_verdict_for_the_other_history(model):
     system, checker = MODELS[model]
     for seed in range(300):
-        flawed, correct = (History(Header(model=model), system(seed, flaws).events()) for flaws in (0.03, 0))
-        accusation = checker.check(flawed, Budget(60))
-        acquittal = checker.check(correct, Budget(60))
-        for anomaly in accusation.anomalies:
+        flawed = History(Header(model=model), system(seed, 0.03).events())
+        correct = History(Header(model=model), system(seed, 0).events())
+        on_flawed = checker.check(flawed, Budget(60))
+        on_correct = checker.check(correct, Budget(60))
+        for anomaly in on_flawed.anomalies:
             with suppress(GaveUpError):
-                assert verify(correct, replace(accusation, anomalies=(anomaly,)), checker), (seed, anomaly)
-        if accusation.anomalies and acquittal.answer == "valid":
-            assert verify(flawed, acquittal, checker), seed
+                assert verify(correct, replace(on_flawed, anomalies=(anomaly,)), checker), (seed, anomaly)
+        if on_flawed.anomalies and on_correct.answer == "valid":
+            assert verify(flawed, on_correct, checker), seed
 
 
 def test_the_verifier_knows_that_a_transaction_deleted_a_key_that_no_stream_watches():

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from typing import Any
-
 import msgspec
 import pytest
 
@@ -21,8 +18,10 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, crowded_history, is_linearizable
+from tests.support.register_cases import run_to_end
 from tests.support.torture import Seeds, some_and_many
 
+# The least and the greatest number of calls in a history.
 FEW = (4, 9)
 MANY = (10, 20)
 
@@ -33,33 +32,33 @@ def no_fast_path(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(checker, "fast_path", lambda name: None)
 
 
-def crowd(name: str, seed: int, calls: tuple[int, int]) -> History:
+def make_crowd(name: str, seed: int, calls: tuple[int, int]) -> History:
     spec = OBJECTS[name]
     events = crowded_history(Random(seed), spec, *calls)
-    return History(spec.header(name), [msgspec.structs.replace(op, index=place) for place, op in enumerate(events)])
+    return History(spec.header(name), [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)])
 
 
 @pytest.mark.usefixtures("no_fast_path")
 @some_and_many(300)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_a_small_crowd_matches_brute_force(name: str, seeds: Seeds) -> None:
-    broken = 0
+    violations = 0
     for seed in seeds:
-        history = crowd(name, seed, FEW)
+        history = make_crowd(name, seed, FEW)
         expected = is_linearizable(list(history.events), OBJECTS[name])
         verdict = Linearizability(model(name)).check(history, Budget())
         assert verdict.answer == ("valid" if expected else "invalid"), seed
         assert verify(history, verdict, Linearizability(model(name))) == [], seed
-        broken += not expected
-    seeds.note(broken)
-    assert broken
+        violations += not expected
+    seeds.note(violations)
+    assert violations
 
 
 @some_and_many(40)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_a_crowd_of_twenty_is_decided(name: str, seeds: Seeds) -> None:
     for seed in seeds:
-        history = crowd(name, seed, MANY)
+        history = make_crowd(name, seed, MANY)
         verdict = Linearizability(model(name)).check(history, Budget())
         assert verdict.answer != "unknown", (seed, verdict.reason)
         # A plain verifier gives up on many of them, but refutes none.
@@ -71,24 +70,16 @@ def test_a_crowd_of_twenty_is_decided(name: str, seeds: Seeds) -> None:
 def test_the_reduced_search_fails_at_the_same_step_as_the_full_search(name: str, seeds: Seeds) -> None:
     dead = 0
     for seed in seeds:
-        for model_object in objects(crowd(name, seed, (4, 8)), model(name)):
-            expected, *results = map(
-                run_to_end,
-                (frontier(model_object.steps), frontier(model_object.reduced), depth_first(model_object.reduced)),
-            )
-            assert all(isinstance(result, Dead) == isinstance(expected, Dead) for result in results), seed
-            if isinstance(expected, Dead):
-                assert results == [expected, expected], seed
+        for model_object in objects(make_crowd(name, seed, (4, 8)), model(name)):
+            full = run_to_end(frontier(model_object.steps))
+            for engine in (frontier, depth_first):
+                reduced = run_to_end(engine(model_object.reduced))
+                assert isinstance(reduced, Dead) == isinstance(full, Dead), seed
+                if isinstance(full, Dead):
+                    assert reduced == full, seed
+            if isinstance(full, Dead):
                 dead += 1
     assert dead
-
-
-def run_to_end(turns: Generator[int, None, Any]) -> Any:
-    while True:
-        try:
-            next(turns)
-        except StopIteration as stop:
-            return stop.value
 
 
 @some_and_many(200)
@@ -98,7 +89,7 @@ def test_a_proof_against_a_valid_history_is_refused(name: str, seeds: Seeds, mon
         monkeypatch.setattr("splitbrain.checkers.certificates.orders.RELAXED_CONFIGURATIONS_MAX", 300)
     refused = 0
     for seed in seeds:
-        history = crowd(name, seed, FEW)
+        history = make_crowd(name, seed, FEW)
         random = Random(seed)
         ends = {op.process: op.index for op in history.events if op.type == "ok"}
         begun = [op.index for op in history.events if op.type == "invoke" and op.process in ends]
@@ -108,9 +99,20 @@ def test_a_proof_against_a_valid_history_is_refused(name: str, seeds: Seeds, mon
         until = max(ends[history.events[index].process] for index in ops)
         certificate = {"model": name, "ops": ops, "since": 0, "until": until}
         proof = Anomaly(
-            "x", "linearizability", "x", None, tuple(ops), ops[-1], rule="no-order", certificate=certificate
+            name="x",
+            guarantee="linearizability",
+            sentence="x",
+            ops=tuple(ops),
+            culprit=ops[-1],
+            rule="no-order",
+            certificate=certificate,
         )
-        problems = verify(history, Verdict("linearizability", "invalid", "x", (proof,)), Linearizability(model(name)))
-        assert ["the operations have an order." in sentence for sentence in problems] == [True], (seed, problems)
+        problems = verify(
+            history,
+            Verdict(checker="linearizability", answer="invalid", summary="x", anomalies=(proof,)),
+            Linearizability(model(name)),
+        )
+        assert len(problems) == 1, (seed, problems)
+        assert "the operations have an order." in problems[0], (seed, problems)
         refused += 1
     assert refused

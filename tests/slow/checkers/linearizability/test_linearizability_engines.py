@@ -14,7 +14,8 @@ def test_no_state_that_is_possible_is_left_out() -> None:
     for register, expected in cases("drop"):
         if not expected:
             continue
-        end = max([*register.invoke, *(r for r in register.response if r != NEVER)], default=0) + 1
+        responses = [response for response in register.response if response != NEVER]
+        end = max([*register.invoke, *responses], default=0) + 1
         reached = set(states_reached(register.steps, whole(register.steps)))
         readable = {value for value in range(len(register.values)) if has_order_with_read(register, value, end)}
         assert reached == readable
@@ -23,14 +24,14 @@ def test_no_state_that_is_possible_is_left_out() -> None:
 
 def has_order_with_read(register: RegisterSteps, value: int, end: int) -> bool:
     read = RegisterSteps(
-        register.key,
-        register.initial,
-        [*register.kind, READ],
-        [*register.expected, value],
-        [*register.produced, NO_VALUE],
-        [*register.invoke, end],
-        [*register.response, end + 1],
-        register.values,
-        register.aborted,
+        key=register.key,
+        initial=register.initial,
+        kind=[*register.kind, READ],
+        expected=[*register.expected, value],
+        produced=[*register.produced, NO_VALUE],
+        invoke=[*register.invoke, end],
+        response=[*register.response, end + 1],
+        values=register.values,
+        aborted=register.aborted,
     )
     return isinstance(run_to_end(depth_first(read.steps)), list)

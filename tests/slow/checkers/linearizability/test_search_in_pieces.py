@@ -22,6 +22,7 @@ from splitbrain.harness.history.operations import NEVER
 from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, is_linearizable, random_history
+from tests.support.register_cases import run_to_end
 from tests.support.torture import Seeds, some_and_many
 
 CALLS = 16
@@ -43,18 +44,13 @@ def exit_counts(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return counts
 
 
+def renumber(events: list[Op]) -> list[Op]:
+    return [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
+
+
 def history_of(name: str, seed: int) -> History:
     spec = OBJECTS[name]
-    events = random_history(Random(seed), spec, CALLS)
-    return History(spec.header(name), [msgspec.structs.replace(op, index=place) for place, op in enumerate(events)])
-
-
-def run_to_end(turns: Generator[int, None, Any]) -> Any:
-    while True:
-        try:
-            next(turns)
-        except StopIteration as stop:
-            return stop.value
+    return History(spec.header(name), renumber(random_history(Random(seed), spec, CALLS)))
 
 
 @pytest.mark.parametrize("ways", [0, 100])
@@ -64,61 +60,66 @@ def test_pieces_agree_with_brute_force(
     name: str, seeds: Seeds, ways: int, exit_counts: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(segments, "WAYS", ways)
-    broken = several = 0
+    violations = 0
+    with_several_pieces = 0
     for seed in seeds:
         history = history_of(name, seed)
         expected = is_linearizable(list(history.events), OBJECTS[name])
         verdict = Linearizability(model(name)).check(history, Budget())
         assert verdict.answer == ("valid" if expected else "invalid"), seed
         assert verify(history, verdict, Linearizability(model(name))) == [], seed
-        broken += not expected
+        violations += not expected
         for model_object in objects(history, model(name)):
-            several += len(blocks_of(model_object.steps)) > 1
+            with_several_pieces += len(blocks_of(model_object.steps)) > 1
             for steps in (model_object.steps, model_object.reduced):
                 result = search(steps, lambda: False)
                 whole = run_to_end(frontier(steps))
                 assert isinstance(result, Dead) == isinstance(whole, Dead), seed
                 if isinstance(result, Dead):
                     assert result == whole, seed
-    seeds.note(broken)
-    assert broken > len(seeds) / 20
-    assert several > len(seeds) / 4
+    seeds.note(violations)
+    assert violations > len(seeds) / 20
+    assert with_several_pieces > len(seeds) / 4
     assert exit_counts
 
 
 @some_and_many(400)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_an_order_found_without_search_is_legal(name: str, seeds: Seeds) -> None:
-    by = {"invocation": 0, "middle": 0, "response": 0}
+    spec = OBJECTS[name]
+    sorted_by = {"invocation": 0, "middle": 0, "response": 0}
     for seed in seeds:
-        spec = OBJECTS[name]
-        events = [
-            msgspec.structs.replace(op, index=place) for place, op in enumerate(random_history(Random(seed), spec))
-        ]
-        orders = [
-            (model_object, canonical(model_object.steps))
-            for model_object in objects(History(spec.header(name), events), model(name))
-        ]
-        assert is_linearizable(events, spec) or any(order is None for _, order in orders), seed
-        for model_object, order in orders:
+        events = renumber(random_history(Random(seed), spec))
+        model_objects = list(objects(History(spec.header(name), events), model(name)))
+        orders = [canonical(model_object.steps) for model_object in model_objects]
+        assert is_linearizable(events, spec) or None in orders, seed
+        for model_object, order in zip(model_objects, orders, strict=True):
             if order is None:
                 continue
-            steps = [model_object.calls[step] for step in order]
+            # The order has every completed call, and respects real time.
             assert sorted(order) == [step for step, call in enumerate(model_object.calls) if call.response != NEVER]
-            assert all(not later.response < call.invoke for place, call in enumerate(steps) for later in steps[place:])
-            by["invocation"] += order == sorted(order)
-            by["middle"] += order != sorted(order) and steps == sorted(steps, key=lambda c: c.invoke + c.response)
-            by["response"] += order != sorted(order) and steps == sorted(steps, key=lambda c: c.response)
-    assert all(by.values()), by
+            ordered = [model_object.calls[step] for step in order]
+            for position, call in enumerate(ordered):
+                assert not any(later.response < call.invoke for later in ordered[position:])
+
+            if order == sorted(order):
+                sorted_by["invocation"] += 1
+            else:
+                sorted_by["middle"] += ordered == sorted(ordered, key=lambda call: call.invoke + call.response)
+                sorted_by["response"] += ordered == sorted(ordered, key=lambda call: call.response)
+    assert all(sorted_by.values()), sorted_by
 
 
-def calls(*rows: tuple[int, str, str, Any]) -> History:
-    events = [Op(place, None, process, kind, f, None, value) for place, (process, kind, f, value) in enumerate(rows)]  # type: ignore[arg-type]  # the kind is one of the three
-    return History(Header(1, model="stack"), events)
+def stack_history(*rows: tuple[int, Any, str, Any]) -> History:
+    events = [
+        Op(index=index, process=process, type=kind, f=f, value=value)
+        for index, (process, kind, f, value) in enumerate(rows)
+    ]
+    return History(Header(splitbrain=1, model="stack"), events)
 
 
 def test_the_search_backtracks_into_a_piece_that_ended_in_the_wrong_state(exit_counts: list[int]) -> None:
-    history = calls(
+    history = stack_history(
         (0, "invoke", "push", 1),
         (1, "invoke", "push", 2),
         (0, "ok", "push", 1),
@@ -135,7 +136,7 @@ def test_the_search_backtracks_into_a_piece_that_ended_in_the_wrong_state(exit_c
 
 
 def test_everything_after_an_indeterminate_operation_is_one_piece(exit_counts: list[int]) -> None:
-    history = calls(
+    history = stack_history(
         (0, "invoke", "push", 1),
         (0, "ok", "push", 1),
         (1, "invoke", "push", 2),

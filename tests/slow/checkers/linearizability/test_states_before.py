@@ -26,21 +26,23 @@ from tests.support.torture import Seeds, some_and_many
 HISTORIES = 400
 
 
-def numbered(events: list[Op]) -> list[Op]:
-    return [Op(place, None, op.process, op.type, op.f, None, op.value) for place, op in enumerate(events)]
+def renumber(events: list[Op]) -> list[Op]:
+    return [
+        Op(index=index, process=op.process, type=op.type, f=op.f, value=op.value) for index, op in enumerate(events)
+    ]
 
 
-def of_element(element: int, events: list[Op], moment: int) -> set[Any]:
+def find_states_of_element(element: int, events: list[Op], moment: int) -> set[Any]:
     """Return the possible states of a set, using only the operations on one element."""
     values = dict[Any, Any]()
-    own = list[Op]()
+    relevant = list[Op]()
     for op in events:
         if op.type == "invoke":
             values[op.process] = op.value
         if values[op.process] == element:
-            own.append(op)
-    before = sum(op.index < moment for op in own)
-    return states_before(own, OBJECTS["set"], before)
+            relevant.append(op)
+    before = sum(op.index < moment for op in relevant)
+    return states_before(relevant, OBJECTS["set"], before)
 
 
 def to_oracle_state(name: str, state: Any) -> Any:
@@ -48,8 +50,12 @@ def to_oracle_state(name: str, state: Any) -> Any:
     if name == "grow-set":
         return tuple(sorted(state))
     if name == "fenced-lock":
-        token = -1 if state[1] == float("-inf") else state[1]  # before the first one
-        return ("?" if isinstance(state[0], str) else state[0], token)
+        holder, token = state
+        if isinstance(holder, str):
+            holder = "?"
+        if token == float("-inf"):  # before the first token
+            token = -1
+        return (holder, token)
     return state
 
 
@@ -61,16 +67,17 @@ MANY = 500
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_the_possible_states_of_a_model_match_brute_force(name: str, seeds: Seeds) -> None:
     spec = OBJECTS[name]
-    several = 0
-    known = 0
+    with_several_states = 0
+    with_states = 0
     header = spec.header(name)
     for seed in seeds:
         random = Random(seed)
-        events = numbered(random_history(random, spec))
+        events = renumber(random_history(random, spec))
         moment = random.randrange(len(events) + 1)
         for model_object in objects(History(header, events), model(name)):
             if name == "set":
-                expected = {model_object.key[1] in state for state in of_element(model_object.key[1], events, moment)}
+                element = model_object.key[1]
+                expected = {element in state for state in find_states_of_element(element, events, moment)}
             else:
                 expected = states_before(events, spec, moment)
             actual = Entering().states(model_object, moment)
@@ -79,10 +86,10 @@ def test_the_possible_states_of_a_model_match_brute_force(name: str, seeds: Seed
             assert actual is not None
             assert {to_oracle_state(name, state) for state in actual} == expected, seed
             assert len(actual) == len(set(actual))
-            several += len(actual) > 1
-            known += bool(actual)
-    assert known > len(seeds) / 2
-    assert several > len(seeds) / 20
+            with_several_states += len(actual) > 1
+            with_states += bool(actual)
+    assert with_states > len(seeds) / 2
+    assert with_several_states > len(seeds) / 20
 
 
 @some_and_many(HISTORIES)
@@ -93,18 +100,22 @@ def test_starting_at_a_quiescent_point_gives_the_same_states(name: str, seeds: S
     header = spec.header(name)
     for seed in seeds:
         random = Random(seed)
-        events = numbered(random_history(random, spec))
+        events = renumber(random_history(random, spec))
         first, moment = sorted((random.randrange(len(events) + 1), random.randrange(len(events) + 1)))
         for model_object in objects(History(header, events), model(name)):
-            quiet = all(call.invoke >= first or call.response < first for call in model_object.calls)
-            before = (Entering().states(model_object, first) if quiet else None) or []
-            if before or not quiet:
-                actual = Entering().states(model_object, moment, first, before)
-                whole = Entering().states(model_object, moment)
-                if actual is None or whole is None:
-                    continue  # too many to look at; seen with a queue and a stack, once in 20,000
-                assert set(actual) == set(whole), seed
-                later += quiet and first > 0
+            is_quiescent = all(call.invoke >= first or call.response < first for call in model_object.calls)
+            before = []
+            if is_quiescent:
+                before = Entering().states(model_object, first)
+                if not before:
+                    continue
+            actual = Entering().states(model_object, moment, first, before)
+            whole = Entering().states(model_object, moment)
+            if actual is None or whole is None:
+                continue  # too many to look at; seen with a queue and a stack, once in 20,000
+            assert set(actual) == set(whole), seed
+            if is_quiescent and first > 0:
+                later += 1
     assert later > len(seeds) / 20
 
 
@@ -112,28 +123,30 @@ def test_starting_at_a_quiescent_point_gives_the_same_states(name: str, seeds: S
 
 
 def format_lock(state: Any) -> str:
-    if state[0] is None:
+    holder, _ = state
+    if holder is None:
         return "free"
-    return f"held with token {state[0]}" if isinstance(state[0], int) else "held with an unknown token"
+    if isinstance(holder, int):
+        return f"held with token {holder}"
+    return "held with an unknown token"
 
 
 def argument_of(op: Op, events: list[Op]) -> Any:
     """Return the argument of the operation that an event belongs to."""
-    return next(
-        other.value for other in events[op.index :: -1] if other.process == op.process and other.type == "invoke"
-    )
+    backwards = events[op.index :: -1]
+    return next(other.value for other in backwards if other.process == op.process and other.type == "invoke")
 
 
 @dataclass(frozen=True)
-class Case:
+class WitnessCase:
     """A checker, a fake object, the oracle's step function and initial state, and a formatter of states."""
 
     checker: Checker
     fake: Any
     step: Any
     state: Any = ()
-    words: Any = format_value
-    initial: Any = None
+    format_state: Any = format_value
+    initial: Any = None  # the initial state as the header gives it
 
 
 def format_sequence(state: Any) -> str:
@@ -144,47 +157,75 @@ def format_set(state: Any) -> str:
     return format_value(frozenset(state))
 
 
-def members_of(state: Any) -> Any:
-    return state
+def format_mutex(is_held: bool) -> str:
+    return "held" if is_held else "free"
+
+
+def format_membership(element: Any, state: Any) -> str:
+    if element in state:
+        return f"{format_value(element)} in the set"
+    return f"{format_value(element)} not in the set"
+
+
+def parse_states(text: str) -> tuple[list[str], int]:
+    """Split "1 or 2 or 5 more" into the named states and the number of the others."""
+    if not text:
+        return [], 0
+    states = text.split(" or ")
+    if states[-1].endswith(" more"):
+        return states[:-1], int(states[-1].removesuffix(" more"))
+    return states, 0
+
+
+def fake_queue() -> Any:
+    return made.FakePool("enqueue", "dequeue", newest=False, puts=0.5)
+
+
+def fake_stack() -> Any:
+    return made.FakePool("push", "pop", newest=True, puts=0.5)
+
+
+def fake_grow_set() -> Any:
+    return made.FakeGrowOnly("add")
+
+
+def fake_log() -> Any:
+    return made.FakeGrowOnly("append")
 
 
 CASES = {
-    "queue": Case(
-        FastPathChecker("queue"),
-        lambda: made.FakePool("enqueue", "dequeue", False, 0.5),
-        oracle.queue,
-        (),
-        format_sequence,
+    "queue": WitnessCase(FastPathChecker("queue"), fake_queue, oracle.queue, format_state=format_sequence),
+    "stack": WitnessCase(FastPathChecker("stack"), fake_stack, oracle.stack, format_state=format_sequence),
+    "set": WitnessCase(FastPathChecker("set"), made.FakeMembers, oracle.members, state=frozenset()),
+    "grow-set": WitnessCase(FastPathChecker("grow-set"), fake_grow_set, oracle.grown, format_state=format_set),
+    "log": WitnessCase(FastPathChecker("log"), fake_log, oracle.grown),
+    "mutex": WitnessCase(
+        FastPathChecker("mutex"), made.FakeMutex, oracle.mutex, state=False, format_state=format_mutex
     ),
-    "stack": Case(
-        FastPathChecker("stack"), lambda: made.FakePool("push", "pop", True, 0.5), oracle.stack, (), format_sequence
-    ),
-    "set": Case(FastPathChecker("set"), made.FakeMembers, oracle.members, frozenset(), members_of),
-    "grow-set": Case(FastPathChecker("grow-set"), lambda: made.FakeGrowOnly("add"), oracle.grown, (), format_set),
-    "log": Case(FastPathChecker("log"), lambda: made.FakeGrowOnly("append"), oracle.grown),
-    "mutex": Case(FastPathChecker("mutex"), made.FakeMutex, oracle.mutex, False, ("free", "held").__getitem__),
-    "mutex held at first": Case(
+    "mutex held at first": WitnessCase(
         FastPathChecker("mutex"),
         lambda: made.FakeMutex(held=True),
         oracle.mutex,
-        True,
-        ("free", "held").__getitem__,
-        True,
+        state=True,
+        format_state=format_mutex,
+        initial=True,
     ),
-    "counter": Case(FastPathChecker("counter"), made.FakeCounter, oracle.counter, 0, str),
-    "counter from seven": Case(FastPathChecker("counter"), lambda: made.FakeCounter(1, 7), oracle.counter, 7, str, 7),
-    "counter that tells": Case(FastPathChecker("counter"), made.FakeReturningCounter, oracle.numbered, 0, str),
-    "the counter": Case(LinearizableCounter(), made.FakeReturningCounter, oracle.numbered, 0, str),
-    "the fenced lock": Case(FencedLock(), made.FakeFencedLock, oracle.fenced, (None, -1), format_lock),
-    "the log": Case(AppendOnly(), lambda: made.FakeGrowOnly("append"), oracle.grown),
-    "the set": Case(SetFull(), lambda: made.FakeGrowOnly("add"), oracle.grown, (), format_set),
-    "a queue as a model": Case(
-        Linearizability("queue"),
-        lambda: made.FakePool("enqueue", "dequeue", False, 0.5),
-        oracle.queue,
-        (),
-        format_sequence,
+    "counter": WitnessCase(FastPathChecker("counter"), made.FakeCounter, oracle.counter, state=0, format_state=str),
+    "counter from seven": WitnessCase(
+        FastPathChecker("counter"), lambda: made.FakeCounter(1, 7), oracle.counter, state=7, format_state=str, initial=7
     ),
+    "counter that returns its value": WitnessCase(
+        FastPathChecker("counter"), made.FakeReturningCounter, oracle.numbered, state=0, format_state=str
+    ),
+    "the counter": WitnessCase(
+        LinearizableCounter(), made.FakeReturningCounter, oracle.numbered, state=0, format_state=str
+    ),
+    "the fenced lock": WitnessCase(
+        FencedLock(), made.FakeFencedLock, oracle.fenced, state=(None, -1), format_state=format_lock
+    ),
+    "the log": WitnessCase(AppendOnly(), fake_log, oracle.grown),
+    "the set": WitnessCase(SetFull(), fake_grow_set, oracle.grown, format_state=format_set),
+    "a queue as a model": WitnessCase(Linearizability("queue"), fake_queue, oracle.queue, format_state=format_sequence),
 }
 
 
@@ -192,34 +233,37 @@ CASES = {
 @pytest.mark.parametrize("name", CASES)
 def test_a_witness_names_the_states_that_are_possible_before_it(name: str, seeds: Seeds) -> None:
     case = CASES[name]
-    seen = set()
+    state_counts = set()
     for seed in seeds:
         events = made.made(seed, case.fake())
         verdict = case.checker.check(History(Header(initial=case.initial), events), Budget(60))
         for anomaly in verdict.anomalies:
-            element = events[anomaly.culprit].value
-            own = [op for op in events if name != "set" or argument_of(op, events) == element]
-            possible = oracle.states_before(own, case.step, case.state, min(anomaly.ops))
+            moment = min(anomaly.ops)
             if name == "set":
-                words = {
-                    f"{format_value(element)} {'' if element in state else 'not '}in the set" for state in possible
-                }
+                element = events[anomaly.culprit].value
+                relevant = [op for op in events if argument_of(op, events) == element]
+                possible = oracle.states_before(relevant, case.step, case.state, moment)
+                expected = {format_membership(element, state) for state in possible}
             else:
-                words = {case.words(state) for state in possible}
-            named = anomaly.before.split(" or ") if anomaly.before else []
-            more = int(named.pop().removesuffix(" more")) if named and named[-1].endswith(" more") else 0
-            if len(words) > MANY and not anomaly.before:
+                possible = oracle.states_before(events, case.step, case.state, moment)
+                expected = {case.format_state(state) for state in possible}
+            if len(expected) > MANY and not anomaly.before:
                 continue  # too many to look at
-            seen |= {len(words)}
-            assert len(named) == len(set(named)) == min(len(words), STATES_NAMED), (seed, anomaly.before, words)
-            assert set(named) <= words
-            assert more == len(words) - len(named)
-    assert len(seen) > (name != "set")  # an element is outside before it is added
+            state_counts.add(len(expected))
+
+            named, unnamed_count = parse_states(anomaly.before)
+            assert len(named) == len(set(named)) == min(len(expected), STATES_NAMED), (seed, anomaly.before, expected)
+            assert set(named) <= expected
+            assert unnamed_count == len(expected) - len(named)
+
+    assert state_counts
+    if name != "set":  # before its add, an element can only be outside the set
+        assert len(state_counts) > 1
 
 
 def test_no_states_are_named_once_the_work_limit_is_reached() -> None:
-    events = made.made(3, made.FakePool("enqueue", "dequeue", False, 0.5))
-    [model_object] = objects(History(Header(1, model="queue"), events), model("queue"))
+    events = made.made(3, fake_queue())
+    [model_object] = objects(History(Header(splitbrain=1, model="queue"), events), model("queue"))
     assert Entering().states(model_object, len(events))
     assert Entering(calls=len(model_object.calls) - 1).states(model_object, len(events)) is None
     assert Entering(work=0).states(model_object, len(events)) is None

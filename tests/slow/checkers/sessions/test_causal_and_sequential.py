@@ -36,29 +36,34 @@ def test_sequential_consistency_matches_brute_force(seeds):
 
 @SEEDS
 def test_each_strategy_for_finding_an_order_is_correct_on_its_own(seeds):
-    ways = Counter()
+    counts = Counter()
     tried = 0
     for seed in seeds[::2]:
         events = Replicas(seed).history(9, 2)
-        moves = Moves(History(Header(1, "register"), events))
-        if not moves.informative or not all(
-            move.finds in (NOTHING, moves.initial) or source for move, source in with_writers(moves)
-        ):
+        moves = Moves(History(Header(splitbrain=1, model="register"), events))
+        if not moves.informative or reads_an_unwritten_value(moves):
             continue
         holds = oracle.sequential(events)
         known = Saturation(moves)
-        guessed = [guess(moves, known) is not None for guess in (by_time, by_what_follows)]
-        assert holds or not any(guessed), seed
-        assert OrderSearch(moves, known).run(Budget(60)) == ("order" if holds else "none"), seed
-        ways.update({"time": guessed[0], "follows": guessed[1], "none": not holds})
+        found_by_time = by_time(moves, known) is not None
+        found_by_what_follows = by_what_follows(moves, known) is not None
+        if not holds:
+            assert not found_by_time, seed
+            assert not found_by_what_follows, seed
+        expected = "order" if holds else "none"
+        assert OrderSearch(moves, known).run(Budget(60)) == expected, seed
+        counts.update({"time": found_by_time, "follows": found_by_what_follows, "none": not holds})
         tried += 1
-    seeds.note(ways["none"], tried)
-    assert min(ways["time"], ways["follows"], ways["none"]) > len(seeds) // 20, ways
+    seeds.note(counts["none"], tried)
+    assert min(counts["time"], counts["follows"], counts["none"]) > len(seeds) // 20, counts
 
 
-def with_writers(moves):
-    """Pair each move with the possible writers of the value that it read."""
-    return [(move, moves.writers.get((move.key, move.finds))) for move in moves.moves]
+def reads_an_unwritten_value(moves):
+    for move in moves.moves:
+        needs_writer = move.finds not in (NOTHING, moves.initial)
+        if needs_writer and not moves.writers.get((move.key, move.finds)):
+            return True
+    return False
 
 
 @SEEDS
@@ -69,7 +74,7 @@ def test_compare_and_sets_and_repeated_values_match_brute_force(seeds):
         refusals = ("drop", "returned")[seed // 2 % 2]
         generated = random_events(random, random_shape(random, True, refusals), None)
         events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(generated)]
-        verdict = judge(Sequential(), History(Header(1, "cas-register", None, refusals), events))
+        verdict = judge(Sequential(), History(Header(splitbrain=1, model="cas-register", fail_cas=refusals), events))
         if verdict.answer == "unknown":
             assert "no operation" in verdict.reason or "refused" in verdict.reason
             continue
@@ -93,13 +98,14 @@ def test_a_long_history_of_replicas_that_lag_needs_no_search():
         if random.random() < 0.3:
             log.append((key, number))
             seen[session] = len(log)
-            call = Op(index, index, session, "invoke", "write", key, number)
+            call = Op(index=index, time=index, process=session, type="invoke", f="write", key=key, value=number)
         else:
             seen[session] = max(seen[session], len(log) - random.randrange(30))
-            call = Op(index, index, session, "invoke", "read", key)
-        value = next((value for at, value in reversed(log[: seen[session]]) if at == key), None)
+            call = Op(index=index, time=index, process=session, type="invoke", f="read", key=key)
+        visible = log[: seen[session]]
+        value = next((value for written_key, value in reversed(visible) if written_key == key), None)
         events += [call, msgspec.structs.replace(call, index=index + 1, type="ok", value=value)]
-    verdict = judge(Sequential(), History(Header(1, "register"), events))
+    verdict = judge(Sequential(), History(Header(splitbrain=1, model="register"), events))
     assert verdict.answer == "valid"
     assert "states_searched" not in verdict.counts
 
@@ -107,9 +113,13 @@ def test_a_long_history_of_replicas_that_lag_needs_no_search():
 def test_a_sequentially_consistent_history_is_causal():
     checked = 0
     for seed in range(500):
-        history = History(Header(1, "register"), Replicas(seed).history(9, 2))
-        answers = [judge(checker, history).answer for checker in (Sequential(), CausalConvergent(), Causal())]
-        assert answers in (["valid"] * 3, ["unknown"] * 3) or answers[0] == "invalid", seed
-        assert answers[1] != "valid" or answers[2] == "valid", seed
-        checked += answers[0] == "valid"
+        history = History(Header(splitbrain=1, model="register"), Replicas(seed).history(9, 2))
+        sequential = judge(Sequential(), history).answer
+        convergent = judge(CausalConvergent(), history).answer
+        causal = judge(Causal(), history).answer
+        if sequential != "invalid":
+            assert sequential == convergent == causal, seed
+        if convergent == "valid":
+            assert causal == "valid", seed
+        checked += sequential == "valid"
     assert checked > 100

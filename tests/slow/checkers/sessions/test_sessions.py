@@ -21,27 +21,39 @@ from tests.support.oracle.replicas import Sessions as Replicas
 from tests.support.oracle.spoiled import spoiled
 from tests.support.torture import many, some_and_many
 
+ALL_GUARANTEES = SUBSETS[-1]
+# The words of certificates, from which a corrupted one draws.
 WORDS = ("own-write", "earlier-read", "earlier-write", "read-before", "returned", "sees", "real-time", "version")
-WORDS += ("session", "initial", "versions", "order", "orders", "closure", "convergent", "weak", *SUBSETS[-1])
+WORDS += ("session", "initial", "versions", "order", "orders", "closure", "convergent", "weak", *ALL_GUARANTEES)
 
 
-def keys_apart(seed, operations=14):
+def make_per_key_events(seed, operations=14):
     """Events of a store that keeps its guarantees for each key alone: one may be new and another old."""
     random = Random(seed)
     events = []
     log = {"a": [None], "b": [None]}
-    seen = Counter()
+    seen = Counter()  # (process, key): the position in the key's log that the process has reached
     for number in range(operations):
         process = random.randrange(3)
         key = random.choice("ab")
         f = random.choice(("write", "read", "read", "read"))
+        argument = None
         if f == "write":
+            argument = number
             log[key].append(number)
-        at = len(log[key]) - 1 if f == "write" or random.random() < 0.5 else seen[process, key]
-        seen[process, key] = at
-        call = Op(2 * number, None, process, "invoke", f, key, number if f == "write" else None)
-        events += [call, msgspec.structs.replace(call, index=call.index + 1, type="ok", value=log[key][at])]
+        if f == "write" or random.random() < 0.5:
+            seen[process, key] = len(log[key]) - 1
+        result = log[key][seen[process, key]]
+        call = Op(index=2 * number, process=process, type="invoke", f=f, key=key, value=argument)
+        events += [call, msgspec.structs.replace(call, index=call.index + 1, type="ok", value=result)]
     return events
+
+
+def make_case(seed):
+    """Return a random case. Every second one comes from the store that treats each key by itself."""
+    if seed % 2:
+        return Case(seed, events=make_per_key_events(seed))
+    return Case(seed)
 
 
 @pytest.mark.parametrize("subset", SUBSETS, ids="+".join)
@@ -69,19 +81,20 @@ def test_the_oracle_needs_only_the_smallest_set_that_each_read_sees():
 def test_a_verdict_names_the_smallest_sets_that_are_broken():
     sizes = Counter()
     for seed in range(700):
-        case = Case(seed, events=keys_apart(seed) if seed % 2 else None)
+        case = make_case(seed)
         case.definition = Definition(case.definition.order)  # key by key, a single guarantee is broken nearly always
-        if not case.usable or case.holds(SUBSETS[-1]):
+        if not case.usable or case.holds(ALL_GUARANTEES):
             continue
-        verdict = case.judge(SUBSETS[-1])
+        verdict = case.judge(ALL_GUARANTEES)
         named = {part.checker: part.answer for part in verdict.parts}
         broken = [subset for subset in SUBSETS if not case.holds(subset)]
         smallest = [subset for subset in broken if len(subset) == len(broken[0])]
-        if all((single,) in broken for single in SUBSETS[-1]):  # no guarantee is needed for that
+        if all((single,) in broken for single in ALL_GUARANTEES):  # no guarantee is needed for that
             assert set(named.values()) == {"invalid"}, seed
         else:
-            assert {name for name in named if "+" in name} == {"+".join(s) for s in smallest if len(s) > 1}, seed
-            for guarantee in SUBSETS[-1]:
+            combinations = {"+".join(subset) for subset in smallest if len(subset) > 1}
+            assert {name for name in named if "+" in name} == combinations, seed
+            for guarantee in ALL_GUARANTEES:
                 assert (named[guarantee] == "invalid") == any(guarantee in subset for subset in smallest), seed
         sizes[len(broken[0])] += 1
     assert min(sizes[1], sizes[2]) > 10, sizes
@@ -90,7 +103,7 @@ def test_a_verdict_names_the_smallest_sets_that_are_broken():
 def test_per_key_mode_equals_judging_each_key_alone():
     answers = Counter()
     for seed in range(300):
-        case = Case(seed, events=keys_apart(seed) if seed % 2 else None)
+        case = make_case(seed)
         case.definition = Definition(ORDERS[seed % 4], per_key=True)
         if case.usable:
             asked = SUBSETS[-1 - seed % 5]
@@ -123,7 +136,9 @@ def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_judge():
         for history in (Case(seed).history, middling(seed)):
             trace = trace_of(history)
             definition = Definition(ORDERS[seed % 4]).known_by(history.header)
-            for asked in ((RYW,), (MR,), (RYW, MR)) if len(trace) else ():
+            if not len(trace):
+                continue
+            for asked in ((RYW,), (MR,), (RYW, MR)):
                 rules = Rules.of(asked, definition)
                 stale = exact.judge(trace, rules, lambda: False).stale
                 assert likely_order.stale(trace, rules).tolist() == sorted(stale), (seed, asked)
@@ -144,18 +159,18 @@ def test_a_corrupted_certificate_is_confirmed_only_if_its_claim_is_true(seeds):
         for part in flat([verdict]):
             if part.certificate:
                 forged = msgspec.structs.replace(part, certificate=spoiled(random, part.certificate, count, WORDS))
-                counts[claim_stands(case, forged, forged.certificate, True, seed)] += 1
+                counts[verify_forgery(case, forged, forged.certificate, holds=True, seed=seed)] += 1
             for anomaly in part.anomalies[:1]:
                 changed = msgspec.structs.replace(
                     anomaly, certificate=spoiled(random, anomaly.certificate, count, WORDS)
                 )
                 forged = msgspec.structs.replace(part, anomalies=(changed,))
-                counts[claim_stands(case, forged, changed.certificate, False, seed)] += 1
+                counts[verify_forgery(case, forged, changed.certificate, holds=False, seed=seed)] += 1
     assert counts["refused"] > 0.3 * counts.total(), counts
 
 
-def claim_stands(case, verdict, certificate, holds, seed):
-    """Whether a forged verdict is refused; if it is not, what it says has to be true."""
+def verify_forgery(case, verdict, certificate, holds, seed):
+    """Return "refused" if the verifier refuses a forged verdict. Otherwise assert that the verdict's claim is true."""
     if verify(case.history, verdict, Sessions()):
         return "refused"
     asked = certificate["asked"]

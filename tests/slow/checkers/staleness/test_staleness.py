@@ -32,27 +32,37 @@ def test_k_gamma_and_delta_of_a_key_match_brute_force(seeds):
     counts = Counter()
     for seed in seeds[::5]:
         events = Replicas(seed).history(6, 1)
-        history = History(Header(1, "register"), events)
+        history = History(Header(splitbrain=1, model="register"), events)
         samples = collect_samples(history)
         case = Case(events)
         if not samples.unversioned or case.impossible():
             continue
         ((by_index, _, _),) = samples.unversioned.values()
-        end = np.where(by_index.end < 1 << 50, by_index.end * 1000, 1 << 60)
-        scaled = by_index._replace(begin=by_index.begin * 1000, end=end)
-        zones = KeyZones(scaled)
-        assert KeyZones(by_index).find_least_k() == oracle.least_k(case), seed
+        # The oracle counts time in events. The checker gets a thousand units per event, so that it can split one.
+        has_ended = by_index.end < 1 << 50
+        end = np.where(has_ended, by_index.end * 1000, 1 << 60)
+        zones = KeyZones(by_index._replace(begin=by_index.begin * 1000, end=end))
+
+        least_k = KeyZones(by_index).find_least_k()
+        assert least_k == oracle.least_k(case), seed
+
+        # Widening every operation by half of gamma on each side is enough, and a little less is not.
         gamma = zones.find_gamma()
+        half_gamma = gamma / 2000
+        assert oracle.atomic(case, half_gamma, half_gamma), seed
+        assert gamma == 0 or not oracle.atomic(case, half_gamma - 0.01, half_gamma - 0.01), seed
+        assert gamma >= max(zones.find_read_gammas(), default=0), seed
+        assert gamma == max([zones.find_earliness(), *zones.find_read_gammas().tolist()]), seed
+
+        # Letting every read begin delta earlier is enough, and one event less is not.
         delta = zones.find_delta()
-        assert oracle.atomic(case, gamma / 2000, gamma / 2000) and gamma >= max(zones.find_read_gammas(), default=0), (
-            seed
-        )
-        assert gamma == 0 or not oracle.atomic(case, gamma / 2000 - 0.01, gamma / 2000 - 0.01), seed
-        assert zones.find_gamma() == max([zones.find_earliness(), *zones.find_read_gammas().tolist()]), seed
-        if delta < 1 << 59:
+        is_finite = delta < 1 << 59
+        if is_finite:
             assert oracle.atomic(case, delta / 1000, 0, reads_only=True), seed
             assert delta == 0 or not oracle.atomic(case, delta / 1000 - 1.01, 0, reads_only=True), seed
-        counts.update([f"k{KeyZones(by_index).find_least_k()}", "gamma" if gamma else "none"])
+
+        counts[f"k{least_k}"] += 1
+        counts["gamma" if gamma else "none"] += 1
     seeds.note(counts["gamma"], counts["gamma"] + counts["none"])
     assert min(counts["k2"], counts["k3"], counts["gamma"], counts["none"]) > 3
 
@@ -62,22 +72,25 @@ def test_vectorized_counting_of_missed_writes_matches_a_plain_loop():
     for _ in range(20):
         n = 400
         moments = generator.permutation(4 * n)
-        writes = FinishedWrites(np.arange(n), generator.integers(0, 3, n), generator.permutation(n), moments[:n])
+        writes = FinishedWrites(
+            row=np.arange(n), key=generator.integers(0, 3, n), rank=generator.permutation(n), ended=moments[:n]
+        )
         reads = ReadsToJudge(
-            np.arange(n), generator.integers(0, 3, n), generator.integers(-1, n, n), moments[n : 2 * n]
+            row=np.arange(n),
+            key=generator.integers(0, 3, n),
+            rank=generator.integers(-1, n, n),
+            began=moments[n : 2 * n],
         )
         missed = count_missed(reads, writes)
-        for place in range(n):
-            newer = [
-                w
-                for w in range(n)
-                if writes.key[w] == reads.key[place]
-                and writes.rank[w] > reads.rank[place]
-                and writes.ended[w] < reads.began[place]
-            ]
-            assert missed.k[place] == 1 + len(newer)
-            assert missed.first[place] == min(newer, key=lambda w: writes.ended[w], default=-1)
-            assert missed.newest[place] == max(newer, key=lambda w: writes.rank[w], default=-1)
+        for read in range(n):
+            newer = []
+            for write in range(n):
+                is_newer = writes.key[write] == reads.key[read] and writes.rank[write] > reads.rank[read]
+                if is_newer and writes.ended[write] < reads.began[read]:
+                    newer.append(write)
+            assert missed.k[read] == 1 + len(newer)
+            assert missed.first[read] == min(newer, key=lambda write: writes.ended[write], default=-1)
+            assert missed.newest[read] == max(newer, key=lambda write: writes.rank[write], default=-1)
 
 
 @some_and_many(250)
@@ -85,12 +98,15 @@ def test_figures_are_verified_where_some_versions_are_wrong_or_missing(seeds):
     counts = Counter()
     for seed in seeds:
         random = Random(seed)
-        events = Replicas(seed).history(random.choice((8, 20, 40)), random.choice((1, 2, 3)), ("none", "key")[seed % 2])
+        operations_max = random.choice((8, 20, 40))
+        keys_max = random.choice((1, 2, 3))
+        versions = ("none", "key")[seed % 2]
+        events = Replicas(seed).history(operations_max, keys_max, versions)
         for place, op in enumerate(events):
             if op.type == "ok" and random.random() < 0.03:
                 version = random.choice((None, random.choice(events).version))
                 events[place] = msgspec.structs.replace(op, version=version)
-        history = History(Header(1, "register"), events)
+        history = History(Header(splitbrain=1, model="register"), events)
         verdict = Staleness(k_max=random.choice((1, 2, 9))).check(history, Budget(60))
         assert verify(history, verdict) == [], seed
         samples = collect_samples(history)

@@ -5,6 +5,7 @@ import pytest
 from splitbrain.checkers.streaming import StreamingCounter, StreamingRegister
 from splitbrain.checkers.streaming.protocol import StreamingChecker
 from splitbrain.harness.history import Header
+from splitbrain.harness.history.op import Op
 from tests.support.comparisons.streaming import compare_counter_stream, compare_register_stream, compare_session_stream
 from tests.support.torture import some_and_many
 
@@ -18,9 +19,9 @@ def test_a_register_is_found_broken_at_the_event_that_breaks_it(seeds, sweep, mo
 
 
 @SEEDS
-@pytest.mark.parametrize("tells", [False, True], ids=["silent", "telling"])
-def test_a_counter_is_found_broken_at_the_event_that_breaks_it(seeds, tells):
-    compare_counter_stream(seeds, tells)
+@pytest.mark.parametrize("returns_value", [False, True], ids=["without values", "with values"])
+def test_a_counter_is_found_broken_at_the_event_that_breaks_it(seeds, returns_value):
+    compare_counter_stream(seeds, returns_value)
 
 
 @SEEDS
@@ -29,43 +30,41 @@ def test_session_guarantees_are_found_broken_at_the_event_that_breaks_them(seeds
 
 
 def test_memory_does_not_grow_with_the_history():
-    for model in (
-        StreamingRegister(Header(1, "cas-register", None, "returned")),
-        StreamingCounter(Header(1, "counter", 0)),
-    ):
-        assert isinstance(model.info.name, str) and isinstance(model, object)
-        held = []
-        index = 0
-        for length in (2_000, 20_000):
-            while index < length:
-                index = _feed_round(model, index)
-            held.append(model.held())
-        assert held[1] <= held[0] + 200, model.info.name
-        assert [verdict.answer for verdict in model.verdicts()] == ["valid"]
+    register = StreamingRegister(Header(splitbrain=1, model="cas-register", fail_cas="returned"))
+    counter = StreamingCounter(Header(splitbrain=1, model="counter", initial=0))
+    for checker in (register, counter):
+        assert isinstance(checker.info.name, str)
+        for number in range(250):
+            feed_round(checker, number)
+        held_early = checker.held()
+        for number in range(250, 2_500):
+            feed_round(checker, number)
+        assert checker.held() <= held_early + 200, checker.info.name
+        assert [verdict.answer for verdict in checker.verdicts()] == ["valid"]
 
 
-def _feed_round(checker: StreamingChecker, index: int) -> int:
-    """Two clients that overlap, on a register (mostly compare-and-sets) or a counter."""
-    from splitbrain.harness.history.op import Op
-
-    number = index // 8
+def feed_round(checker: StreamingChecker, number: int) -> None:
+    """Feed two overlapping operations and then a read, on a counter or on a register."""
     if checker.info.name == "counter":
-        script = [
-            (0, "increment", 1, 2 * number + 1),
-            (1, "increment", 1, 2 * number + 2),
-            (0, "read", None, 2 * number + 2),
+        total = 2 * number + 2
+        rows = [
+            (0, "invoke", "increment", 1),
+            (1, "invoke", "increment", 1),
+            (0, "ok", "increment", total - 1),
+            (1, "ok", "increment", total),
+            (0, "invoke", "read", None),
+            (0, "ok", "read", total),
         ]
     else:
-        value = number or None
-        script = [
-            (0, "cas", [value, number + 1], [value, number + 1]),
-            (1, "read", None, number + 1),
-            (0, "read", None, number + 1),
+        old = number or None  # the register starts as null
+        new = number + 1
+        rows = [
+            (0, "invoke", "cas", [old, new]),
+            (1, "invoke", "read", None),
+            (0, "ok", "cas", [old, new]),
+            (1, "ok", "read", new),
+            (0, "invoke", "read", None),
+            (0, "ok", "read", new),
         ]
-    begins = [Op(index + place, None, p, "invoke", f, None, asked) for place, (p, f, asked, _) in enumerate(script[:2])]
-    ends = [Op(index + 2 + place, None, p, "ok", f, None, result) for place, (p, f, _, result) in enumerate(script[:2])]
-    p, f, asked, result = script[2]
-    last = [Op(index + 4, None, p, "invoke", f, None, asked), Op(index + 5, None, p, "ok", f, None, result)]
-    for op in [*begins, *ends, *last]:
-        assert not checker.event(op)
-    return index + 8
+    for index, (process, kind, f, value) in enumerate(rows, start=8 * number):
+        assert not checker.event(Op(index=index, process=process, type=kind, f=f, value=value))

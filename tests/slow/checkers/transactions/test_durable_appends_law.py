@@ -27,14 +27,20 @@ def test_appends_are_lost_exactly_where_no_serving_node_can_have_them(seeds):
         verdict = check(events)
         lost, are_all_shown = judge_appends(events)
         assert {(anomaly.ops[0], anomaly.key) for anomaly in verdict.anomalies} == lost, seed
-        assert verdict.answer == ("invalid" if lost else "valid" if are_all_shown else "unknown"), seed
+        if lost:
+            expected = "invalid"
+        elif are_all_shown:
+            expected = "valid"
+        else:
+            expected = "unknown"
+        assert verdict.answer == expected, seed
         answers[verdict.answer] += 1
     seeds.note(answers["invalid"])
     assert min(answers[answer] for answer in ("valid", "invalid", "unknown")) > len(seeds) // 10
 
 
 @SEEDS
-def test_a_cluster_that_forgets_nothing_is_never_accused_at_any_level_and_with_stale_followers(seeds):
+def test_a_cluster_that_forgets_nothing_is_never_blamed_at_any_level_even_with_stale_followers(seeds):
     valid = 0
     for seed in seeds:
         answer = check(Cluster(seed, loss=0.0).run()).answer

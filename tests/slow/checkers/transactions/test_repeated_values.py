@@ -30,24 +30,50 @@ def test_levels_match_their_definitions_where_ranges_and_predicates_are_read(see
     compare_ranges(seeds)
 
 
-def witness_of(facts, txns, level):
-    """The verifier's witness of some transactions, with all their reads that no other transaction can explain."""
+def build_witness(facts, txns, level):
+    """Return the verifier's witness of some transactions, with all their reads that no other transaction explains."""
     certificate = {"ops": [txn.invoke for txn in txns], "reads": []}
-    empty = WitnessOrders(facts, certificate, LEVELS[level])
-    certificate["reads"] = [
-        [txn.invoke, read.step, *map(msgspec.json.decode, read[1:])]
-        for txn in txns
-        for read in txn.reads
-        if not empty.has_other_writer(txn, read)
-    ]
-    return WitnessOrders(facts, certificate, LEVELS[level])
+    without_reads = WitnessOrders(facts, certificate, LEVELS[level])
+    reads = []
+    for txn in txns:
+        for read in txn.reads:
+            if not without_reads.has_other_writer(txn, read):
+                step, key, value = read
+                reads.append([txn.invoke, step, msgspec.json.decode(key), msgspec.json.decode(value)])
+    return WitnessOrders(facts, certificate | {"reads": reads}, LEVELS[level])
+
+
+def list_unfailed(facts):
+    return [txn for txn in facts.txns.values() if txn.kind != "fail"]
+
+
+def sequential(*steps):
+    """Return the events of one transaction for each (process, step), one after the other."""
+    events = []
+    for process, step in steps:
+        for kind in ("invoke", "ok"):
+            events.append(Op(index=len(events), process=process, type=kind, f="txn", value=[step]))
+    return events
+
+
+def overlapping(*transactions):
+    """Return the events of overlapping transactions, given their steps with results."""
+    events = []
+    for kind in ("invoke", "ok"):
+        for process, steps in enumerate(transactions):
+            events.append(Op(index=len(events), process=process, type=kind, f="txn", value=steps))
+    return events
 
 
 def draw_cases(seeds, levels, most):
     for seed in seeds:
         events = made(seed, most, ranges=True, initial=initial_for(seed))
         level = levels[seed // 5 % len(levels)]
-        yield seed, level, History(Header(1, "transactions", initial_for(seed), level=level), events)
+        yield (
+            seed,
+            level,
+            History(Header(splitbrain=1, model="transactions", initial=initial_for(seed), level=level), events),
+        )
 
 
 ORDERED = [level for level in oracle.LEVELS if not level.endswith(("read-uncommitted", "repeatable-read"))]
@@ -62,9 +88,9 @@ def test_no_proof_has_fewer_transactions_than_the_witness(seeds, monkeypatch):
         anomalies = Transactions().check(history, Budget(600)).anomalies
         if anomalies and anomalies[0].rule == "txn-witness":
             facts = TxnHistory(history)
-            witnesses = witnesses + 1
-            fewer = combinations([txn for txn in facts.txns.values() if txn.kind != "fail"], len(anomalies[0].ops) - 1)
-            assert not any(witness_of(facts, txns, level).is_confirmed() for txns in fewer), seed
+            witnesses += 1
+            fewer = combinations(list_unfailed(facts), len(anomalies[0].ops) - 1)
+            assert not any(build_witness(facts, txns, level).is_confirmed() for txns in fewer), seed
     seeds.note(witnesses)
     assert witnesses > len(seeds) / 50
 
@@ -74,7 +100,7 @@ def test_the_verifier_derives_a_cycle_only_where_there_is_no_order(seeds):
     cycles = 0
     for seed, level, history in draw_cases(seeds, ORDERED, most=5):
         facts = TxnHistory(history)
-        if witness_of(facts, [txn for txn in facts.txns.values() if txn.kind != "fail"], level).has_forced_cycle():
+        if build_witness(facts, list_unfailed(facts), level).has_forced_cycle():
             cycles += 1
             assert not oracle.holds(history.events, level, history.header.initial), seed
     seeds.note(cycles)
@@ -96,62 +122,47 @@ def test_a_run_is_stopped_only_for_a_violation_of_the_whole_history(seeds, monke
 
 def test_without_real_time_a_run_is_not_stopped_for_a_read_that_a_later_write_explains(monkeypatch):
     monkeypatch.setattr(stream, "EVERY", 1)
-    ops = together([["r", "x", 1]]) + together([["w", "x", 1]])
-    events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(ops)]
+    events = sequential((0, ["r", "x", 1]), (0, ["w", "x", 1]))
     assert judge(events, "serializable") == "valid"
-    assert not any(map(StreamingTransactions(Header(1, "transactions", level="serializable")).event, events))
+    assert not any(
+        map(StreamingTransactions(Header(splitbrain=1, model="transactions", level="serializable")).event, events)
+    )
 
 
 def stale_read(key):
     """Process 1 reads 1 from a key after process 0 had replaced it by 2; each value is written twice."""
-    steps = [(0, ["w", key, 1]), (0, ["w", key, 1]), (0, ["w", key, 2]), (0, ["w", key, 2]), (1, ["r", key, 1])]
-    return [
-        Op(process=process, type=kind, f="txn", value=[step]) for process, step in steps for kind in ("invoke", "ok")
-    ]
+    return sequential(
+        (0, ["w", key, 1]), (0, ["w", key, 1]), (0, ["w", key, 2]), (0, ["w", key, 2]), (1, ["r", key, 1])
+    )
 
 
 def test_a_stale_read_is_explained_by_the_fewest_transactions():
-    events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(stale_read("x"))]
-    (anomaly,) = Transactions().check(History(Header(1, "transactions"), events), Budget(60)).anomalies
+    (anomaly,) = (
+        Transactions().check(History(Header(splitbrain=1, model="transactions"), stale_read("x")), Budget(60)).anomalies
+    )
     assert anomaly.name == "G-single-realtime"
     assert anomaly.sentence.startswith(
         "T4 read x = 1. Only T1 and T2 wrote 1, and T3 overwrote it with 2 before T4 began."
     )
 
 
-def together(*transactions):
-    """Return the events of overlapping transactions, given their steps with results."""
-    return [
-        Op(
-            index=at,
-            process=at % len(transactions),
-            type="ok" if at >= len(transactions) else "invoke",
-            f="txn",
-            value=v,
-        )
-        for at, v in enumerate(transactions * 2)
-    ]
-
-
+# the beginning of the explanation: (the weakest level that is broken, events)
 PHANTOMS = {
     "T1 found no c from a to d and wrote b = 1. T2 found no b from a to d and wrote c = 1.": (
         "serializable",
-        together([["rr", ["a", "d"], {}], ["w", "b", 1]], [["rr", ["a", "d"], {}], ["w", "c", 1]], [["w", "e", 1]]),
+        overlapping([["rr", ["a", "d"], {}], ["w", "b", 1]], [["rr", ["a", "d"], {}], ["w", "c", 1]], [["w", "e", 1]]),
     ),
     "T1 found no b with a value > 9 and wrote a = 10. T2 found no a with a value > 9 and wrote b = 11.": (
         "serializable",
-        together([["rp", [">", 9], {}], ["w", "a", 10]], [["rp", [">", 9], {}], ["w", "b", 11]]),
+        overlapping([["rp", [">", 9], {}], ["w", "a", 10]], [["rp", [">", 9], {}], ["w", "b", 11]]),
     ),
     "T1 read b = 1, and before that it found no b from a to d.": (
         "read-atomic",
-        together([["rr", ["a", "d"], {}], ["rr", ["a", "d"], {"b": 1}]], [["w", "b", 1]]),
+        overlapping([["rr", ["a", "d"], {}], ["rr", ["a", "d"], {"b": 1}]], [["w", "b", 1]]),
     ),
     "T2 found no b from a to d. T1 had written b = 7 before T2 began.": (
         "strong-snapshot-isolation",
-        [
-            Op(index=at, process=at // 2, type=("invoke", "ok")[at % 2], f="txn", value=[step])
-            for at, step in enumerate([["w", "b", 7]] * 2 + [["rr", ["a", "d"], {}]] * 2)
-        ],
+        sequential((0, ["w", "b", 7]), (1, ["rr", ["a", "d"], {}])),
     ),
 }
 
@@ -159,40 +170,52 @@ PHANTOMS = {
 @pytest.mark.parametrize("sentence", PHANTOMS)
 def test_a_phantom_is_named_with_the_transactions_that_show_it(sentence):
     level, events = PHANTOMS[sentence]
-    history = History(Header(1, "transactions"), events)
+    history = History(Header(splitbrain=1, model="transactions"), events)
     verdict = Transactions().check(history, Budget(60))
     assert verify(history, verdict) == []
     (anomaly,) = verdict.anomalies
-    assert (anomaly.name, anomaly.guarantee) == ("phantom", level)
+    assert anomaly.name == "phantom"
+    assert anomaly.guarantee == level
     assert anomaly.sentence.startswith(sentence)
 
 
 @pytest.mark.parametrize("sentence", PHANTOMS)
 def test_repeatable_read_allows_a_phantom(sentence):
-    history = History(Header(1, "transactions"), PHANTOMS[sentence][1])
+    _, events = PHANTOMS[sentence]
+    history = History(Header(splitbrain=1, model="transactions"), events)
     assert judge(history.events, "repeatable-read") == "valid"
     verdict = Transactions().check(history, Budget(60))
     assert verify(history, msgspec.structs.replace(verdict, certificate={"level": "repeatable-read"}))
 
 
 def test_repeatable_read_forbids_write_skew_on_the_rows_of_a_range():
-    read = ["rr", ["a", "d"], {"a": 1, "b": 2}]
-    history = History(Header(1, "transactions", read[2]), together([read, ["w", "a", 0]], [read, ["w", "b", 0]]))
+    rows = {"a": 1, "b": 2}
+    read = ["rr", ["a", "d"], rows]
+    history = History(
+        Header(splitbrain=1, model="transactions", initial=rows),
+        overlapping([read, ["w", "a", 0]], [read, ["w", "b", 0]]),
+    )
     verdict = Transactions("repeatable-read").check(history, Budget(60))
     assert verify(history, verdict) == []
     assert verdict.summary.startswith("Weakest level broken: repeatable-read. Also broken: serializable,")
 
 
-@pytest.mark.parametrize("found", ["-+", "+-", "-+-"])
-def test_a_phantom_is_counted_once(found):
-    scans = [["rr", ["a", "d"], {"b": 1, "c": 1} if sign == "+" else {}] for sign in found]
-    history = History(Header(1, "transactions"), together(scans, [["w", "b", 1], ["w", "c", 1]]))
+NO_ROWS = {}
+BOTH_ROWS = {"b": 1, "c": 1}
+
+
+@pytest.mark.parametrize("results", [(NO_ROWS, BOTH_ROWS), (BOTH_ROWS, NO_ROWS), (NO_ROWS, BOTH_ROWS, NO_ROWS)])
+def test_a_phantom_is_counted_once(results):
+    scans = [["rr", ["a", "d"], rows] for rows in results]
+    history = History(Header(splitbrain=1, model="transactions"), overlapping(scans, [["w", "b", 1], ["w", "c", 1]]))
     verdict = Transactions().check(history, Budget(60))
-    assert ([anomaly.name for anomaly in verdict.anomalies], verdict.counts["anomalies"]) == (["phantom"], 1)
+    assert [anomaly.name for anomaly in verdict.anomalies] == ["phantom"]
+    assert verdict.counts["anomalies"] == 1
 
 
 def test_a_certificate_that_names_another_range_is_refused():
-    history = History(Header(1, "transactions"), PHANTOMS[next(iter(PHANTOMS))][1])
+    _, events = next(iter(PHANTOMS.values()))
+    history = History(Header(splitbrain=1, model="transactions"), events)
     verdict = Transactions().check(history, Budget(60))
     (anomaly,) = verdict.anomalies
     reads = [[op, step, "e", value] for op, step, _, value in anomaly.certificate["reads"]]
@@ -201,14 +224,17 @@ def test_a_certificate_that_names_another_range_is_refused():
 
 
 def test_ranges_beside_lists_are_left_undecided():
-    events = together([["append", "b", 1]], [["rr", ["a", "d"], {}]])
-    verdict = Transactions().check(History(Header(1, "transactions"), events), Budget(60))
-    assert (verdict.answer, verdict.reason) == ("unknown", "ranges are judged only where no key holds a list.")
+    events = overlapping([["append", "b", 1]], [["rr", ["a", "d"], {}]])
+    verdict = Transactions().check(History(Header(splitbrain=1, model="transactions"), events), Budget(60))
+    assert verdict.answer == "unknown"
+    assert verdict.reason == "ranges are judged only where no key holds a list."
 
 
 def test_a_run_is_stopped_at_the_first_violation_in_bounded_memory():
-    streaming = StreamingTransactions(Header(1, "transactions"))
-    quiet = [op for number in range(WINDOW // 2) for op in stale_read(f"k{number}")[:8]]
+    streaming = StreamingTransactions(Header(splitbrain=1, model="transactions"))
+    quiet = []
+    for number in range(WINDOW // 2):
+        quiet += stale_read(f"k{number}")[:8]  # only the four writes
     anomalies = []
     for index, op in enumerate([*quiet, *stale_read("x"), *quiet[: 4 * EVERY]]):
         anomalies += streaming.event(msgspec.structs.replace(op, index=index))
@@ -220,8 +246,8 @@ def test_a_run_is_stopped_at_the_first_violation_in_bounded_memory():
 
 
 def test_an_order_of_commits_does_not_certify_serializability():
-    write_skew = together([["r", "x", None], ["w", "y", 1]], [["r", "y", None], ["w", "x", 1]])
-    history = History(Header(1, "transactions"), write_skew)
+    write_skew = overlapping([["r", "x", None], ["w", "y", 1]], [["r", "y", None], ["w", "x", 1]])
+    history = History(Header(splitbrain=1, model="transactions"), write_skew)
     verdict = Transactions("causal").check(history, Budget(60))
     for level, refused in (("causal", False), ("serializable", True)):
         certificate = {"level": level, "commits": [0, 1], "writers": []}

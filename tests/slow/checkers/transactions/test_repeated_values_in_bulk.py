@@ -9,7 +9,6 @@ histories are judged one by one, without making the witness small.
 """
 
 from collections import Counter, defaultdict
-from itertools import count
 
 import numpy as np
 import pytest
@@ -28,33 +27,54 @@ def concatenate(histories):
     for number, history in enumerate(histories):
         for op in history:
             steps = [add_prefix(f"{number:03}", *step) for step in op.value]
-            events.append(Op(len(events), None, op.process, op.type, "txn", None, steps))
+            events.append(Op(index=len(events), process=op.process, type=op.type, f="txn", value=steps))
     return events
 
 
 def concatenate_initial(states):
     if not isinstance(states[0], dict):
         return states[0]
-    return {f"{number:03}{key}": value for number, state in enumerate(states) for key, value in state.items()}
+    initial = {}
+    for number, state in enumerate(states):
+        initial |= prefix_keys(f"{number:03}", state)
+    return initial
+
+
+def prefix_keys(prefix, rows):
+    return {prefix + key: value for key, value in rows.items()}
 
 
 def add_prefix(prefix, f, key, value):
+    """Return a step on the keys that begin with `prefix`."""
+    if f == "rp":  # a predicate names no key
+        return [f, key, value]
     if f == "rr":
-        return [f, [prefix + bound for bound in key], value and {prefix + name: value[name] for name in value}]
-    return [f, key if f == "rp" else prefix + key, value]
+        bounds = [prefix + bound for bound in key]
+        rows = None if value is None else prefix_keys(prefix, value)
+        return [f, bounds, rows]
+    return [f, prefix + key, value]
 
 
 def judge(events, level, initial):
-    return Transactions(level).check(History(Header(1, "transactions", initial), events), Budget(600)).answer
+    return (
+        Transactions(level)
+        .check(History(Header(splitbrain=1, model="transactions", initial=initial), events), Budget(600))
+        .answer
+    )
 
 
 def has_step(events, *names):
-    return any(step[0] in names for op in events if op.type == "ok" for step in op.value)
+    steps = [step for op in events if op.type == "ok" for step in op.value]
+    return any(f in names for f, _, _ in steps)
 
 
 def draw(seed, scans, initial):
-    histories = (made(seed + (attempt << 40), ranges=scans, initial=initial) for attempt in count())
-    return next(events for events in histories if not scans or has_step(events, "rr", "rp"))
+    """Return a random history. With `scans`, draw again until one has a successful scan."""
+    while True:
+        events = made(seed, ranges=scans, initial=initial)
+        if not scans or has_step(events, "rr", "rp"):
+            return events
+        seed += 1 << 40  # far from the seeds of other histories
 
 
 @pytest.mark.parametrize("scans", [False, True], ids=["items", "scans"])
@@ -69,7 +89,7 @@ def test_answers_equal_those_of_brute_force(seeds, scans, monkeypatch):
 
     def judge_batch(kind):
         batch = batches.pop(kind)
-        level = kind[0]
+        level, _, _ = kind
         initial = concatenate_initial([*map(initial_for, batch)])
         assert judge(concatenate(batch.values()), level, initial) == "valid", (list(batch), level)
 
@@ -88,7 +108,8 @@ def test_answers_equal_those_of_brute_force(seeds, scans, monkeypatch):
         # Strictly serializable histories are much cheaper to judge, so they get batches of their own.
         kind = level, type(initial), is_strict
         batches[kind][seed] = events
-        if len(batches[kind]) == (200 if is_strict else 20):
+        batch_size = 200 if is_strict else 20
+        if len(batches[kind]) == batch_size:
             judge_batch(kind)
     for kind in list(batches):
         judge_batch(kind)

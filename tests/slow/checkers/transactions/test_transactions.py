@@ -4,7 +4,7 @@ The fake store runs transactions serially, on snapshots, or step by step, and so
 often kept and often broken.
 """
 
-from collections import Counter as Count
+from collections import Counter
 from random import Random
 
 import msgspec
@@ -33,6 +33,15 @@ def test_each_level_implies_the_weaker_ones(seeds):
     compare_implications(seeds)
 
 
+def shuffle_lists(random, steps):
+    shuffled = []
+    for f, key, value in steps:
+        if isinstance(value, list):
+            value = random.sample(value, len(value))
+        shuffled.append([f, key, value])
+    return shuffled
+
+
 def with_aborts(seed):
     """A history in which some transactions failed whose work others may have seen, and some lists are shuffled."""
     random = Random(-seed)
@@ -45,15 +54,14 @@ def with_aborts(seed):
         elif op.type == "ok" and random.random() < 0.2:
             op = msgspec.structs.replace(op, type="fail", value=invocations[op.process].value)
         elif op.type == "ok" and random.random() < 0.3:
-            shuffled = [[f, k, random.sample(v, len(v)) if isinstance(v, list) else v] for f, k, v in op.value]
-            op = msgspec.structs.replace(op, value=shuffled)
+            op = msgspec.structs.replace(op, value=shuffle_lists(random, op.value))
         rewritten.append(op)
     return rewritten, lists
 
 
 @some_and_many(1_500, least=1_500)
 def test_read_uncommitted_allows_aborted_reads_but_no_write_cycles(seeds):
-    answers = Count()
+    answers = Counter()
     for seed in seeds:
         events, lists = with_aborts(seed)
         level = UNCOMMITTED[seed % len(UNCOMMITTED)]
@@ -68,17 +76,26 @@ def test_read_uncommitted_allows_aborted_reads_but_no_write_cycles(seeds):
 def with_repeated_value(seed):
     """A history with lists in which a written value equals another one, or a register's initial value."""
     random = Random(-seed)
-    events, lists = next(each for each in map(made, range(seed, seed + 100)) if each[1])
+    histories = map(made, range(seed, seed + 100))
+    events, lists = next((events, lists) for events, lists in histories if lists)
     written = sorted({value for op in events for f, _, value in op.value if f != "r"})
-    one, other = random.sample(written, 2) if len(written) > 1 else (0, 0)
-    initially = random.random() < 0.5
+    replaced, replacement = random.sample(written, 2) if len(written) > 1 else (0, 0)
+    repeats_initial_value = random.random() < 0.5
 
-    def same(value, key):
+    def rewrite(key, value):
         if isinstance(value, list):
-            return [same(element, "") for element in value]
-        return value if value != one else None if initially and key and key not in lists else other
+            return [replacement if element == replaced else element for element in value]
+        if value != replaced:
+            return value
+        if repeats_initial_value and key not in lists:
+            return None
+        return replacement
 
-    return [msgspec.structs.replace(op, value=[[f, k, same(v, k)] for f, k, v in op.value]) for op in events], lists
+    rewritten = []
+    for op in events:
+        steps = [[f, key, rewrite(key, value)] for f, key, value in op.value]
+        rewritten.append(msgspec.structs.replace(op, value=steps))
+    return rewritten, lists
 
 
 @some_and_many(500, least=500)
@@ -92,18 +109,19 @@ def with_timeouts(seed):
     random = Random(-seed)
     events, lists = made(seed)
     invocations = {}
-    for place, op in enumerate(events):
+    for index, op in enumerate(events):
         if op.type == "invoke":
             invocations[op.process] = op
         elif op.type == "ok" and random.random() < 0.2:
-            events[place] = msgspec.structs.replace(op, type="info", value=invocations[op.process].value)
+            events[index] = msgspec.structs.replace(op, type="info", value=invocations[op.process].value)
     return events, lists
 
 
 @some_and_many(500, least=500)
 def test_sessions_keep_their_order_across_indeterminate_transactions(seeds):
     answers = by_answer(compare(seeds, with_timeouts))
-    assert answers["unknown"] == 0 and min(answers["valid"], answers["invalid"]) > len(seeds) / 20, answers
+    assert answers["unknown"] == 0, answers
+    assert min(answers["valid"], answers["invalid"]) > len(seeds) / 20, answers
 
 
 def with_initial_state(seed):
@@ -114,31 +132,41 @@ def with_initial_state(seed):
     """
     random = Random(f"start {seed}")
     events, lists = made(seed)
-    initial = [100, 101][: random.randint(0, 2)] if lists else random.choice((50, "x", 1.5, [100], [], {"a": None}))
+    if lists:
+        initial = [100, 101][: random.randint(0, 2)]
+    else:
+        initial = random.choice((50, "x", 1.5, [100], [], {"a": None}))
     rewritten = []
-    short = False
+    lacks_initial_element = False
     for op in events:
         steps = []
         for f, key, value in op.value:
             if f == "r" and op.type == "ok" and key in lists:
-                begin = initial[1:] if initial and random.random() < 0.03 else initial
-                short |= len(begin) < len(initial)
-                value = [*begin, *(value or ())] or random.choice((None, []))
+                prefix = initial
+                if initial and random.random() < 0.03:
+                    prefix = initial[1:]
+                    lacks_initial_element = True
+                value = [*prefix, *(value or ())]
+                if not value:
+                    value = random.choice((None, []))
             elif f == "r" and op.type == "ok" and value is None:
                 value = initial
             steps.append([f, key, value])
         rewritten.append(msgspec.structs.replace(op, value=steps))
-    return rewritten, initial, short
+    return rewritten, initial, lacks_initial_element
 
 
 @some_and_many(1_000, least=1_000)
 def test_the_initial_state_may_be_any_value(seeds):
-    answers = Count()
+    answers = Counter()
     for seed in seeds:
-        (events, lists), (rewritten, initial, short) = made(seed), with_initial_state(seed)
+        events, lists = made(seed)
+        rewritten, initial, lacks_initial_element = with_initial_state(seed)
         level = LEVELS[seed % len(LEVELS)]
-        expected = "valid" if not short and oracle.holds(events, level, lists) else "invalid"
-        state = dict.fromkeys("xyz", initial) if isinstance(initial, dict) or seed % 3 == 0 else initial
+        expected = "valid" if not lacks_initial_element and oracle.holds(events, level, lists) else "invalid"
+        state = initial
+        if isinstance(initial, dict) or seed % 3 == 0:  # a dict in the header gives each key its own value
+            state = dict.fromkeys("xyz", initial)
         assert judge(rewritten, level, state).answer == expected, (seed, level, initial)
         answers[expected, type(initial).__name__] += 1
     seeds.note(sum(answers["invalid", kind] for _, kind in answers))

@@ -1,6 +1,6 @@
 """Transaction histories that others recorded get the known verdict at each level, with a verified certificate.
 
-Where we differ, and why, is said in docs/explanation/corpus-differences.md; those files are named here as well.
+docs/explanation/corpus-differences.md says where we differ, and why. Those files are named here as well.
 """
 
 from __future__ import annotations
@@ -47,14 +47,14 @@ OUR_NAMES = {
 """Our names for what a header says that Elle found."""
 
 
-def recorded(corpus: Path) -> Iterator[tuple[Path, str]]:
+def list_recorded(corpus: Path) -> Iterator[tuple[Path, str]]:
     with (corpus / "manifest.csv").open(encoding="utf-8") as lines:
         for row in csv.DictReader(lines):
             if row["model"] in MODELS:
                 yield corpus / row["file"], {"True": "valid", "False": "invalid"}.get(row["expected"], "")
 
 
-def header(path: Path) -> dict[str, object]:
+def read_header(path: Path) -> dict[str, object]:
     with path.open(encoding="utf-8") as lines:
         fields = json.loads(lines.readline())
     assert isinstance(fields, dict)
@@ -67,21 +67,33 @@ def check_and_verify(history: History, level: str) -> Verdict:
     return verdict
 
 
+def read_known_answers(path: Path) -> dict[str, str]:
+    """Return the known answer for each level that a file's header lists, under our name of the level."""
+    levels = read_header(path).get("levels") or {}
+    assert isinstance(levels, dict)
+    answers = {}
+    for name, holds in levels.items():
+        # "snapshot-isolation (Elle rw-register)" is Elle's word for what it did not refute.
+        level = name.split(" ")[0]
+        if path.name.startswith("awdit-"):
+            level = AWDIT_LEVELS.get(level, level)
+        answers[level] = "valid" if holds else "invalid"
+    return answers
+
+
 def test_every_recorded_history_gets_its_known_verdict_at_every_level(corpus: Path) -> None:
     wrong = []
     levels = 0
-    for path, expected in recorded(corpus):
+    for path, expected in list_recorded(corpus):
         history = read_history(path)
-        levels_of = header(path).get("levels") or {}
-        own = header(path).get("level")
-        assert isinstance(levels_of, dict)
-        # "snapshot-isolation (Elle rw-register)" is Elle's word for what it did not refute.
-        wanted = {name.split(" ")[0]: "valid" if holds else "invalid" for name, holds in levels_of.items()}
-        if path.name.startswith("awdit-"):
-            wanted = {AWDIT_LEVELS.get(name, name): answer for name, answer in wanted.items()}
-        for level, answer in {"": expected, **wanted}.items():
+        own_level = read_header(path).get("level")
+        # The level "" stands for the history's own level.
+        for level, answer in {"": expected, **read_known_answers(path)}.items():
             levels += 1
-            if not answer or (own == level and wanted[level] == expected) or (level == "" and path.name in DIFFERENT):
+            is_repetition = level == own_level and answer == expected
+            if not answer or is_repetition:
+                continue
+            if level == "" and path.name in DIFFERENT:
                 continue
             if level == "" and path.name.startswith("polysi-"):  # seconds each; test_whole_corpus.py has them
                 continue
@@ -102,15 +114,17 @@ def test_a_differing_verdict_has_the_documented_anomaly(corpus: Path, name: str)
 def test_the_anomalies_that_elle_reports_are_found(corpus: Path) -> None:
     missed = []
     compared = 0
-    for path, _ in recorded(corpus):
-        anomalies = header(path).get("anomalies") or []
+    for path, _ in list_recorded(corpus):
+        anomalies = read_header(path).get("anomalies") or []
         assert isinstance(anomalies, list)
         if not anomalies:
             continue
         names = {anomaly.name for anomaly in check_and_verify(read_history(path), "").anomalies}
         for anomaly in anomalies:
-            compared += anomaly in OUR_NAMES
-            if not OUR_NAMES.get(anomaly, names) & names and names:
+            if anomaly not in OUR_NAMES:
+                continue
+            compared += 1
+            if names and OUR_NAMES[anomaly].isdisjoint(names):
                 missed.append(f"{path.name}: {anomaly}; we say {sorted(names)}")
     assert not missed, "\n".join(missed)
     assert compared >= 14
