@@ -38,18 +38,13 @@ class RaisingChecker:
         raise ZeroDivisionError("oh")
 
 
+# The names of these checkers appear in headlines and reasons: "Says held."
 VALID = FixedChecker(Verdict("says", "valid"))
 UNKNOWN = FixedChecker(Verdict("doubts", "unknown", reason="out of time"))
-INVALID = FixedChecker(
-    Verdict(
-        "accuses", "invalid", anomalies=(Anomaly(name="stale-read", guarantee="linearizability", sentence="It lied."),)
-    )
-)
-OTHER_INVALID = FixedChecker(
-    Verdict(
-        "accuses", "invalid", anomalies=(Anomaly(name="lost-write", guarantee="durability", sentence="It forgot."),)
-    )
-)
+STALE_READ = Anomaly(name="stale-read", guarantee="linearizability", sentence="It lied.")
+LOST_WRITE = Anomaly(name="lost-write", guarantee="durability", sentence="It forgot.")
+INVALID = FixedChecker(Verdict("accuses", "invalid", anomalies=(STALE_READ,)))
+OTHER_INVALID = FixedChecker(Verdict("accuses", "invalid", anomalies=(LOST_WRITE,)))
 
 
 def history_of(*events):

@@ -17,6 +17,7 @@ from splitbrain.harness.runs import server_watch
 from tests.support.made_histories import Story
 
 NODES = ("n1", "n2", "n3")
+# The nodes that serve reads before the faults. Nodes that serve one after another may just have been leaders.
 IN_TURNS = NODES * 2
 ONE_AFTER_ANOTHER = ("n3", "n3", "n2", "n3", "n2", "n1")
 
@@ -67,7 +68,9 @@ def watch_servers(
     stalled_until_s = 0
 
     async def find_stalled(_cluster):
-        return "no manager works" if asyncio.get_running_loop().time() < stalled_until_s else ""
+        if asyncio.get_running_loop().time() < stalled_until_s:
+            return "no manager works"
+        return ""
 
     system = SimpleNamespace(
         name="own",

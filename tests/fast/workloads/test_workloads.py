@@ -137,7 +137,8 @@ def test_final_reads_cover_every_written_key_and_each_acknowledged_write_once_ke
         Op(process=NEMESIS, f="start-kill"),
     ]
     final = REGISTER.final_reads(Plan(nodes=1), events)
-    reads = [op for op in simulate(clients(final), lambda op: (op.ok(2), 1), concurrency=1) if op.type == "invoke"]
+    simulated = simulate(clients(final), lambda op: (op.ok(2), 1), concurrency=1)
+    reads = [op for op in simulated if op.type == "invoke"]
     assert [(op.f, op.key) for op in reads] == [("read", "k9"), ("read", "w2"), ("read", "k10")]
 
 

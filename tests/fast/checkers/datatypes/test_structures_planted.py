@@ -53,8 +53,15 @@ def judge(model, story, initial=None):
     return verdict
 
 
+def echoing(process, f, argument, answer):
+    """Return an operation that answers with its own argument, unless another answer is given."""
+    if answer is None:
+        answer = argument
+    return (process, f, argument, answer)
+
+
 def enqueue(process, value, answer=None):
-    return (process, "enqueue", value, value if answer is None else answer)
+    return echoing(process, "enqueue", value, answer)
 
 
 def dequeue(process, answer):
@@ -62,7 +69,7 @@ def dequeue(process, answer):
 
 
 def push(process, value, answer=None):
-    return (process, "push", value, value if answer is None else answer)
+    return echoing(process, "push", value, answer)
 
 
 def pop(process, answer):

@@ -24,6 +24,7 @@ from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.registers import Shape, interleaved, random_events, random_shape
 from tests.support.register_cases import cases, registers, run_to_end
 
+# The values of the header field `fail_cas`, which says what a failed compare-and-set means.
 REFUSALS = ("drop", "returned", "mismatch")
 
 
@@ -233,10 +234,9 @@ def make_long_history(timeout_rate: float) -> RegisterSteps:
     shape = Shape(
         operations=300, processes=8, values=3, cas=0.3, lies=0.0, doubt=timeout_rate, refusals="drop", initial=None
     )
-    events = [
-        Op(index=index, process=op.process, type=op.type, f=op.f, value=op.value)
-        for index, op in enumerate(random_events(random, shape, None))
-    ]
+    events = []
+    for op in random_events(random, shape, None):
+        events.append(Op(index=len(events), process=op.process, type=op.type, f=op.f, value=op.value))
     [register] = registers(History(Header(splitbrain=1, model="cas-register"), events), "cas-register")
     return register
 
