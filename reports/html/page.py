@@ -57,7 +57,7 @@ SCRIPTS: Final = (
     "data",
     "wording",
     "filter",
-    "lanes",
+    "tracks",
     "draw",
     "draw_nodes",
     "draw_operations",

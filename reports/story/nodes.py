@@ -103,8 +103,8 @@ def describe_versions(row: NodeRow) -> str:
     if len(row.versions) == 1:
         return f"{old.version} throughout"
     new = row.versions[1]
-    doubt = "" if new.is_proven else " (unproven)"
-    return f"{old.version} until {new.start_ns / 1e9:.1f} s, then {new.version}{doubt}"
+    suffix = "" if new.is_proven else " (unproven)"
+    return f"{old.version} until {new.start_ns / 1e9:.1f} s, then {new.version}{suffix}"
 
 
 def with_fault_starts(row: NodeRow, starts_ns: Mapping[str, int]) -> NodeRow:

@@ -6,9 +6,9 @@
  * (`few`), and taken from those of the whole run otherwise.
  */
 function findHistograms(state) {
-  const { model, view, plot, mask } = state;
+  const { model, view, plotWidth, mask } = state;
   const runLength = model.last - model.first;
-  const slices = 2 ** Math.ceil(Math.log2((plot / 5) * (runLength / (view.to - view.from))));
+  const slices = 2 ** Math.ceil(Math.log2((plotWidth / 5) * (runLength / (view.to - view.from))));
   const slice = runLength / slices;
   const [first, after] = rowsBetween(model, view.from, view.to);
   // The page of a huge history has only a sample of its operations. Without a filter, the charts must count them all.
@@ -49,34 +49,34 @@ function findVisibleColumns(view, { from, slice, columns }) {
 }
 
 function drawCharts(state, ctx) {
-  const { at, gutter, plot, palette } = state;
+  const { tops, gutter, plotWidth, palette } = state;
   const histograms = findHistograms(state);
   state.hasPoints = histograms.few;
-  drawName(ctx, "latency", at.latency + 8, palette.faint);
-  drawName(ctx, "per s", at.rate + RATE - 8, palette.faint);
+  drawName(ctx, "latency", tops.latency + 8, palette.faint);
+  drawName(ctx, "per s", tops.rate + RATE - 8, palette.faint);
   drawLatencyScale(state, ctx);
-  withClip(ctx, gutter, at.latency, plot, LATENCY, () => {
+  withClip(ctx, gutter, tops.latency, plotWidth, LATENCY, () => {
     if (histograms.few) drawPoints(state, ctx);
     else drawHeatMap(state, ctx, histograms);
   });
-  withClip(ctx, gutter, at.latency, plot, LATENCY, () => drawQuantiles(state, ctx, histograms));
+  withClip(ctx, gutter, tops.latency, plotWidth, LATENCY, () => drawQuantiles(state, ctx, histograms));
   drawRate(state, ctx, histograms);
 }
 
 /** The height of a latency, on a logarithmic scale that stays the same for the whole run. */
-const latencyY = ({ model, at }, took) => at.latency + LATENCY - 4 - levelOf(model, took) * (LATENCY - 8);
+const latencyY = ({ model, tops }, took) => tops.latency + LATENCY - 4 - levelOf(model, took) * (LATENCY - 8);
 
 /** Draws a line at each power of ten. */
 function drawLatencyScale(state, ctx) {
-  const { model, gutter, plot, palette } = state;
+  const { model, gutter, plotWidth, palette } = state;
   ctx.font = SANS;
   ctx.textAlign = "right";
   for (let power = Math.ceil(model.low); power <= model.high; power++) {
     const y = Math.round(latencyY(state, 10 ** power));
     ctx.fillStyle = palette.line;
-    ctx.fillRect(gutter, y, plot, 1);
+    ctx.fillRect(gutter, y, plotWidth, 1);
     ctx.fillStyle = palette.faint;
-    if (y > state.at.latency + 18) ctx.fillText(durationText(10 ** power), gutter - 6, y);
+    if (y > state.tops.latency + 18) ctx.fillText(durationText(10 ** power), gutter - 6, y);
   }
 }
 
@@ -84,9 +84,9 @@ function drawLatencyScale(state, ctx) {
 function drawPoints(state, ctx) {
   const { model, view, mask, palette } = state;
   const { start, status, level } = model;
-  const scale = state.plot / (view.to - view.from);
+  const scale = state.plotWidth / (view.to - view.from);
   const [first, after] = rowsBetween(model, view.from, view.to);
-  const scratch = takeScratchImage(state, "points", Math.ceil(state.plot), LATENCY);
+  const scratch = takeScratchImage(state, "points", Math.ceil(state.plotWidth), LATENCY);
   const { pixels, width } = scratch;
   const isSparse = after - first < 600;
   const size = isSparse ? 3 : 2;
@@ -96,7 +96,7 @@ function drawPoints(state, ctx) {
   function addPoint(row, colour, opacity) {
     const left = Math.round((start[row] - view.from) * scale) - 1;
     const top = Math.round(LATENCY - 4 - level[row] * (LATENCY - 8)) - 1;
-    if (left < 0 || left + size >= state.plot) return;
+    if (left < 0 || left + size >= state.plotWidth) return;
     for (let y = top; y < top + size; y++) {
       for (let x = left; x < left + size; x++) {
         const pixel = y * width + x;
@@ -117,7 +117,7 @@ function drawPoints(state, ctx) {
   for (const row of failed) addPoint(row, palette.packed.fail, 255);
   for (const row of indeterminate) addPoint(row, palette.packed.info, 255);
   scratch.ctx.putImageData(scratch.image, 0, 0);
-  ctx.drawImage(scratch.canvas, state.gutter, state.at.latency);
+  ctx.drawImage(scratch.canvas, state.gutter, state.tops.latency);
 }
 
 /** Draws latencies as a heat map, one pixel for each slice and bin. Unsuccessful operations are opaque, and on top. */
@@ -150,7 +150,7 @@ function drawHeatMap(state, ctx, histograms) {
   ctx.imageSmoothingEnabled = false;
   const leftX = state.x(from + left * slice);
   const rightX = state.x(from + right * slice);
-  ctx.drawImage(scratch.canvas, 0, 0, right - left, bins, leftX, state.at.latency + 4, rightX - leftX, LATENCY - 8);
+  ctx.drawImage(scratch.canvas, 0, 0, right - left, bins, leftX, state.tops.latency + 4, rightX - leftX, LATENCY - 8);
 }
 
 /** The median and the 99th percentile of the successful operations in some slices, in microseconds; null if too few. */
@@ -178,9 +178,10 @@ function findQuantiles({ bins, low, high }, latency, firstColumn, afterColumn) {
 /** Draws a line for the median and one for the 99th percentile, and writes their values for the whole window. */
 function drawQuantiles(state, ctx, histograms) {
   const { from, slice, columns, latency } = histograms;
-  const { model, view, palette, at, gutter } = state;
+  const { model, view, palette, tops, gutter } = state;
   const [left, right] = findVisibleColumns(view, histograms);
-  const columnsPerPoint = Math.max(1, Math.round(((12 / state.plot) * (view.to - view.from)) / slice)); // 12 pixels
+  const pointSpan = (12 / state.plotWidth) * (view.to - view.from); // the time in 12 pixels
+  const columnsPerPoint = Math.max(1, Math.round(pointSpan / slice));
   const median = new Path2D();
   const tail = new Path2D();
   let isConnected = false; // a point with too few operations leaves a gap
@@ -208,9 +209,9 @@ function drawQuantiles(state, ctx, histograms) {
   const text = `half within ${durationText(overall[0])}, 99 % within ${durationText(overall[1])}`;
   ctx.fillStyle = palette.surface;
   ctx.globalAlpha = 0.8;
-  ctx.fillRect(gutter + 2, at.latency + 1, text.length * 6 + 6, 14);
+  ctx.fillRect(gutter + 2, tops.latency + 1, text.length * 6 + 6, 14);
   ctx.globalAlpha = 1;
-  drawText(ctx, text, gutter + 5, at.latency + 8, 900, palette.soft);
+  drawText(ctx, text, gutter + 5, tops.latency + 8, 900, palette.soft);
 }
 
 /** The bars of the rate chart. Each has its start and end, and `rates`: the operations per second, by outcome. */
@@ -242,11 +243,11 @@ function listRateBars(view, histograms) {
 
 /** Draws completed operations per second as bars, stacked by outcome. */
 function drawRate(state, ctx, histograms) {
-  const { view, palette, at, gutter, plot } = state;
+  const { view, palette, tops, gutter, plotWidth } = state;
   const bars = listRateBars(view, histograms);
   const totals = bars.map(({ rates }) => rates[OK] + rates[FAIL] + rates[INFO]);
   const scale = findBarScale(totals);
-  const baseline = at.rate + RATE - 2;
+  const baseline = tops.rate + RATE - 2;
   const room = RATE - 8;
 
   const step = niceStep(scale, room, 16);
@@ -255,12 +256,12 @@ function drawRate(state, ctx, histograms) {
   for (let mark = 0; mark <= scale; mark += step) {
     const y = Math.round(baseline - (mark / scale) * room);
     ctx.fillStyle = palette.line;
-    ctx.fillRect(gutter, y, plot, 1);
+    ctx.fillRect(gutter, y, plotWidth, 1);
     ctx.fillStyle = palette.faint;
-    if (mark && y < at.rate + RATE - 16) ctx.fillText(countText(mark), gutter - 6, y);
+    if (mark && y < tops.rate + RATE - 16) ctx.fillText(countText(mark), gutter - 6, y);
   }
 
-  withClip(ctx, gutter, at.rate, plot, RATE, () => {
+  withClip(ctx, gutter, tops.rate, plotWidth, RATE, () => {
     for (const { start, end, rates } of bars) {
       const x = state.x(start);
       const width = Math.max(1, state.x(end) - x - 0.6);
@@ -282,11 +283,11 @@ function drawRate(state, ctx, histograms) {
   const x = state.x(bars[totals.indexOf(tallest)].start);
   const label = countText(Math.round(tallest));
   ctx.fillStyle = palette.soft;
-  if (x > gutter + plot / 2) {
+  if (x > gutter + plotWidth / 2) {
     ctx.textAlign = "right";
-    ctx.fillText(`${label} ↗`, x - 4, at.rate + 8);
+    ctx.fillText(`${label} ↗`, x - 4, tops.rate + 8);
   } else {
     ctx.textAlign = "left";
-    ctx.fillText(`${label} ↖`, x + 8, at.rate + 8);
+    ctx.fillText(`${label} ↖`, x + 8, tops.rate + 8);
   }
 }

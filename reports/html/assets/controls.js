@@ -30,8 +30,8 @@ function listActions(state) {
     { key: "B", text: "previous fault", run: () => actions.nextFault(-1) },
     { key: ".", text: "next operation in the row", run: () => actions.step(1) },
     { key: ",", text: "previous operation in the row", run: () => actions.step(-1) },
-    { key: "↓", text: "operation in the row below", run: () => actions.lane(1), alias: "ArrowDown" },
-    { key: "↑", text: "operation in the row above", run: () => actions.lane(-1), alias: "ArrowUp" },
+    { key: "↓", text: "operation in the row below", run: () => actions.track(1), alias: "ArrowDown" },
+    { key: "↑", text: "operation in the row above", run: () => actions.track(-1), alias: "ArrowUp" },
     { key: "k", text: "only the operation’s key; again: all", run: actions.onlyKey },
     { key: "m", text: "only what shows the anomaly; again: all", run: actions.onlyAnomaly },
     { key: "l", text: "where operations took effect, on or off", run: toggleOrder },
@@ -136,7 +136,7 @@ function wireToolbar(state, list) {
 
   byId("lane").addEventListener("change", (event) => {
     state.by = event.target.value;
-    buildLanes(state);
+    buildTracks(state);
     actions.layout();
   });
   byId("export").addEventListener("change", (event) => {

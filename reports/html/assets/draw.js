@@ -1,20 +1,20 @@
 // Draws the timeline on one canvas. From top to bottom it has the overview, the axis, the names of faults, the nodes,
-// the lanes of operations, and the charts. A frame costs the same for any number of operations: it draws the operations
-// in the window if they are few, and precomputed cells otherwise.
+// the tracks of operations, and the charts. A frame costs the same for any number of operations: it draws the
+// operations in the window if they are few, and precomputed cells otherwise.
 
 // Heights in pixels.
 const OVERVIEW = 34;
 const AXIS = 22;
 const FAULTS = 16;
 const NODE = 24;
-const NODE_TALL = 46;
+const NODE_WITH_ARROWS = 46;
 const VERSION = 15;
 const LATENCY = 96;
 const RATE = 56;
 const SPACE = 10;
-const LANES_TALL = 280;
-const LANE_MIN = 7;
-const LANE_MAX = 22;
+const TRACKS_HEIGHT_MAX = 280;
+const TRACK_MIN = 7;
+const TRACK_MAX = 22;
 
 const DIRECT_MAX = 10000; // up to this many operations in the window are drawn one by one
 const LETTER_WIDTH = 6.7;
@@ -84,30 +84,30 @@ function hatch(colour, alpha, width) {
   return ctx.createPattern(tile, "repeat");
 }
 
-/** Computes the vertical layout, and resizes the canvas. state.at.nodes and the like are the tops of the parts. */
+/** Computes the vertical layout, and resizes the canvas. state.tops.nodes and the like are the tops of the parts. */
 function layOut(state) {
-  const { model, lanes } = state;
+  const { model, tracks } = state;
   const width = byId("plots").clientWidth;
   state.gutter = width < 520 ? 44 : 66; // the room for names, on the left
-  state.plot = Math.max(60, width - state.gutter - 16); // the width of the time axis
-  state.laneHeight = clamp(Math.floor(LANES_TALL / Math.max(1, lanes.length)), LANE_MIN, LANE_MAX);
-  state.lanesTall = Math.min(LANES_TALL, Math.max(2, lanes.length) * state.laneHeight);
-  state.nodeTall = state.messages ? NODE_TALL : NODE; // arrows need room
-  if (model.nodes.some((node) => node.versions)) state.nodeTall = NODE + VERSION;
+  state.plotWidth = Math.max(60, width - state.gutter - 16); // the width of the time axis
+  state.trackHeight = clamp(Math.floor(TRACKS_HEIGHT_MAX / Math.max(1, tracks.length)), TRACK_MIN, TRACK_MAX);
+  state.tracksAreaHeight = Math.min(TRACKS_HEIGHT_MAX, Math.max(2, tracks.length) * state.trackHeight);
+  state.nodeHeight = state.messages ? NODE_WITH_ARROWS : NODE; // arrows need room
+  if (model.nodes.some((node) => node.versions)) state.nodeHeight = NODE + VERSION;
 
   const heights = {
     overview: OVERVIEW + 4,
     axis: AXIS,
     faults: model.faults.length ? FAULTS : 0,
-    nodes: model.nodes.length ? model.nodes.length * state.nodeTall + SPACE : 0,
-    lanes: state.lanesTall + SPACE,
+    nodes: model.nodes.length ? model.nodes.length * state.nodeHeight + SPACE : 0,
+    tracks: state.tracksAreaHeight + SPACE,
     latency: model.timed ? LATENCY + SPACE : 0,
     rate: model.timed ? RATE : 0,
   };
-  state.at = {};
+  state.tops = {};
   let y = 0;
   for (const [part, height] of Object.entries(heights)) {
-    state.at[part] = y;
+    state.tops[part] = y;
     y += height;
   }
   state.height = y + 2;
@@ -118,29 +118,30 @@ function layOut(state) {
   canvas.width = Math.round(width * state.ratio);
   canvas.height = Math.round(state.height * state.ratio);
 
-  // The scroll bar of the lanes belongs to an empty element that is as tall as all lanes together.
+  // The scroll bar of the tracks belongs to an empty element that is as tall as all tracks together.
   const scroller = byId("scroller");
-  const allLanesTall = lanes.length * state.laneHeight;
-  scroller.hidden = allLanesTall <= state.lanesTall;
-  scroller.style.top = `${state.at.lanes}px`;
-  scroller.style.height = `${state.lanesTall}px`;
-  byId("spacer").style.height = `${allLanesTall}px`;
+  const allTracksHeight = tracks.length * state.trackHeight;
+  scroller.hidden = allTracksHeight <= state.tracksAreaHeight;
+  scroller.style.top = `${state.tops.tracks}px`;
+  scroller.style.height = `${state.tracksAreaHeight}px`;
+  byId("spacer").style.height = `${allTracksHeight}px`;
   state.scroll = scroller.hidden ? 0 : scroller.scrollTop;
 }
 
 /** Draws one frame. */
 function paint(state) {
-  const { ctx, at, gutter, plot, model, palette, height } = state;
+  const { ctx, tops, gutter, plotWidth, model, palette, height } = state;
   ctx.setTransform(state.ratio, 0, 0, state.ratio, 0, 0);
   ctx.fillStyle = palette.surface;
-  ctx.fillRect(0, 0, plot + gutter + 16, height);
+  ctx.fillRect(0, 0, plotWidth + gutter + 16, height);
   ctx.textBaseline = "middle";
   drawOverview(state, ctx);
   drawAxis(state, ctx);
-  withClip(ctx, gutter, at.faults, plot, height - at.faults, () => drawBands(state, ctx));
-  model.nodes.forEach((node, place) => drawNode(state, ctx, node, at.nodes + place * state.nodeTall));
-  if (state.messages) withClip(ctx, gutter, at.nodes, plot, at.lanes - at.nodes, () => drawMessages(state, ctx));
-  drawLanes(state, ctx);
+  withClip(ctx, gutter, tops.faults, plotWidth, height - tops.faults, () => drawBands(state, ctx));
+  model.nodes.forEach((node, place) => drawNode(state, ctx, node, tops.nodes + place * state.nodeHeight));
+  if (state.messages)
+    withClip(ctx, gutter, tops.nodes, plotWidth, tops.tracks - tops.nodes, () => drawMessages(state, ctx));
+  drawTracks(state, ctx);
   if (model.timed) drawCharts(state, ctx);
 }
 
@@ -200,20 +201,20 @@ function drawName(ctx, text, y, colour) {
  * change.
  */
 function renderOverview(state) {
-  const { model, palette, plot, whole } = state;
-  const key = [plot, state.ratio, ...model.faults.map((fault) => Number(state.hidden.has(fault)))].join();
+  const { model, palette, plotWidth, whole } = state;
+  const key = [plotWidth, state.ratio, ...model.faults.map((fault) => Number(state.hidden.has(fault)))].join();
   const cached = state.overview;
   if (cached?.whole === whole && cached.palette === palette && cached.key === key) return cached.canvas;
 
   const canvas = document.createElement("canvas");
-  canvas.width = Math.round(plot * state.ratio);
+  canvas.width = Math.round(plotWidth * state.ratio);
   canvas.height = OVERVIEW * state.ratio;
   state.overview = { whole, palette, key, canvas };
   const ctx = canvas.getContext("2d");
-  const toX = (moment) => ((moment - model.first) / (model.last - model.first)) * plot;
+  const toX = (moment) => ((moment - model.first) / (model.last - model.first)) * plotWidth;
   ctx.scale(state.ratio, state.ratio);
   ctx.fillStyle = palette.sunken;
-  ctx.fillRect(0, 0, plot, OVERVIEW);
+  ctx.fillRect(0, 0, plotWidth, OVERVIEW);
   ctx.fillStyle = palette["fault-ground"];
   for (const fault of model.faults) {
     if (state.hidden.has(fault)) continue;
@@ -229,9 +230,9 @@ function renderOverview(state) {
 }
 
 /** Draws the overview's bars: successes from the bottom by their number, and the other outcomes as ticks at the top. */
-function drawActivity({ palette, plot, whole }, ctx) {
+function drawActivity({ palette, plotWidth, whole }, ctx) {
   const { columns, rate } = whole;
-  const columnWidth = plot / columns;
+  const columnWidth = plotWidth / columns;
   const columnsPerBar = Math.max(1, Math.round(2 / columnWidth));
   const bars = Math.ceil(columns / columnsPerBar);
   const sums = new Float64Array(3 * bars); // indexed by [outcome, bar]
@@ -260,15 +261,15 @@ function drawActivity({ palette, plot, whole }, ctx) {
 
 /** Draws the whole run, with a frame around the window. */
 function drawOverview(state, ctx) {
-  const { model, view, palette, gutter, plot } = state;
-  const scale = plot / (model.last - model.first);
+  const { model, view, palette, gutter, plotWidth } = state;
+  const scale = plotWidth / (model.last - model.first);
   const left = gutter + (view.from - model.first) * scale;
   const right = Math.max(left + 3, gutter + (view.to - model.first) * scale);
-  ctx.drawImage(renderOverview(state), gutter, 0, plot, OVERVIEW);
+  ctx.drawImage(renderOverview(state), gutter, 0, plotWidth, OVERVIEW);
   ctx.globalAlpha = 0.7;
   ctx.fillStyle = palette.surface;
   ctx.fillRect(gutter, 0, left - gutter, OVERVIEW);
-  ctx.fillRect(right, 0, gutter + plot - right, OVERVIEW);
+  ctx.fillRect(right, 0, gutter + plotWidth - right, OVERVIEW);
   ctx.globalAlpha = 1;
   ctx.strokeStyle = palette.soft;
   ctx.lineWidth = 1;
@@ -295,26 +296,26 @@ function niceStep(span, pixels, room = 96) {
 }
 
 /** The moments in the window that get a mark on the axis, and the step between them. */
-function listTicks({ view, plot }) {
-  const step = Math.max(niceStep(view.to - view.from, plot), 1);
+function listTicks({ view, plotWidth }) {
+  const step = Math.max(niceStep(view.to - view.from, plotWidth), 1);
   const moments = [];
   for (let moment = Math.ceil(view.from / step) * step; moment <= view.to; moment += step) moments.push(moment);
   return { moments, step };
 }
 
 function drawAxis(state, ctx) {
-  const { model, palette, gutter, plot, at } = state;
+  const { model, palette, gutter, plotWidth, tops } = state;
   const { moments, step } = listTicks(state);
   ctx.font = SANS;
   for (const moment of moments) {
     const x = Math.round(state.x(moment));
     ctx.fillStyle = palette.line;
-    ctx.fillRect(x, at.axis + AXIS - 5, 1, state.height);
+    ctx.fillRect(x, tops.axis + AXIS - 5, 1, state.height);
     ctx.fillStyle = palette.faint;
     if (x < gutter + 24) ctx.textAlign = "left";
-    else if (x > gutter + plot - 24) ctx.textAlign = "right";
+    else if (x > gutter + plotWidth - 24) ctx.textAlign = "right";
     else ctx.textAlign = "center";
-    ctx.fillText(momentText(model, moment, step), x, at.axis + 9);
+    ctx.fillText(momentText(model, moment, step), x, tops.axis + 9);
   }
 }
 
@@ -325,15 +326,15 @@ function listVisibleFaults({ model, hidden, view }) {
 
 /** Draws a band behind everything for each fault. Its name begins where the band of the fault before it ends. */
 function drawBands(state, ctx) {
-  const { palette, at, model, gutter } = state;
+  const { palette, tops, model, gutter } = state;
   let previousRight = 0;
   for (const fault of listVisibleFaults(state)) {
     const left = state.x(fault.start);
     const right = Math.max(left + 1, state.x(fault.stop ?? model.last));
     ctx.fillStyle = palette["fault-ground"];
-    ctx.fillRect(left, at.faults, right - left, state.height);
+    ctx.fillRect(left, tops.faults, right - left, state.height);
     const textLeft = Math.max(left, gutter, previousRight);
-    drawText(ctx, faultText(fault), textLeft + 4, at.faults + FAULTS / 2, right - textLeft - 6, palette["fault-ink"]);
+    drawText(ctx, faultText(fault), textLeft + 4, tops.faults + FAULTS / 2, right - textLeft - 6, palette["fault-ink"]);
     previousRight = right;
   }
 }

@@ -5,20 +5,20 @@ const BAR = 14; // the height of a leader's bar
 
 /** Draws one node: its roles, its faults and its log events, and below them its versions if it was to be upgraded. */
 function drawNode(state, ctx, node, top) {
-  const { palette, gutter, plot, view, model, nodeTall } = state;
-  const middle = top + (node.versions ? NODE : nodeTall) / 2;
+  const { palette, gutter, plotWidth, view, model, nodeHeight } = state;
+  const middle = top + (node.versions ? NODE : nodeHeight) / 2;
   const isDown = (trouble) => ["off", "paused"].includes(trouble.condition);
   drawName(ctx, node.node, middle, palette.soft);
   ctx.fillStyle = palette.line;
-  ctx.fillRect(gutter, top, plot, 1);
-  withClip(ctx, gutter, top, plot, nodeTall, () => {
+  ctx.fillRect(gutter, top, plotWidth, 1);
+  withClip(ctx, gutter, top, plotWidth, nodeHeight, () => {
     // A cut is hatched behind the roles. The time when a node is down covers them.
     for (const trouble of node.troubles ?? []) {
       const [left, right] = findEdges(state, trouble);
       const fault = model.faults.find((candidate) => candidate.id === trouble.fault);
       if (right < left || isDown(trouble) || state.hidden.has(fault)) continue;
       ctx.fillStyle = palette.cut;
-      ctx.fillRect(left, top + 1, right - left, nodeTall - 1);
+      ctx.fillRect(left, top + 1, right - left, nodeHeight - 1);
     }
     for (const role of node.roles ?? []) drawRole(state, ctx, role, middle);
     for (const trouble of node.troubles ?? []) {
@@ -37,7 +37,7 @@ function drawNode(state, ctx, node, top) {
 /** The left and right edge of a period, cut off just outside the plot. A period without a stop lasts forever. */
 function findEdges(state, { start_ns, stop_ns }) {
   const left = Math.max(state.gutter - 4, state.x(start_ns / 1000));
-  const right = Math.min(state.gutter + state.plot + 4, state.x((stop_ns ?? Infinity) / 1000));
+  const right = Math.min(state.gutter + state.plotWidth + 4, state.x((stop_ns ?? Infinity) / 1000));
   return [left, right];
 }
 
@@ -119,9 +119,9 @@ function drawMark({ palette, model }, ctx, { form, count }, x, middle) {
   }
 }
 
-/** The arrows of the messages in the window, or none if there are too many. Clients lie just above the lanes. */
+/** The arrows of the messages in the window, or none if there are too many. Clients lie just above the tracks. */
 function listArrows(state) {
-  const { model, view, at } = state;
+  const { model, view, tops } = state;
   const sent = model["message.sent"];
   const took = model["message.took"]; // in microseconds plus 1; 0 for a message that was dropped
   // A message that was sent up to 50 ms before the window may arrive in it.
@@ -133,7 +133,7 @@ function listArrows(state) {
   model.nodeNumbers ??= model["message.names"].all().map((name) => model.nodes.findIndex((node) => node.node === name));
   function toY(code) {
     const node = model.nodeNumbers[code];
-    return node < 0 ? at.lanes - 2 : at.nodes + (node + 0.5) * state.nodeTall;
+    return node < 0 ? tops.tracks - 2 : tops.nodes + (node + 0.5) * state.nodeHeight;
   }
   const arrows = [];
   for (let number = first; number < after; number++) {
@@ -152,7 +152,7 @@ function listArrows(state) {
 function drawMessages(state, ctx) {
   const { model, palette } = state;
   const paths = { soft: new Path2D(), accent: new Path2D(), bad: new Path2D() }; // by colour
-  const clientsY = state.at.lanes - 2;
+  const clientsY = state.tops.tracks - 2;
   for (const { number, fromX, fromY, toX, toY } of listArrows(state)) {
     // An arrow begins and ends beside the bars of the nodes, not on them.
     const gap = Math.sign(toY - fromY) * 8;

@@ -78,14 +78,14 @@ function addSvgElement(parent, tag, attributes, text = "") {
   return element;
 }
 
-/** Draws operations as SVG, in the lanes and the window of the timeline, with its axis and its faults. */
+/** Draws operations as SVG, in the tracks and the window of the timeline, with its axis and its faults. */
 function renderSvg(state, rows) {
-  const { model, view, palette, gutter, plot, laneOf } = state;
-  const lanes = [...new Set(rows.map((row) => laneOf[row]))].sort((a, b) => a - b);
-  const tops = new Map(lanes.map((lane, place) => [lane, AXIS + FAULTS + place * LANE_MAX]));
-  const height = AXIS + FAULTS + lanes.length * LANE_MAX;
+  const { model, view, palette, gutter, plotWidth, trackOf } = state;
+  const tracks = [...new Set(rows.map((row) => trackOf[row]))].sort((a, b) => a - b);
+  const tops = new Map(tracks.map((track, place) => [track, AXIS + FAULTS + place * TRACK_MAX]));
+  const height = AXIS + FAULTS + tracks.length * TRACK_MAX;
   const svg = addSvgElement(null, "svg", {
-    width: gutter + plot + 40,
+    width: gutter + plotWidth + 40,
     height,
     "font-family": "monospace",
     "font-size": 11,
@@ -97,7 +97,7 @@ function renderSvg(state, rows) {
     const width = Math.max(1, state.x(Math.min(to, view.to)) - x);
     const rectangle = addSvgElement(svg, "rect", { x, width, ...attributes });
     addSvgElement(rectangle, "title", {}, text);
-    if (width <= 34) return;
+    if (width <= LABEL_WIDTH_MIN) return;
     const fits = text.length * LETTER_WIDTH < width - 8;
     const label = fits ? text : `${text.slice(0, (width - 15) / LETTER_WIDTH)}…`;
     addSvgElement(svg, "text", { x: x + 4, y: attributes.y + 12 }, label);
@@ -112,15 +112,16 @@ function renderSvg(state, rows) {
     const attributes = { y: AXIS, height, fill: palette.fault, "fill-opacity": 0.17 };
     addBar(fault.start, fault.stop ?? model.last, faultText(fault), attributes);
   }
-  for (const [lane, top] of tops) addSvgElement(svg, "text", { x: 2, y: top + 12 }, state.lanes[lane].name.slice(0, 9));
+  for (const [track, top] of tops)
+    addSvgElement(svg, "text", { x: 2, y: top + 12 }, state.tracks[track].name.slice(0, 9));
   for (const row of rows) {
     const status = model.status[row];
     const fill = palette.outcome[Math.min(status, INFO)];
     const isDecisive = model.anomalyOf.get(row)?.row === row;
     addBar(model.start[row], model.end[row], `${operationText(model, row)}, ${OUTCOMES[status]}`, {
       class: "operation",
-      y: tops.get(laneOf[row]),
-      height: LANE_MAX - 5,
+      y: tops.get(trackOf[row]),
+      height: TRACK_MAX - 5,
       fill,
       "fill-opacity": 0.25,
       stroke: isDecisive ? palette.bad : fill,

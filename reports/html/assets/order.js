@@ -182,7 +182,7 @@ function fadeOthers(state, ctx, boxes, inset) {
   if (!order) return;
   ctx.globalAlpha = 0.6;
   ctx.fillStyle = state.palette.surface;
-  ctx.fillRect(state.gutter, state.at.lanes, state.plot, state.lanesTall);
+  ctx.fillRect(state.gutter, state.tops.tracks, state.plotWidth, state.tracksAreaHeight);
   ctx.globalAlpha = 1;
   drawBoxes(
     state,
@@ -194,7 +194,7 @@ function fadeOthers(state, ctx, boxes, inset) {
 
 /** Draws a point where each operation of the order took effect, and joins the points. */
 function drawOrder(state, ctx) {
-  const { view, laneOf, laneHeight, palette, mask } = state;
+  const { view, trackOf, trackHeight, palette, mask } = state;
   const order = state.order ? findOrder(state, view.selected) : null;
   const steps = order?.steps ?? [];
   // One more step on each side, so that the line reaches the edges of the window.
@@ -203,7 +203,7 @@ function drawOrder(state, ctx) {
   if (after - first > ORDER_POINTS_MAX) return;
   const points = [];
   for (const { row, moment, misfit } of steps.slice(first, after)) {
-    if (mask[row]) points.push({ x: state.x(moment), y: state.laneTop(laneOf[row]) + laneHeight / 2, misfit });
+    if (mask[row]) points.push({ x: state.x(moment), y: state.trackTop(trackOf[row]) + trackHeight / 2, misfit });
   }
   ctx.strokeStyle = palette.ink;
   ctx.lineWidth = 1;

@@ -86,8 +86,8 @@ function wirePointer(state) {
 }
 
 /** The moment at an x of the overview. */
-function findOverviewMoment({ model, gutter, plot }, x) {
-  return model.first + ((x - gutter) / plot) * (model.last - model.first);
+function findOverviewMoment({ model, gutter, plotWidth }, x) {
+  return model.first + ((x - gutter) / plotWidth) * (model.last - model.first);
 }
 
 /**
@@ -99,7 +99,7 @@ function gripOverview(state, x) {
   const moment = findOverviewMoment(state, x);
   const runLength = model.last - model.first;
   if (view.to - view.from >= runLength) return { anchor: moment };
-  const tolerance = (runLength / state.plot) * 7; // 7 pixels
+  const tolerance = (runLength / state.plotWidth) * 7; // 7 pixels
   if (Math.abs(moment - view.from) < tolerance) return { anchor: view.to };
   if (Math.abs(moment - view.to) < tolerance) return { anchor: view.from };
   if (moment > view.from && moment < view.to) return { offset: moment - view.from };
@@ -114,10 +114,10 @@ function dragOverview(state, { anchor, offset }, x) {
 }
 
 /** Moves the window so that the moment that was gripped lies at x. A pinch also scales it. */
-function dragWindow({ actions, gutter, plot }, drag, x, scale) {
-  const gripped = drag.from + ((drag.x - gutter) / plot) * (drag.to - drag.from);
+function dragWindow({ actions, gutter, plotWidth }, drag, x, scale) {
+  const gripped = drag.from + ((drag.x - gutter) / plotWidth) * (drag.to - drag.from);
   const span = (drag.to - drag.from) * scale;
-  const from = gripped - ((x - gutter) / plot) * span;
+  const from = gripped - ((x - gutter) / plotWidth) * span;
   actions.show(from, from + span);
 }
 
@@ -130,7 +130,7 @@ function onWheel(state, event, x) {
     byId("tip").hidden = true;
     return;
   }
-  if (sideways) state.actions.pan(sideways / state.plot);
+  if (sideways) state.actions.pan(sideways / state.plotWidth);
   else state.actions.zoom(Math.exp(clamp(event.deltaY / 240, -1, 1)), state.moment(x));
   event.preventDefault();
 }
@@ -138,25 +138,25 @@ function onWheel(state, event, x) {
 /** Draws a cursor line through all plots, to line up a spike in one with the others. */
 function showCursor(state, x) {
   const cursor = byId("cursor");
-  const { view, gutter, plot, model } = state;
-  cursor.hidden = x < gutter || x > gutter + plot;
+  const { view, gutter, plotWidth, model } = state;
+  cursor.hidden = x < gutter || x > gutter + plotWidth;
   if (cursor.hidden) return;
   cursor.style.left = `${Math.round(x)}px`;
-  cursor.classList.toggle("left", x > gutter + plot - 90);
-  cursor.firstElementChild.textContent = momentText(model, state.moment(x), (view.to - view.from) / plot);
+  cursor.classList.toggle("left", x > gutter + plotWidth - 90);
+  cursor.firstElementChild.textContent = momentText(model, state.moment(x), (view.to - view.from) / plotWidth);
 }
 
-/** The operation under the pointer, in the lanes or in the latency chart; -1 for none. */
+/** The operation under the pointer, in the tracks or in the latency chart; -1 for none. */
 function findRowAt(state, x, y) {
-  const { model, view, at, plot, lanes, laneHeight, lanesTall } = state;
+  const { model, view, tops, plotWidth, tracks, trackHeight, tracksAreaHeight } = state;
   if (x < state.gutter || !state.ready) return -1;
-  if (y >= at.lanes && y < at.lanes + lanesTall) {
-    const lane = Math.floor((y - at.lanes + state.scroll) / laneHeight);
-    if (lane >= lanes.length) return -1;
-    const tolerance = (5 / plot) * (view.to - view.from); // 5 pixels
-    return findNearestRow(state, lane, state.moment(x), tolerance);
+  if (y >= tops.tracks && y < tops.tracks + tracksAreaHeight) {
+    const track = Math.floor((y - tops.tracks + state.scroll) / trackHeight);
+    if (track >= tracks.length) return -1;
+    const tolerance = (5 / plotWidth) * (view.to - view.from); // 5 pixels
+    return findNearestRow(state, track, state.moment(x), tolerance);
   }
-  if (!model.timed || y < at.latency || y > at.latency + LATENCY || !state.hasPoints) return -1;
+  if (!model.timed || y < tops.latency || y > tops.latency + LATENCY || !state.hasPoints) return -1;
   let best = -1;
   let bestDistance = 9; // in pixels
   const [first, after] = rowsBetween(model, view.from, view.to);
@@ -180,7 +180,7 @@ function listFaultsAt(state, x) {
 /** Shows a tooltip for whatever is under the pointer. */
 function showTip(state, x, y) {
   if (state.range) return;
-  const { model, at } = state;
+  const { model, tops } = state;
   const lines = [];
   const row = findRowAt(state, x, y);
   if (row >= 0) {
@@ -196,7 +196,7 @@ function showTip(state, x, y) {
     ];
     lines.push(operationText(model, row), outcome.filter(Boolean).join(", "), origin.filter(Boolean).join(", "));
   }
-  if (y >= at.nodes && y < at.lanes - SPACE) lines.push(...describeNodeAt(state, x, y));
+  if (y >= tops.nodes && y < tops.tracks - SPACE) lines.push(...describeNodeAt(state, x, y));
   if (x >= state.gutter) lines.push(...listFaultsAt(state, x).map(faultText));
   placeTip(
     x,
@@ -207,10 +207,10 @@ function showTip(state, x, y) {
 
 /** The lines of a tooltip over the nodes: the log line of a mark, or else a message. */
 function describeNodeAt(state, x, y) {
-  const { model, view, at } = state;
-  const node = model.nodes[Math.floor((y - at.nodes) / state.nodeTall)];
+  const { model, view, tops } = state;
+  const node = model.nodes[Math.floor((y - tops.nodes) / state.nodeHeight)];
   if (!node) return [];
-  const tolerance = ((view.to - view.from) / state.plot) * 6; // 6 pixels
+  const tolerance = ((view.to - view.from) / state.plotWidth) * 6; // 6 pixels
   const mark = node.marks?.find((candidate) => Math.abs(candidate.time_ns / 1000 - state.moment(x)) < tolerance);
   if (mark?.log) return [`${node.node}: ${mark.log.text}`, `${mark.log.file}, line ${mark.log.line}`];
   return state.messages ? describeMessageAt(state, x, y) : [];
@@ -256,9 +256,9 @@ function placeTip(x, y, elements) {
 
 /** A click on the name of a fault zooms to it. Any other click selects what is there, or nothing. */
 function onClick(state, x, y) {
-  const { at, actions, model } = state;
+  const { tops, actions, model } = state;
   markRange(state, null);
-  const isOnNames = y >= at.faults && y < at.nodes;
+  const isOnNames = y >= tops.faults && y < tops.nodes;
   const [fault] = isOnNames ? listFaultsAt(state, x) : [];
   if (fault) actions.showFault(model.faults.indexOf(fault));
   else actions.select(findRowAt(state, x, y), false);

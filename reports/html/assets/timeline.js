@@ -3,13 +3,13 @@
 const WINDOW_MIN = 10; // in microseconds
 const PANELS_DELAY_MS = 120; // the table, the logs and the address are updated once the view has rested for this long
 
-/** Creates the state and shows the timeline. layOut and buildLanes add further fields to the state. */
+/** Creates the state and shows the timeline. layOut and buildTracks add further fields to the state. */
 function startTimeline(model) {
   const state = {
     model,
     view: { from: model.first, to: model.last, selected: -1 }, // the window, and the selected row
-    by: "process", // what the lanes are grouped by
-    pinned: new Set(), // the names of the lanes that stay at the top
+    by: "process", // what the tracks are grouped by
+    pinned: new Set(), // the names of the tracks that stay at the top
     hidden: new Set(), // the faults that are switched off
     outcomes: [true, true, true], // whether ok, fail and info are shown
     order: true, // whether the order of the selected operation is drawn
@@ -23,8 +23,8 @@ function startTimeline(model) {
     ctx: byId("canvas").getContext("2d", { alpha: false }),
   };
   const { view } = state;
-  state.x = (moment) => state.gutter + ((moment - view.from) / (view.to - view.from)) * state.plot;
-  state.moment = (x) => view.from + ((x - state.gutter) / state.plot) * (view.to - view.from);
+  state.x = (moment) => state.gutter + ((moment - view.from) / (view.to - view.from)) * state.plotWidth;
+  state.moment = (x) => view.from + ((x - state.gutter) / state.plotWidth) * (view.to - view.from);
   state.actions = {};
   addViewActions(state, state.actions);
   addSelectionActions(state, state.actions);
@@ -100,7 +100,7 @@ function addViewActions(state, actions) {
     const to = Math.max(...rows.map((row) => (model.took[row] < 0 ? model.start[row] : model.end[row])));
     const margin = Math.max(WINDOW_MIN * 4, (to - from) * 0.35);
     actions.show(from - margin, to + margin);
-    scrollToLane(state, state.laneOf[rows.at(-1)]);
+    scrollToTrack(state, state.trackOf[rows.at(-1)]);
   };
 
   /** Switches the messages on or off. If the window has too many to draw, or none, it moves to some. */
@@ -121,13 +121,13 @@ function addViewActions(state, actions) {
     actions.show(sent[Math.max(0, nearest - around)], sent[Math.min(last, nearest + around)]);
   };
 
-  /** Pins the lane of the selected operation to the top, or releases it. */
+  /** Pins the track of the selected operation to the top, or releases it. */
   actions.pin = () => {
-    const lane = state.lanes[state.laneOf[view.selected]];
-    if (!lane?.name) return;
-    if (state.pinned.has(lane.name)) state.pinned.delete(lane.name);
-    else state.pinned.add(lane.name);
-    buildLanes(state);
+    const track = state.tracks[state.trackOf[view.selected]];
+    if (!track?.name) return;
+    if (state.pinned.has(track.name)) state.pinned.delete(track.name);
+    else state.pinned.add(track.name);
+    buildTracks(state);
     actions.layout();
   };
 }
@@ -170,16 +170,16 @@ function addSelectionActions(state, actions) {
     }
   };
 
-  /** Selects the next operation in the same lane. */
-  actions.step = (direction) => actions.next(direction, (row) => state.laneOf[row] === state.laneOf[view.selected]);
+  /** Selects the next operation in the same track. */
+  actions.step = (direction) => actions.next(direction, (row) => state.trackOf[row] === state.trackOf[view.selected]);
 
-  /** Selects the nearest operation in the next lane that has one in reach. */
-  actions.lane = (direction) => {
+  /** Selects the nearest operation in the next track that has one in reach. */
+  actions.track = (direction) => {
     const focus = findFocus(state);
-    let lane = direction > 0 ? 0 : state.lanes.length - 1;
-    if (view.selected >= 0) lane = state.laneOf[view.selected] + direction;
-    for (; lane >= 0 && lane < state.lanes.length; lane += direction) {
-      const row = findNearestRow(state, lane, focus, view.to - view.from);
+    let track = direction > 0 ? 0 : state.tracks.length - 1;
+    if (view.selected >= 0) track = state.trackOf[view.selected] + direction;
+    for (; track >= 0 && track < state.tracks.length; track += direction) {
+      const row = findNearestRow(state, track, focus, view.to - view.from);
       if (row >= 0) {
         actions.select(row);
         return;
@@ -251,7 +251,7 @@ function addFilterActions(state, actions) {
     const isSet = splitFilter(byId("filter").value)[0] === word;
     actions.filter(isSet ? "" : word);
     if (rows) actions.fit(rows);
-    scrollToLane(state, state.laneOf[view.selected]);
+    scrollToTrack(state, state.trackOf[view.selected]);
     showDetails(state, actions);
   }
 
@@ -286,24 +286,24 @@ function addFilterActions(state, actions) {
 
 /** Scrolls an operation into view, and zooms in if it is too small to see. */
 function reveal(state, row) {
-  const { model, view, plot, actions } = state;
+  const { model, view, plotWidth, actions } = state;
   const took = Math.max(0, model.took[row]);
   const span = view.to - view.from;
   const isInside = model.start[row] >= view.from && model.start[row] + took <= view.to;
-  const isTiny = took * plot < span * 2; // narrower than two pixels
+  const isTiny = took * plotWidth < span * 2; // narrower than two pixels
   if (!isInside || isTiny) {
     const middle = model.start[row] + took / 2;
     const newSpan = Math.min(span, Math.max(took * 60, WINDOW_MIN * 100));
     actions.show(middle - newSpan / 2, middle + newSpan / 2);
   }
-  scrollToLane(state, state.laneOf[row]);
+  scrollToTrack(state, state.trackOf[row]);
 }
 
-/** Scrolls a lane to the middle, unless it is in view. */
-function scrollToLane(state, lane) {
-  const top = lane * state.laneHeight;
-  const isOutOfView = top < state.scroll || top > state.scroll + state.lanesTall - state.laneHeight;
-  if (lane >= 0 && isOutOfView) byId("scroller").scrollTop = Math.max(0, top - state.lanesTall / 2);
+/** Scrolls a track to the middle, unless it is in view. */
+function scrollToTrack(state, track) {
+  const top = track * state.trackHeight;
+  const isOutOfView = top < state.scroll || top > state.scroll + state.tracksAreaHeight - state.trackHeight;
+  if (track >= 0 && isOutOfView) byId("scroller").scrollTop = Math.max(0, top - state.tracksAreaHeight / 2);
 }
 
 /** Applies the text of the filter box and the switches of the legend. After a mistake, the last good result stays. */
@@ -341,7 +341,7 @@ function applyFilter(state, actions) {
   const share = showsAll ? `all ${countText(model.total)}` : `${countText(shown)} of ${countText(model.n)}`;
   const samplingNote = model.kept ? `. ${model.kept}` : "";
   byId("shown").textContent = `${share} operations${samplingNote}`;
-  buildLanes(state);
+  buildTracks(state);
   actions.layout();
 }
 

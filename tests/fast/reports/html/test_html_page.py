@@ -214,11 +214,12 @@ def test_an_anomaly_that_names_no_operation_has_no_picture() -> None:
 def read_themes() -> dict[str, dict[str, str]]:
     """Return the colours of the light and the dark theme by name. The two copies of the dark theme must be equal."""
     style = (ASSETS / "page.css").read_text(encoding="utf-8")
-    blocks = re.findall(r":root(?:\[data-theme=(\w+)\])? \{([^}]*--ground[^}]*)\}", style.replace("#fff;", "#ffffff;"))
+    style = style.replace("#fff;", "#ffffff;")
+    blocks = re.findall(r':root(?:\[data-theme="(\w+)"\])? \{([^}]*--ground[^}]*)\}', style)
     light = []
     dark = []
     for theme, body in blocks:
-        palette = dict(re.findall(r"--([\w-]+):(#[0-9a-f]{6})", body))
+        palette = dict(re.findall(r"--([\w-]+): (#[0-9a-f]{6})", body))
         if theme in ("", "light"):
             light.append(palette)
         else:
@@ -258,7 +259,7 @@ TEXT_COLOURS = (
     "faint",
     "bad",
     "good",
-    "doubt",
+    "caution",
     "fault-ink",
     "accent",
     "fail-text",

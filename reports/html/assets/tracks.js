@@ -1,73 +1,75 @@
-// Assigns operations to lanes, the horizontal strips of the timeline, so that none overlaps another.
+// Assigns operations to tracks, the horizontal strips of the timeline, so that none overlaps another.
 //
-// Operations are grouped by process, key or node (state.by). A group gets further lanes when its operations overlap.
-// For fast drawing, each lane is also cut into cells of time. A cell has one bit for each outcome that occurs in it:
-// 1 for ok, 2 for fail and 4 for info.
+// Operations are grouped by process, key or node (state.by). A group gets further tracks when its operations overlap.
+// For fast drawing, each track is also cut into cells of time. A cell has one bit for each outcome that occurs in it.
 
-const OWN_LANE_MAX = 40; // up to this many clients get a lane each; beyond that, lanes are reused
-const CELLS_MAX = 65536; // in each lane, over the whole run
+const OK_BIT = 1 << OK;
+const FAIL_BIT = 1 << FAIL;
+const INFO_BIT = 1 << INFO;
+const OWN_TRACK_MAX = 40; // up to this many clients get a track each; beyond that, tracks are reused
+const CELLS_MAX = 65536; // in each track, over the whole run
 const CELLS_MIN = 2048;
-const BYTES_MAX = 8e6; // for the cells of all lanes
+const BYTES_MAX = 8e6; // for the cells of all tracks
 const WIDE = 4; // the width in pixels from which an operation is drawn as a box
 
 const byNumber = new Intl.Collator("en", { numeric: true });
 
-/** Sets state.lanes, and state.laneOf: for each row the number of its lane, or -1 if the filter hides it. */
-function buildLanes(state) {
+/** Sets state.tracks, and state.trackOf: for each row the number of its track, or -1 if the filter hides it. */
+function buildTracks(state) {
   const { model, mask } = state;
   const { n, start, end } = model;
   const { groups, owners } = groupOperations(model, state.by);
   state.owners = owners;
 
-  // Rows are in order of start time. Each takes the first lane of its group that is free by then.
-  const laneOf = new Int32Array(n).fill(-1);
-  const lanes = [];
-  const lanesOfGroup = [];
+  // Rows are in order of start time. Each takes the first track of its group that is free by then.
+  const trackOf = new Int32Array(n).fill(-1);
+  const tracks = [];
+  const tracksOfGroup = [];
   for (let row = 0; row < n; row++) {
     if (!mask[row]) continue;
-    const candidates = (lanesOfGroup[groups[row]] ??= []);
-    let lane = candidates[0];
-    for (let nth = 1; lane && lane.until > start[row]; nth++) lane = candidates[nth];
-    if (!lane) {
-      lane = { group: groups[row], nth: candidates.length, number: lanes.length, until: 0 };
-      candidates.push(lane);
-      lanes.push(lane);
+    const candidates = (tracksOfGroup[groups[row]] ??= []);
+    let track = candidates[0];
+    for (let nth = 1; track && track.until > start[row]; nth++) track = candidates[nth];
+    if (!track) {
+      track = { group: groups[row], nth: candidates.length, number: tracks.length, until: 0 };
+      candidates.push(track);
+      tracks.push(track);
     }
-    lane.until = end[row];
-    laneOf[row] = lane.number;
+    track.until = end[row];
+    trackOf[row] = track.number;
   }
 
-  nameAndSortLanes(state, lanes);
-  const places = new Int32Array(lanes.length); // by the number that a lane got above
-  lanes.forEach((lane, place) => {
-    places[lane.number] = place;
+  nameAndSortTracks(state, tracks);
+  const places = new Int32Array(tracks.length); // by the number that a track got above
+  tracks.forEach((track, place) => {
+    places[track.number] = place;
   });
   for (let row = 0; row < n; row++) {
-    if (laneOf[row] >= 0) laneOf[row] = places[laneOf[row]];
+    if (trackOf[row] >= 0) trackOf[row] = places[trackOf[row]];
   }
-  state.lanes = lanes;
-  state.laneOf = laneOf;
+  state.tracks = tracks;
+  state.trackOf = trackOf;
   buildCells(state);
 }
 
-/** Labels the first lane of each group. Pinned groups come first, and the others follow by name. */
-function nameAndSortLanes(state, lanes) {
-  const names = new Map(lanes.map((lane) => [lane.group, groupText(state, lane.group)]));
-  for (const lane of lanes) lane.name = lane.nth ? "" : names.get(lane.group);
-  const rank = (lane) => (state.pinned.has(names.get(lane.group)) ? 0 : 1);
+/** Labels the first track of each group. Pinned groups come first, and the others follow by name. */
+function nameAndSortTracks(state, tracks) {
+  const names = new Map(tracks.map((track) => [track.group, groupText(state, track.group)]));
+  for (const track of tracks) track.name = track.nth ? "" : names.get(track.group);
+  const rank = (track) => (state.pinned.has(names.get(track.group)) ? 0 : 1);
   const compareNames = (a, b) => byNumber.compare(names.get(a.group), names.get(b.group));
-  lanes.sort((a, b) => rank(a) - rank(b) || compareNames(a, b) || a.group - b.group || a.nth - b.nth);
+  tracks.sort((a, b) => rank(a) - rank(b) || compareNames(a, b) || a.group - b.group || a.nth - b.nth);
 }
 
 /**
- * Sets state.cells: the cells of all lanes over the whole run, at several levels, each half as fine as the one before.
+ * Sets state.cells: the cells of all tracks over the whole run, at several levels, each half as fine as the one before.
  */
 function buildCells(state) {
-  const { model, lanes } = state;
+  const { model, tracks } = state;
   let width = CELLS_MAX;
-  while (width > CELLS_MIN && lanes.length * width > BYTES_MAX) width /= 2;
-  state.cells = [new Uint8Array(lanes.length * width)];
-  markCells(state, model.first, model.last, width, state.cells[0], 0, lanes.length);
+  while (width > CELLS_MIN && tracks.length * width > BYTES_MAX) width /= 2;
+  state.cells = [new Uint8Array(tracks.length * width)];
+  markCells(state, model.first, model.last, width, state.cells[0], 0, tracks.length);
   for (; width > CELLS_MIN; width /= 2) {
     const fine = state.cells.at(-1);
     const coarse = new Uint8Array(fine.length / 2);
@@ -104,7 +106,7 @@ function groupOperations(model, by) {
     }
     lastEnd[client] = end[row];
   }
-  if (clients.length <= OWN_LANE_MAX) return { groups: process, owners: null };
+  if (clients.length <= OWN_TRACK_MAX) return { groups: process, owners: null };
 
   const freeFrom = []; // by group
   const owners = [];
@@ -122,19 +124,19 @@ function groupOperations(model, by) {
 }
 
 /**
- * Marks the cells that operations cover between two moments. `cells` has `width` cells for each lane from `top` to
+ * Marks the cells that operations cover between two moments. `cells` has `width` cells for each track from `top` to
  * before `bottom`. If the cells are the pixels of a frame, wide operations are not marked but returned, to be drawn as
  * boxes.
  */
 function markCells(state, from, to, width, cells, top, bottom) {
-  const { model, mask, laneOf } = state;
+  const { model, mask, trackOf } = state;
   const { start, end, status } = model;
   const scale = width / (to - from);
   const isFrame = cells !== state.cells[0];
   const boxes = [];
   visitRows(model, from, to, (row) => {
-    const lane = laneOf[row] - top;
-    if (lane < 0 || lane >= bottom - top || !mask[row]) return;
+    const track = trackOf[row] - top;
+    if (track < 0 || track >= bottom - top || !mask[row]) return;
     const left = (start[row] - from) * scale;
     const right = (end[row] - from) * scale;
     if (right < 0 || left > width) return;
@@ -145,18 +147,18 @@ function markCells(state, from, to, width, cells, top, bottom) {
     const bit = 1 << Math.min(INFO, status[row]);
     const extra = isFrame && status[row] !== OK ? 1 : 0; // a second pixel, so that a single failure can be seen
     const last = Math.min(width - 1, Math.floor(right) + extra);
-    for (let x = Math.max(0, Math.floor(left)); x <= last; x++) cells[lane * width + x] |= bit;
+    for (let x = Math.max(0, Math.floor(left)); x <= last; x++) cells[track * width + x] |= bit;
   });
   return boxes;
 }
 
-/** The row in a lane that is nearest to a moment, within a tolerance; -1 for none. A worse outcome wins a tie. */
-function findNearestRow({ model, mask, laneOf }, lane, moment, tolerance) {
+/** The row in a track that is nearest to a moment, within a tolerance; -1 for none. A worse outcome wins a tie. */
+function findNearestRow({ model, mask, trackOf }, track, moment, tolerance) {
   const { start, end, status } = model;
   let best = -1;
   let bestDistance = tolerance;
   visitRows(model, moment - tolerance, moment + tolerance, (row) => {
-    if (laneOf[row] !== lane || !mask[row]) return;
+    if (trackOf[row] !== track || !mask[row]) return;
     const distance = Math.max(0, start[row] - moment, moment - end[row]);
     const winsTie = distance === bestDistance && (best < 0 || status[row] > status[best]);
     if (distance < bestDistance || winsTie) {
