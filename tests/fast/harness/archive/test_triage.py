@@ -22,20 +22,22 @@ def night(number: int) -> str:
 def run(
     number: int, *anomalies: str, fault: str = "kill", seed: int = 1, promised: bool | None = True, **more
 ) -> Record:
+    """The record of a run in the night `number`. `more` has further fields of `Record`."""
     configuration = more.pop("configuration", STORE)
+    default_outcome = "violation" if anomalies else "valid"
     return Record(
         run=f"{configuration.key}/{fault}-{number}-{seed}",
         at=f"{night(number)}T02:{seed:02}:00+00:00",
         configuration=configuration,
         faults=(fault,),
-        outcome=more.pop("outcome", "violation" if anomalies else "valid"),
+        outcome=more.pop("outcome", default_outcome),
         findings=tuple(RecordedAnomaly(name, f"{name} happened", promised=promised) for name in anomalies),
         seed=seed,
         **more,
     )
 
 
-def states(triaged: Triage) -> dict[tuple[str, str], str]:
+def list_states(triaged: Triage) -> dict[tuple[str, str], str]:
     return {(finding.fault, finding.anomaly): finding.state for finding in triaged.findings}
 
 
@@ -48,75 +50,81 @@ def test_twenty_regressions_in_thirty_nights_are_each_new_once_then_open_then_re
         for fault in kinds:
             begin = rng.randint(1, 12)
             planted.append((configuration, fault, range(begin, begin + rng.randint(2, 7))))
+
     unpromised = RunConfiguration("store", "register", "sim", {"replication": "async"})
     records: list[Record] = []
-    seen: dict[str, list[str]] = {}
+    states_by_finding: dict[str, list[str]] = {}
     for tonight in range(30):
         for configuration, fault, broken_nights in planted:
             broken = ("lost-write",) if tonight in broken_nights else ()
-            records += [
-                run(tonight, *broken, fault=fault, seed=seed, configuration=configuration) for seed in (1, 2, 3)
-            ]
+            for seed in (1, 2, 3):
+                records.append(run(tonight, *broken, fault=fault, seed=seed, configuration=configuration))
         records.append(run(tonight, "stale-read", promised=False, configuration=unpromised))
         triaged = triage(records)
         for finding in triaged.findings:
-            seen.setdefault(finding.id, []).append(finding.state)
+            states_by_finding.setdefault(finding.id, []).append(finding.state)
         assert {finding.state for finding in triaged.findings if finding.configuration == unpromised} == {"known"}
-    stories = [story for story in seen.values() if "known" not in story]
-    assert len(stories) == 20
-    for story in stories:
-        assert story == sorted(story, key=("new", "open", "resolved").index), "never back to an earlier state"
-        assert story.count("new") == 1 and {"open", "resolved"} <= set(story)
+
+    timelines = [timeline for timeline in states_by_finding.values() if "known" not in timeline]
+    assert len(timelines) == 20
+    for timeline in timelines:
+        assert timeline == sorted(timeline, key=("new", "open", "resolved").index), "never back to an earlier state"
+        assert timeline.count("new") == 1
+        assert {"open", "resolved"} <= set(timeline)
 
 
 def test_a_failure_that_some_seeds_show_is_flaky_with_its_share() -> None:
-    records = [
-        run(number, *(["stale-read"] if seed == 3 else []), seed=seed) for number in range(4) for seed in (1, 2, 3)
-    ]
+    records = []
+    for number in range(4):
+        records += [run(number, seed=1), run(number, seed=2), run(number, "stale-read", seed=3)]
     [finding] = triage(records).findings
-    assert (finding.state, finding.failed, finding.runs, finding.since) == ("flaky", 4, 12, night(0))
+    assert finding.state == "flaky"
+    assert finding.failed == 4
+    assert finding.runs == 12
+    assert finding.since == night(0)
 
 
 def test_a_failure_that_stopped_is_open_until_enough_nights_tested_it() -> None:
     records = [run(0, "lost-write"), run(1, "lost-write")]
     records += [run(number) for number in range(2, RESOLVED_AFTER + 1)]
-    assert states(triage(records)) == {("kill", "lost-write"): "open"}
+    assert list_states(triage(records)) == {("kill", "lost-write"): "open"}
     other = [run(number, fault="pause") for number in range(RESOLVED_AFTER + 1, 20)]
-    assert states(triage([*records, *other])) == {("kill", "lost-write"): "open"}, "other faults resolve nothing"
-    assert states(triage([*records, run(20)])) == {("kill", "lost-write"): "resolved"}
+    assert list_states(triage([*records, *other])) == {("kill", "lost-write"): "open"}, "other faults resolve nothing"
+    assert list_states(triage([*records, run(20)])) == {("kill", "lost-write"): "resolved"}
 
 
 def test_a_failure_is_new_again_after_thirty_nights_without_it() -> None:
     records = [run(0, "lost-write"), *(run(number) for number in range(1, 30))]
-    assert states(triage([*records, run(30, "lost-write")])) == {("kill", "lost-write"): "new"}
+    assert list_states(triage([*records, run(30, "lost-write")])) == {("kill", "lost-write"): "new"}
     assert [finding.word for finding in triage([*records[:-1], run(29, "lost-write")]).findings] == ["regression"]
 
 
 def test_a_resolved_finding_that_returns_is_a_regression_for_one_night() -> None:
-    def words(clean: int, *more: Record, marks: tuple[KnownFinding, ...] = ()) -> list[str]:
-        records = [run(0, "lost-write"), *(run(number + 1) for number in range(clean)), run(20, "lost-write"), *more]
+    def list_words(clean_nights: int, *more: Record, marks: tuple[KnownFinding, ...] = ()) -> list[str]:
+        clean_runs = [run(number + 1) for number in range(clean_nights)]
+        records = [run(0, "lost-write"), *clean_runs, run(20, "lost-write"), *more]
         return [finding.word for finding in triage(records, marks).findings]
 
-    assert words(RESOLVED_AFTER - 1) == ["flaky"]
-    assert words(RESOLVED_AFTER) == ["regression"]
-    assert words(RESOLVED_AFTER, run(20, "lost-write", seed=2, night=f"{night(20)}T020200")) == ["regression"]
-    assert words(RESOLVED_AFTER, run(21, "lost-write")) == ["open"]
+    assert list_words(RESOLVED_AFTER - 1) == ["flaky"]
+    assert list_words(RESOLVED_AFTER) == ["regression"]
+    assert list_words(RESOLVED_AFTER, run(20, "lost-write", seed=2, night=f"{night(20)}T020200")) == ["regression"]
+    assert list_words(RESOLVED_AFTER, run(21, "lost-write")) == ["open"]
     mark = KnownFinding(configuration=STORE.key, fault="kill", anomaly="lost-write", reason="rare")
-    assert words(RESOLVED_AFTER, marks=(mark,)) == ["known"]
+    assert list_words(RESOLVED_AFTER, marks=(mark,)) == ["known"]
 
 
 def test_a_finding_is_resolved_only_while_each_of_its_clean_nights_proves_something() -> None:
     records = [run(0, "lost-write"), *(run(number + 1) for number in range(RESOLVED_AFTER))]
     assert triage(records).of("resolved")
     for number in range(1, len(records)):
-        for stand_in in ([], [run(number, outcome="untested", decided=0)], [run(number, fault="pause")]):
-            assert not triage([*records[:number], *stand_in, *records[number + 1 :]]).of("resolved")
+        for replacement in ([], [run(number, outcome="untested", decided=0)], [run(number, fault="pause")]):
+            assert not triage([*records[:number], *replacement, *records[number + 1 :]]).of("resolved")
 
 
 def test_a_finding_stays_new_when_its_night_is_repeated_even_after_midnight() -> None:
     first = replace(run(0, "lost-write"), at=f"{night(0)}T23:00:00+00:00")
-    assert states(triage([first, run(1, "lost-write")])) == {("kill", "lost-write"): "new"}
-    assert states(triage([first, run(1, "lost-write"), run(2, "lost-write")])) == {("kill", "lost-write"): "open"}
+    assert list_states(triage([first, run(1, "lost-write")])) == {("kill", "lost-write"): "new"}
+    assert list_states(triage([first, run(1, "lost-write"), run(2, "lost-write")])) == {("kill", "lost-write"): "open"}
 
 
 def test_a_marked_finding_is_known_with_its_reason_and_others_stay_new() -> None:
@@ -125,17 +133,19 @@ def test_a_marked_finding_is_known_with_its_reason_and_others_stay_new() -> None
         configuration=STORE.key, fault="kill", anomaly="lost-write", reason="until 2.0", link="https://x.org"
     )
     triaged = triage(records, [mark])
-    assert states(triaged) == {("kill", "lost-write"): "known", ("kill", "stale-read"): "new"}
+    assert list_states(triaged) == {("kill", "lost-write"): "known", ("kill", "stale-read"): "new"}
     assert [(finding.why, finding.link) for finding in triaged.of("known")] == [("until 2.0", "https://x.org")]
 
 
 def test_an_untested_finding_dates_from_the_first_run_that_proved_nothing() -> None:
-    def idle(number: int) -> Record:
+    def untested(number: int) -> Record:
         return run(number, outcome="untested", decided=0, headline="Proves nothing", reason="nobody wrote")
 
-    [finding] = triage([run(0), idle(1), idle(2)]).findings
-    assert (finding.state, finding.since, finding.why) == ("untested", night(1), "nobody wrote")
-    assert not triage([idle(0), run(1)]).findings
+    [finding] = triage([run(0), untested(1), untested(2)]).findings
+    assert finding.state == "untested"
+    assert finding.since == night(1)
+    assert finding.why == "nobody wrote"
+    assert not triage([untested(0), run(1)]).findings
 
 
 def test_missing_nights_and_combinations_that_are_no_longer_tested_are_named() -> None:
@@ -147,7 +157,8 @@ def test_missing_nights_and_combinations_that_are_no_longer_tested_are_named() -
 
 def test_a_new_finding_names_the_last_run_that_passed() -> None:
     [finding] = triage([run(0), run(1), run(2, "lost-write")]).findings
-    assert finding.good == run(1) and finding.example == run(2, "lost-write")
+    assert finding.good == run(1)
+    assert finding.example == run(2, "lost-write")
 
 
 def test_the_wilson_interval_has_its_published_values() -> None:
@@ -169,10 +180,10 @@ def test_an_allowed_failure_does_not_hide_a_broken_promise() -> None:
 
 def test_one_load_or_version_is_no_evidence_for_another() -> None:
     usual = [run(0, seed=seed, variant={"system": "store@2"}) for seed in (1, 2, 3)]
-    idle = run(0, outcome="untested", decided=0, reason="Too few.", variant={"system": "store@1", "rate": 1.0})
-    [finding] = triage([*usual, idle]).findings
+    untested = run(0, outcome="untested", decided=0, reason="Too few.", variant={"system": "store@1", "rate": 1.0})
+    [finding] = triage([*usual, untested]).findings
     assert (finding.state, finding.why) == ("untested", "With rate 1, system store@1: Too few.")
-    assert not triage([*usual, replace(idle, variant=usual[0].variant)]).findings
+    assert not triage([*usual, replace(untested, variant=usual[0].variant)]).findings
 
 
 def test_an_untested_night_resolves_nothing() -> None:
@@ -180,7 +191,7 @@ def test_an_untested_night_resolves_nothing() -> None:
     for number in range(1, RESOLVED_AFTER + 1):
         records.append(run(number))
         records += [run(number, "stale-read", promised=False, decided=0, seed=seed) for seed in (2, 3)]
-    assert states(triage(records)) == {
+    assert list_states(triage(records)) == {
         ("kill", "lost-write"): "open",
         ("kill", "stale-read"): "known",
         ("kill", ""): "untested",

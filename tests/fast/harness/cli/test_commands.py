@@ -29,6 +29,19 @@ def save(tmp_path, text, name="history.jsonl"):
     return str(file)
 
 
+def format_lines(*records):
+    return "".join(json.dumps(record) + "\n" for record in records)
+
+
+def format_sequential(operations):
+    """Format operations that succeed one after another. Each is (process, f, argument, result)."""
+    events = []
+    for process, f, argument, result in operations:
+        events.append({"process": process, "type": "invoke", "f": f, "value": argument})
+        events.append({"process": process, "type": "ok", "f": f, "value": result})
+    return format_lines(*events)
+
+
 def test_a_good_history_exits_0(tmp_path, capsys):
     assert main(["check", save(tmp_path, GOOD)]) == 0
     assert "linearizability" in capsys.readouterr().out.lower()
@@ -49,7 +62,8 @@ def test_the_model_on_the_command_line_wins(tmp_path):
 
 
 def test_the_initial_value_can_be_given(tmp_path):
-    read_first = "\n".join([GOOD.splitlines()[0], *GOOD.splitlines()[3:]]) + "\n"
+    header, _write, _written, *read = GOOD.splitlines()
+    read_first = "\n".join([header, *read]) + "\n"
     file = save(tmp_path, read_first)
     assert main(["check", file]) == 1
     assert main(["check", file, "--initial", "1"]) == 0
@@ -114,42 +128,50 @@ def test_a_dry_run_prints_the_plan_and_starts_nothing(tmp_path, capsys):
     assert not (tmp_path / "store").exists()
 
 
-@pytest.mark.parametrize("group", [thing for thing in GROUPS if thing != "runs"])
+@pytest.mark.parametrize("group", [group for group in GROUPS if group != "runs"])
 def test_list_describes_everything_registered_in_a_line_of_words(group, capsys):
     assert main(["list", group]) == 0
     lines = capsys.readouterr().out.splitlines()
     if group == "checkers":  # each has a second line
-        assert all("role: " in line and "cost: " in line and "source: " in line for line in lines[1::2])
+        for line in lines[1::2]:
+            assert "role: " in line
+            assert "cost: " in line
+            assert "source: " in line
         lines = lines[::2]
     rows = [line.split(maxsplit=1) for line in lines]
     assert [name for name, _ in rows] == registry.names(group)
     for name, summary in rows:
-        assert len(summary.split()) > 1 and "`" not in summary and "(" not in summary[:1], name
+        assert len(summary.split()) > 1, name
+        assert "`" not in summary, name
+        assert not summary.startswith("("), name
 
 
 def test_list_names_the_versions_and_workloads_of_a_system(capsys):
     assert main(["list", "mysql"]) == 0
     rows = dict(line.split(maxsplit=1) for line in capsys.readouterr().out.splitlines())
     assert rows["recipes"] == "8.4.2"
-    assert "txn" in rows["workloads"] and "watch" not in rows["workloads"]
+    assert "txn" in rows["workloads"]
+    assert "watch" not in rows["workloads"]
 
 
 def test_list_shows_plugins_that_say_nothing_or_cannot_be_loaded(monkeypatch, capsys):
     @dataclasses.dataclass
-    class Silent:
+    class SilentPlugin:
         name: str = "silent"
 
-    class Broken:
+    class BrokenEntryPoint:
         value = "nowhere:THING"
 
         def load(self):
             raise ValueError("bad\x1b[2J")
 
-    class Entry:
+    class SilentEntryPoint:
         def load(self):
-            return Silent()
+            return SilentPlugin()
 
-    monkeypatch.setattr(registry, "_entries", lambda group: {"broken": Broken(), "silent": Entry()})
+    monkeypatch.setattr(
+        registry, "_entries", lambda group: {"broken": BrokenEntryPoint(), "silent": SilentEntryPoint()}
+    )
     assert main(["list", "systems"]) == 0
     broken, silent = capsys.readouterr().out.splitlines()
     assert broken.endswith("(nowhere:THING) cannot be loaded: ValueError: bad\\u001b[2J.")
@@ -161,35 +183,37 @@ def test_a_long_history_of_transactions_is_judged_like_a_short_one(read_value, t
     from splitbrain.harness.history import reader
 
     path = tmp_path / "history.jsonl"
-    steps = [[["append", "x", 1]], [["r", "x", read_value]]]
-    events = [
-        f'{{"process":{p},"type":"{kind}","f":"txn","value":{value}}}\n'.replace("'", '"')
-        for p, value in enumerate(steps)
-        for kind in ("invoke", "ok")
-    ]
-    path.write_text('{"splitbrain":1}\n' + "".join(events), encoding="utf-8")
+    append = [["append", "x", 1]]
+    read = [["r", "x", read_value]]
+    events = format_sequential([(0, "txn", append, append), (1, "txn", read, read)])
+    path.write_text('{"splitbrain":1}\n' + events, encoding="utf-8")
     printed = []
     for length in (reader.LONG, 0):
         monkeypatch.setattr(reader, "LONG", length)
         code = main(["check", str(path), "--level", "strict-serializable"])
         printed.append((code, capsys.readouterr().out))
-    assert printed[0] == printed[1]
-    assert printed[0][0] == (0 if read_value else 1)
+    as_short, as_long = printed
+    assert as_short == as_long
+    expected_code = 0 if read_value else 1
+    assert as_short[0] == expected_code
 
 
 def test_every_checker_and_model_has_a_bound_and_a_source():
     rows = suites.describe_all()
     assert {row["name"] for row in rows["models"]} >= {*registry.names("models")}
     for row in [*rows["checkers"], *rows["models"]]:
-        assert row["cost"] and row["source"], row["name"]
+        assert row["cost"], row["name"]
+        assert row["source"], row["name"]
 
 
 def test_every_checker_and_model_is_described_in_words_of_its_own():
     rows = suites.describe_all()
     for row in [*rows["checkers"], *rows["models"]]:
         summary = row["summary"]
-        assert len(summary.split()) > 2 and summary.removesuffix(".") != row["name"], row["name"]
-        assert "docstring" not in summary and not summary.startswith("the same"), row["name"]
+        assert len(summary.split()) > 2, row["name"]
+        assert summary.removesuffix(".") != row["name"], row["name"]
+        assert "docstring" not in summary, row["name"]
+        assert not summary.startswith("the same"), row["name"]
 
 
 @pytest.mark.parametrize("model", MODELS)
@@ -239,11 +263,8 @@ def test_the_definition_of_session_guarantees_is_an_option_and_appears_in_the_ve
     options, code, message, tmp_path, capsys
 ):
     steps = [(0, "write", 1), (1, "write", 2), (2, "read", 1), (2, "read", 2), (3, "read", 2), (3, "read", 1)]
-    text = '{"splitbrain":1,"model":"session"}\n' + "".join(
-        f'{{"process":{process},"type":"{kind}","f":"{f}","value":{value}}}\n'
-        for process, f, value in steps
-        for kind in ("invoke", "ok")
-    )
+    events = format_sequential((process, f, value, value) for process, f, value in steps)
+    text = '{"splitbrain":1,"model":"session"}\n' + events
     assert main(["check", str(save(tmp_path, text)), *options, "--json"]) == code
     verdicts = json.loads(capsys.readouterr().out)["verdicts"]
     assert all(message in verdict["summary"] for verdict in verdicts if verdict["checker"] != "statistics")
@@ -257,18 +278,13 @@ def test_a_definition_of_session_guarantees_that_makes_no_sense_is_refused(optio
 
 def test_a_history_without_real_time_is_judged_by_session_order(tmp_path, capsys):
     """The read would be stale if the write before it in the file had ended before it."""
-    steps = [(0, "write", 1), (1, "read", None)]
+    text = format_sequential([(0, "write", 1, 1), (1, "read", None, None)])
     for model, headline in (
         ("register", "Sequential consistency held."),
         ("cas-register", "Sequential consistency held."),
         ("session", "Read-your-writes, monotonic reads, monotonic writes and writes follow reads held."),
     ):
-        text = "".join(
-            json.dumps({"process": process, "type": kind, "f": f, "value": value}) + "\n"
-            for process, f, value in steps
-            for kind in ("invoke", "ok")
-        )
-        header = json.dumps({"splitbrain": 1, "model": model, "order": "session"}) + "\n"
+        header = format_lines({"splitbrain": 1, "model": model, "order": "session"})
         assert main(["check", str(save(tmp_path, header + text)), "--json"]) == 0
         assert json.loads(capsys.readouterr().out)["headline"] == headline
         assert main(["check", str(tmp_path / "history.jsonl"), "--stream", "--json"]) in (0, 2)
@@ -278,27 +294,17 @@ def test_a_history_without_real_time_is_judged_by_session_order(tmp_path, capsys
 
 @pytest.mark.parametrize("options", [("--stream",), ("--checkers", "linearizability"), ()])
 def test_real_time_checkers_are_inconclusive_without_real_time(options, tmp_path, capsys):
-    steps = [(0, "add", 1, 1), (1, "read", None, 0)]
-    text = "".join(
-        json.dumps({"process": process, "type": kind, "f": f, "value": value}) + "\n"
-        for process, f, *values in steps
-        for kind, value in zip(("invoke", "ok"), values, strict=True)
-    )
+    text = format_sequential([(0, "add", 1, 1), (1, "read", None, 0)])
     for order, code in (("", 1), ("session", 2)):
-        header = json.dumps({"splitbrain": 1, "model": "counter", "initial": 0, "order": order}) + "\n"
+        header = format_lines({"splitbrain": 1, "model": "counter", "initial": 0, "order": order})
         assert main(["check", str(save(tmp_path, header + text)), *options, "--json"]) == code
         capsys.readouterr()
 
 
 @pytest.mark.parametrize(("total", "code"), [(1, 0), (2, 1)])
 def test_a_counter_to_which_any_amount_is_added_is_decided(total, code, tmp_path):
-    operations = (("add", 3, 3), ("add", -2, -2), ("read", None, total))
-    events = [
-        {"process": 0, "type": type_, "f": f, "value": value}
-        for f, argument, result in operations
-        for type_, value in (("invoke", argument), ("ok", result))
-    ]
-    assert main(["check", save(tmp_path, "\n".join(map(json.dumps, events)) + "\n"), "--model", "counter"]) == code
+    text = format_sequential([(0, "add", 3, 3), (0, "add", -2, -2), (0, "read", None, total)])
+    assert main(["check", save(tmp_path, text), "--model", "counter"]) == code
 
 
 @pytest.mark.parametrize(("model", "write", "read"), [("register", "write", "read"), ("queue", "enqueue", "dequeue")])
@@ -309,8 +315,7 @@ def test_fields_of_a_value_have_no_order(model, write, read, tmp_path):
         {"process": 1, "type": "invoke", "f": read},
         {"process": 1, "type": "ok", "f": read, "value": {"b": 2, "a": 1}},
     ]
-    text = "\n".join(map(json.dumps, events)) + "\n"
-    assert main(["check", save(tmp_path, text), "--model", model]) == 0
+    assert main(["check", save(tmp_path, format_lines(*events)), "--model", model]) == 0
 
 
 @pytest.mark.parametrize(
@@ -335,17 +340,13 @@ def test_a_malformed_file_is_refused_in_one_sentence(name, text, message, tmp_pa
     file.write_bytes(text.encode("latin-1"))
     assert main(["check", str(file), "--model", "register"]) == 254
     err = capsys.readouterr().err
-    assert message in err and err.count("\n") == 1
+    assert message in err
+    assert err.count("\n") == 1
 
 
 def test_drains_count_for_delivery_and_are_refused_for_order(tmp_path, capsys):
-    lines = (("enqueue", 1, 1), ("enqueue", 2, 2), ("drain", None, [2, 1]))
-    events = [
-        {"process": 0, "type": type_, "f": f, "value": value}
-        for f, argument, result in lines
-        for type_, value in (("invoke", argument), ("ok", result))
-    ]
-    file = save(tmp_path, "\n".join(map(json.dumps, events)) + "\n")
+    text = format_sequential([(0, "enqueue", 1, 1), (0, "enqueue", 2, 2), (0, "drain", None, [2, 1])])
+    file = save(tmp_path, text)
     assert main(["check", file]) == 0
     assert "All of 2 acknowledged elements" in capsys.readouterr().out
     assert main(["check", file, "--model", "queue"]) == 254
@@ -365,15 +366,18 @@ def test_a_value_that_is_nested_too_deeply_is_one_sentence(tmp_path, capsys):
     value = '{"a":' * 940 + "1" + "}" * 940
     text = "".join(f'{{"process":0,"type":"{type_}","f":"enqueue","value":{value}}}\n' for type_ in ("invoke", "ok"))
     assert main(["check", save(tmp_path, text), "--model", "queue"]) in (2, 254)
-    out = capsys.readouterr()
-    assert "nested too deeply" in " ".join((out.out + out.err).split()) and "Recursion" not in out.out + out.err
+    captured = capsys.readouterr()
+    output = captured.out + captured.err
+    assert "nested too deeply" in " ".join(output.split())
+    assert "Recursion" not in output
 
 
 def test_convert_replaces_regular_files_only(tmp_path, capsys):
     pipe = tmp_path / "pipe.edn"
     os.mkfifo(pipe)
     assert main(["check", save(tmp_path, GOOD), "--convert-to", str(pipe)]) == 254
-    assert "is not a regular file" in capsys.readouterr().err and stat.S_ISFIFO(pipe.stat().st_mode)
+    assert "is not a regular file" in capsys.readouterr().err
+    assert stat.S_ISFIFO(pipe.stat().st_mode)
 
 
 def test_convert_writes_to_where_a_link_leads(tmp_path):
@@ -382,7 +386,8 @@ def test_convert_writes_to_where_a_link_leads(tmp_path):
     link.symlink_to(target)
     for _ in range(2):  # the first time, the link leads to nothing
         assert main(["check", save(tmp_path, GOOD), "--convert-to", str(link)]) == 0
-        assert link.is_symlink() and target.read_text().startswith("{:index 0")
+        assert link.is_symlink()
+        assert target.read_text().startswith("{:index 0")
 
 
 @pytest.mark.parametrize("written", [r'"\ud800"', r'[:a "\ud800"]', r"\ud800"])

@@ -24,8 +24,8 @@ from splitbrain.harness.plan import Plan
 from tests.support.campaigns import make_cases_here
 from tests.support.made_entries import write_entry
 
-FOUND = "read-your-writes"
-OTHER = "log-line"
+FOUND = "read-your-writes"  # the anomaly that the entry expects
+OTHER = "log-line"  # an anomaly that it does not expect
 Play = Callable[..., tuple[int, list[str]]]
 
 
@@ -46,7 +46,8 @@ def play(monkeypatch: pytest.MonkeyPatch) -> Play:
         def plan_command(command: str, **_: bool) -> Plan:
             return Plan()
 
-        def make(case: AnomalyCase, store: Path) -> CaseResult[None]:
+        def make_case(case: AnomalyCase, store: Path) -> CaseResult[None]:
+            # The command must hold the entry's lock while it runs.
             with (store / "known-anomalies" / ".own-writes.lock").open() as lock, pytest.raises(BlockingIOError):
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             runs.append(f"{case.arguments} {case.plan.seed}")
@@ -54,18 +55,24 @@ def play(monkeypatch: pytest.MonkeyPatch) -> Play:
             if isinstance(step, KeyboardInterrupt):
                 signal.raise_signal(signal.SIGINT)
                 return CaseResult(outcome="untested", is_interrupted=True)
-            outcome = (
-                "violation" if step in (FOUND, OTHER) else "infrastructure" if isinstance(step, Exception) else step
-            )
-            anomalies = (Anomaly(step, step, f"3 of {step}."),) if outcome == "violation" else ()
-            verdicts = (Verdict("c", "invalid" if anomalies else "valid", anomalies=anomalies),)
+
+            anomalies = ()
+            if step in (FOUND, OTHER):
+                outcome = "violation"
+                anomalies = (Anomaly(step, step, f"3 of {step}."),)
+            elif isinstance(step, Exception):
+                outcome = "infrastructure"
+            else:
+                outcome = step
+            answer = "invalid" if anomalies else "valid"
+            verdicts = (Verdict("c", answer, anomalies=anomalies),)
             run = create_run(store, case.plan)
             run.write("verdict.json", Result(outcome, "", "", Counts(0, 0, 0, 0), verdicts).to_json())
             return CaseResult(outcome=outcome, is_worth_keeping=True, run=run)
 
         monkeypatch.setattr(known_anomalies, "plan_command", plan_command)
         monkeypatch.setattr(clock, "utc_now", lambda: datetime.datetime(2026, 1, 2, tzinfo=datetime.UTC))
-        make_cases_here(monkeypatch, make)
+        make_cases_here(monkeypatch, make_case)
         code = cli.main(["demo", "anomalies", *options])
         assert len(runs) == len(script)
         return code, runs

@@ -32,18 +32,18 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run, "enter_namespace", lambda _on: None)
 
 
-def dry(capsys: Output, words: str) -> dict[str, Any]:
+def run_dry(capsys: Output, words: str) -> dict[str, Any]:
     assert main(["run", *shlex.split(words), "--dry"]) == 0, capsys.readouterr().err
     plan: dict[str, Any] = json.loads(capsys.readouterr().out)
     return plan
 
 
-def help_of(capsys: Output, words: str) -> str:
+def read_help(capsys: Output, words: str) -> str:
     assert main(["run", *shlex.split(words)]) == 0
     return capsys.readouterr().out
 
 
-def stated_defaults(text: str) -> dict[str, str]:
+def parse_defaults(text: str) -> dict[str, str]:
     """The default that a help text states for each option."""
     stated = {}
     for entry in re.split(r"\n(?=  -)|\n\n", text):
@@ -57,28 +57,33 @@ def stated_defaults(text: str) -> dict[str, str]:
 @pytest.mark.parametrize("words", ["etcd@3.5 --nodes 5", "--nodes 5 etcd@3.5", "--nodes=5 --combine etcd@3.5"])
 def test_a_system_may_be_named_anywhere_and_means_the_same_as_the_option(words: str, capsys: Output) -> None:
     combine = "--combine" if "--combine" in words else ""
-    assert dry(capsys, f"{words} --seed 1") == dry(capsys, f"--system etcd@3.5 --nodes 5 --seed 1 {combine}")
+    assert run_dry(capsys, f"{words} --seed 1") == run_dry(capsys, f"--system etcd@3.5 --nodes 5 --seed 1 {combine}")
 
 
 def test_the_value_of_an_option_is_not_taken_for_a_system(capsys: Output) -> None:
-    plan = dry(capsys, "--store etcd --seed -1")
+    plan = run_dry(capsys, "--store etcd --seed -1")
     assert (plan["system"], plan["seed"]) == ("leader-follower", -1)
 
 
-def test_the_words_are_sorted_by_the_switches_that_the_parser_has() -> None:
-    switches = {flag for action in run.build_parser()._actions if action.nargs == 0 for flag in action.option_strings}
+def test_the_list_of_switches_agrees_with_the_parser() -> None:
+    switches = set()
+    for action in run.build_parser()._actions:
+        if action.nargs == 0:
+            switches.update(action.option_strings)
     assert switches == subject.SWITCHES
 
 
 def test_a_system_overrides_the_plan_file_and_options_override_both(capsys: Output) -> None:
     Path("plan.toml").write_text('system = "postgres"\nrate = 7.0\nconcurrency = 2\n')
-    plan = dry(capsys, "--concurrency 3 plan.toml etcd")
-    assert (plan["system"], plan["rate"], plan["concurrency"]) == ("etcd", 7.0, 3)
-    assert stated_defaults(help_of(capsys, "plan.toml --help"))["--rate"] == "7"
+    plan = run_dry(capsys, "--concurrency 3 plan.toml etcd")
+    assert plan["system"] == "etcd"
+    assert plan["rate"] == 7.0
+    assert plan["concurrency"] == 3
+    assert parse_defaults(read_help(capsys, "plan.toml --help"))["--rate"] == "7"
 
 
 def test_faults_means_nemesis(capsys: Output) -> None:
-    assert dry(capsys, "--faults kill,pause")["nemesis"] == ["kill", "pause"]
+    assert run_dry(capsys, "--faults kill,pause")["nemesis"] == ["kill", "pause"]
 
 
 def test_the_repeat_command_names_the_system_first() -> None:
@@ -126,7 +131,8 @@ def test_a_dry_run_refuses_what_a_run_refuses_in_the_same_sentence(words: str, a
         Path(name).touch()
     code = main(["run", *words.split()])
     (complaint,) = capsys.readouterr().err.splitlines()
-    assert code in (254, 255) and advice in complaint
+    assert code in (254, 255)
+    assert advice in complaint
     assert main(["run", *words.split(), "--dry"]) == code
     assert capsys.readouterr().err == f"{complaint}\n"
     assert not Path("store").exists()
@@ -146,7 +152,8 @@ def test_a_dry_run_refuses_what_a_run_refuses_in_the_same_sentence(words: str, a
 def test_a_mistyped_placeholder_is_refused(option: str, command: str, meant: str, capsys: Output) -> None:
     assert main(["run", "--server", "s", "--client", "c", option, command, "--dry"]) == 254
     complaint = capsys.readouterr().err
-    assert f"{option}: " in complaint and f"is no placeholder. Did you mean {meant}?" in complaint
+    assert f"{option}: " in complaint
+    assert f"is no placeholder. Did you mean {meant}?" in complaint
 
 
 @pytest.mark.parametrize(
@@ -161,7 +168,7 @@ def test_a_mistyped_placeholder_is_refused(option: str, command: str, meant: str
     ],
 )
 def test_other_braces_are_left_alone(command: str, capsys: Output) -> None:
-    assert dry(capsys, f"--server {shlex.quote(command)} --client c --faults kill")["options"]["server"] == command
+    assert run_dry(capsys, f"--server {shlex.quote(command)} --client c --faults kill")["options"]["server"] == command
 
 
 def test_a_placeholder_in_the_client_is_refused(capsys: Output) -> None:
@@ -170,9 +177,10 @@ def test_a_placeholder_in_the_client_is_refused(capsys: Output) -> None:
 
 
 def test_the_help_lists_the_placeholders_and_does_not_refer_to_itself(capsys: Output) -> None:
-    own = " ".join(help_of(capsys, "own --help").split())
-    assert "{node} {host} {port} {peers} {data}" in own and "run own --help" not in own
-    assert "{node} {host} {port} {peers} {data}" in help_of(capsys, "--help")
+    own_help = " ".join(read_help(capsys, "own --help").split())
+    assert "{node} {host} {port} {peers} {data}" in own_help
+    assert "run own --help" not in own_help
+    assert "{node} {host} {port} {peers} {data}" in read_help(capsys, "--help")
 
 
 @pytest.mark.parametrize(
@@ -183,7 +191,7 @@ def test_the_help_lists_the_placeholders_and_does_not_refer_to_itself(capsys: Ou
         ("--dry", "`splitbrain run --dry` checks a plan"),
     ],
 )
-def test_hunt_names_a_way_out_of_what_it_refuses(words: str, advice: str, capsys: Output) -> None:
+def test_hunt_suggests_an_alternative_to_an_option_that_it_refuses(words: str, advice: str, capsys: Output) -> None:
     assert main(["hunt", *words.split()]) == 254
     assert advice in capsys.readouterr().err
 
@@ -210,7 +218,7 @@ def test_a_dry_run_without_an_engine_prints_the_plan_and_fails(capsys: Output, m
         ("--time-limit 1", False),
     ],
 )
-def test_a_duration_that_cannot_be_a_faults_gets_a_hint(words: str, is_hinted: bool, capsys: Output) -> None:
+def test_a_duration_that_cannot_be_meant_for_a_fault_gets_a_hint(words: str, is_hinted: bool, capsys: Output) -> None:
     assert main(["run", *words.split(), "--dry"]) == 0
     hint = capsys.readouterr().err
     assert ("--duration is the length of one fault" in hint and "--time-limit" in hint) == is_hinted
@@ -218,41 +226,50 @@ def test_a_duration_that_cannot_be_a_faults_gets_a_hint(words: str, is_hinted: b
 
 @pytest.mark.parametrize("system", registry.names("systems"))
 def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system: str, capsys: Output) -> None:
-    short = help_of(capsys, f"{system} --help")
+    short = read_help(capsys, f"{system} --help")
     lines = short.splitlines()
-    assert len(lines) <= 54 and max(map(len, lines)) <= 80
+    assert len(lines) <= 54
+    assert max(map(len, lines)) <= 80
     assert lines[2] == "examples:"
-    assert "\n  --server CMD " in short and "\n  --client CMD " in short
+    assert "\n  --server CMD " in short
+    assert "\n  --client CMD " in short
 
-    plan = dry(capsys, "own --server s --client c --faults kill" if system == "own" else system)
+    words = "own --server s --client c --faults kill" if system == "own" else system
+    plan = run_dry(capsys, words)
     fields = {
         "--system": "system", "--on": "on", "--nodes": "nodes", "--workload": "workload", "--target": "target",
         "--time-limit": "time_limit_s", "--concurrency": "concurrency", "--rate": "rate", "--interval": "interval_s",
         "--duration": "duration_s", "--op-timeout": "op_timeout_s", "--quiet-period": "quiet_s",
         "--check-budget": "check_budget_s", "--partition": "partition",
     }  # fmt: skip
-    true = {option: format_value(plan[field]) for option, field in fields.items()}
-    true["--nemesis"] = (
-        "aimed episodes" if system == "own" or plan["episodes"] else format_value(tuple(plan["nemesis"]))
-    )
+    actual = {option: format_value(plan[field]) for option, field in fields.items()}
+    if system == "own" or plan["episodes"]:
+        actual["--nemesis"] = "aimed episodes"
+    else:
+        actual["--nemesis"] = format_value(tuple(plan["nemesis"]))
     for name, value in plan["options"].items():
-        if value != "" and name not in ("server", "client"):
-            true[f"--{name.replace('_', '-')}"] = str(value).lower() if isinstance(value, bool) else str(value)
-    everything = stated_defaults(help_of(capsys, f"{system} --help-all"))
-    assert {option: everything[option] for option in true} == true
-    common = stated_defaults(short)
+        if value == "" or name in ("server", "client"):
+            continue
+        option = "--" + name.replace("_", "-")
+        actual[option] = str(value).lower() if isinstance(value, bool) else str(value)
+
+    everything = parse_defaults(read_help(capsys, f"{system} --help-all"))
+    assert {option: everything[option] for option in actual} == actual
+    common = parse_defaults(short)
     assert common.items() <= everything.items()
     assert common.keys() >= {"--on", "--nodes", "--workload", "--nemesis", "--time-limit"}
 
 
 def test_the_help_of_etcd_has_its_own_defaults_and_options(capsys: Output) -> None:
-    stated = stated_defaults(help_of(capsys, "etcd --help"))
-    assert (stated["--on"], stated["--nodes"], stated["--read"]) == ("docker", "3", "linearizable")
+    stated = parse_defaults(read_help(capsys, "etcd --help"))
+    assert stated["--on"] == "docker"
+    assert stated["--nodes"] == "3"
+    assert stated["--read"] == "linearizable"
     assert "--replication" not in stated
 
 
 @pytest.mark.parametrize(
-    ("words", "code", "said"),
+    ("words", "code", "message"),
     [
         ("mysql", 0, "image: mysql:8.4.2, or our own build of mysql 8.4.2 if that cannot be pulled"),
         ("mysql --image recipe", 0, "image: our own build of mysql 8.4.2"),
@@ -266,15 +283,15 @@ def test_the_help_of_etcd_has_its_own_defaults_and_options(capsys: Output) -> No
     ],
 )
 def test_a_dry_run_names_the_image_and_refuses_what_cannot_work(
-    words: str, code: int, said: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+    words: str, code: int, message: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(DockerEnvironment, "preflight", lambda *_: None)
     monkeypatch.setattr(DockerEnvironment, "lacking", lambda *_: {})
     assert main(["run", *words.split(), "--dry"]) == code
-    assert said in capsys.readouterr().err
+    assert message in capsys.readouterr().err
 
 
 def test_the_help_names_the_fail_over_and_what_an_upgrade_takes(capsys: Output) -> None:
-    words = " ".join(help_of(capsys, "mysql --help").split())
+    words = " ".join(read_help(capsys, "mysql --help").split())
     assert "mysql-fail-over to change the leader" in words
     assert "--upgrade-to VERSION" in words

@@ -21,15 +21,15 @@ from splitbrain.harness.products import Start, System
 from splitbrain.harness.runs.controller import _reporting_full_disk
 
 
-class Pair(System):
+class TwoPrograms(System):
     programs = ("store", "helper")
 
     async def start(self, node, cluster, options):
         return {"helper": Start(["help"], before=[["format"]], restarts=True), "store": Start(["store"])}
 
 
-class MemoryNode(SupervisedNode):
-    """Notes what it runs. The programs in `failing` exit as soon as they have started."""
+class FakeNode(SupervisedNode):
+    """Records what it runs. The programs in `failing` exit as soon as they have started."""
 
     watch_s = 0
 
@@ -63,15 +63,17 @@ class MemoryNode(SupervisedNode):
         return self.states[program]
 
     async def _find_exit(self, program):
-        return ProgramExit(code=2, log="bad flag\n") if self.states[program] == "stopped" else None
+        if self.states[program] == "stopped":
+            return ProgramExit(code=2, log="bad flag\n")
+        return None
 
 
-async def let_the_harness_look() -> None:
+async def let_supervisor_run() -> None:
     for _ in range(100):
         await asyncio.sleep(0)
 
 
-def supervise(node: MemoryNode, work: Callable) -> None:
+def supervise(node: FakeNode, work: Callable) -> None:
     async def main():
         async with start_nodes([node]):
             await work()
@@ -80,17 +82,17 @@ def supervise(node: MemoryNode, work: Callable) -> None:
 
 
 def test_programs_start_in_the_declared_order_each_after_its_own_commands():
-    node = MemoryNode(Pair())
-    supervise(node, let_the_harness_look)
+    node = FakeNode(TwoPrograms())
+    supervise(node, let_supervisor_run)
     assert node.ran == ["store", "format", "help"]
 
 
 def test_a_program_that_keeps_exiting_is_given_up():
-    node = MemoryNode(Pair(), failing={"helper"})
+    node = FakeNode(TwoPrograms(), failing={"helper"})
 
     async def work():
         assert await node.exited() is None
-        await let_the_harness_look()
+        await let_supervisor_run()
         assert await node.exited() == "n1: the program helper exited with code 2: bad flag"
         assert await node.state("helper") == "stopped"
 
@@ -100,21 +102,21 @@ def test_a_program_that_keeps_exiting_is_given_up():
 
 @pytest.mark.parametrize(("expected_exits", "is_normal"), [((), True), ((1, 2), True), ((1,), False)])
 def test_only_an_expected_exit_is_normal(expected_exits, is_normal):
-    class Picky(Pair):
+    class WithExpectedExits(TwoPrograms):
         async def start(self, node, cluster, options):
             return {"helper": Start(["help"], restarts=True, expected_exits=expected_exits), "store": Start(["store"])}
 
-    node = MemoryNode(Picky(), failing={"helper"})
-    supervise(node, let_the_harness_look)
-    assert {ending.is_normal for ending in node.exits} == {is_normal}
+    node = FakeNode(WithExpectedExits(), failing={"helper"})
+    supervise(node, let_supervisor_run)
+    assert {program_exit.is_normal for program_exit in node.exits} == {is_normal}
 
 
 def test_a_program_is_not_restarted_while_a_fault_holds_it():
-    node = MemoryNode(Pair())
+    node = FakeNode(TwoPrograms())
 
     async def work():
         await node.kill("helper")
-        await let_the_harness_look()
+        await let_supervisor_run()
         assert node.states == {"store": "running", "helper": "stopped"}
         await node.start("helper")
         assert node.ran == ["store", "format", "help", "format", "help"]
@@ -123,13 +125,13 @@ def test_a_program_is_not_restarted_while_a_fault_holds_it():
 
 
 def test_a_pause_also_holds_a_program_that_exits_just_before_the_signal():
-    class Racing(MemoryNode):
+    class RacingNode(FakeNode):
         async def _signal(self, program, action):
             if program == "helper" and self.ran.count("help") == 1:
                 self.states["helper"] = "stopped"
             await super()._signal(program, action)
 
-    node = Racing(Pair())
+    node = RacingNode(TwoPrograms())
 
     async def work():
         await node.pause("helper")
@@ -139,24 +141,24 @@ def test_a_pause_also_holds_a_program_that_exits_just_before_the_signal():
 
 
 def test_a_pause_also_holds_a_program_that_was_about_to_be_restarted():
-    node = MemoryNode(Pair())
+    node = FakeNode(TwoPrograms())
 
     async def work():
         node.states["helper"] = "stopped"
         await node.pause()
-        await let_the_harness_look()
+        await let_supervisor_run()
         assert node.states == {"store": "paused", "helper": "paused"}
 
     supervise(node, work)
 
 
-def test_an_unexpected_exit_is_told_once_and_the_program_stays_down(caplog):
-    node = MemoryNode(Pair())
+def test_an_unexpected_exit_is_logged_once_and_the_program_stays_down(caplog):
+    node = FakeNode(TwoPrograms())
 
     async def work():
         node.members.formed = True
         node.states["store"] = "stopped"
-        await let_the_harness_look()
+        await let_supervisor_run()
         assert await node.state() == "partly running"
 
     supervise(node, work)
@@ -164,12 +166,12 @@ def test_an_unexpected_exit_is_told_once_and_the_program_stays_down(caplog):
 
 
 def test_a_start_for_other_programs_than_the_declared_ones_is_refused():
-    class Forgetful(Pair):
+    class Forgetful(TwoPrograms):
         async def start(self, node, cluster, options):
             return Start(["store"])
 
     with pytest.raises(SetupError, match=r"^Forgetful\.start must return a Start for each name .*: store, helper\.$"):
-        supervise(MemoryNode(Forgetful()), let_the_harness_look)
+        supervise(FakeNode(Forgetful()), let_supervisor_run)
 
 
 def test_nodes_do_not_wait_for_a_founder_that_has_exited(monkeypatch):
@@ -180,7 +182,7 @@ def test_nodes_do_not_wait_for_a_founder_that_has_exited(monkeypatch):
             return Start(["found"])
 
     async def main():
-        async with start_nodes([MemoryNode(Founded(), failing={"server"}), MemoryNode(Founded(), name="n2")]):
+        async with start_nodes([FakeNode(Founded(), failing={"server"}), FakeNode(Founded(), name="n2")]):
             pass
 
     monkeypatch.setattr("splitbrain.harness.environments.supervised.STARTING_POLL_S", 0.001)
@@ -192,11 +194,12 @@ def test_nodes_do_not_wait_for_a_founder_that_has_exited(monkeypatch):
 def test_a_full_disk_of_the_host_excuses_an_exit_and_fails_the_run(is_full, tmp_path, monkeypatch):
     usage = SimpleNamespace(total=1 << 30, free=1 << 29)
     monkeypatch.setattr("shutil.disk_usage", lambda _folder: usage)
-    node = MemoryNode(Pair())
+    node = FakeNode(TwoPrograms())
     node.host_folders = [tmp_path]
 
     async def exit_and_restart():
-        usage.free = 0 if is_full else usage.free
+        if is_full:
+            usage.free = 0
         node.states["store"] = "stopped"
         await node.notice_exits()
         usage.free = 1 << 29  # what was lost stays lost
@@ -204,8 +207,11 @@ def test_a_full_disk_of_the_host_excuses_an_exit_and_fails_the_run(is_full, tmp_
             await node.start()
 
     supervise(node, exit_and_restart)
-    assert [each.has_bad_disk for each in node.exits] == [is_full]
-    assert node.states["store"] == ("stopped" if is_full else "running")
+    assert [program_exit.has_bad_disk for program_exit in node.exits] == [is_full]
+    expected_state = "stopped" if is_full else "running"
+    assert node.states["store"] == expected_state
+
     cluster = SupervisedCluster({"n1": node}, node.members, None, 0)
-    with pytest.raises(InfrastructureError if is_full else FileNotFoundError), _reporting_full_disk(cluster):
+    expected_error = InfrastructureError if is_full else FileNotFoundError
+    with pytest.raises(expected_error), _reporting_full_disk(cluster):
         raise FileNotFoundError

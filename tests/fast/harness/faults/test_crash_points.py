@@ -1,4 +1,4 @@
-"""Crash points: how a held server meets the nemesis, what the history says, and what an environment cannot show."""
+"""Crash points: how a held server waits for the nemesis, what the history says, and where they are unavailable."""
 
 import asyncio
 from unittest.mock import ANY
@@ -24,7 +24,7 @@ from tests.support.fake_machines import run_virtual
 AT_RENAME = PlannedFault(kind="kill", at_s=1.0, target="there", after=Trigger("rename"))
 
 
-class BusyFiles:
+class FakeFileWatcher:
     """Servers that reach every armed crash point at once, unless they are `absent`."""
 
     def __init__(self):
@@ -36,15 +36,22 @@ class BusyFiles:
         return self.held[node]
 
 
-def follow(nemesis, faults=(AT_RENAME,)):
+def run_with_nemesis(nemesis, faults=(AT_RENAME,)):
     """Run `nemesis(points, files)` beside the crash points; returns (seconds, f, node) of each announcement."""
     announced = []
-    files = BusyFiles()
+    files = FakeFileWatcher()
 
     async def main():
         loop = asyncio.get_running_loop()
         began_s = loop.time()
-        points = CrashPoints(faults, files, announced.append, lambda: int((loop.time() - began_s) * 1e9), lambda: "n2")
+
+        def now_ns():
+            return int((loop.time() - began_s) * 1e9)
+
+        def get_leader():
+            return "n2"
+
+        points = CrashPoints(faults, files, announced.append, now_ns, get_leader)
         async with points.armed(["n1", "n2"]):
             await nemesis(points, files)
 
@@ -68,7 +75,7 @@ def test_a_server_is_held_until_its_fault_has_struck_and_the_point_fires_once():
         points.on_event(op.ok())
         await asyncio.sleep(3)
 
-    assert follow(nemesis) == [(1.0, TRIGGERED, "n1")]
+    assert run_with_nemesis(nemesis) == [(1.0, TRIGGERED, "n1")]
 
 
 @pytest.mark.parametrize(("is_served", "second_s"), [(True, 3.1 + REST_S), (False, 1.1 + REST_S_MAX)])
@@ -77,11 +84,12 @@ def test_after_a_crash_the_next_waits_until_the_cluster_has_served_for_a_moment(
         await asyncio.sleep(1.1)
         points.on_event(start(points, 0).ok())
         await asyncio.sleep(2)
-        points.on_event(Op(process=0, f="write" if is_served else "read").ok())
+        f = "write" if is_served else "read"
+        points.on_event(Op(process=0, f=f).ok())
         await asyncio.sleep(4)
 
     second = PlannedFault(kind="kill", at_s=2.0, target="all", after=Trigger("rename"))
-    assert follow(nemesis, [AT_RENAME, second])[1] == (round(second_s, 1), TRIGGERED, ANY)
+    assert run_with_nemesis(nemesis, [AT_RENAME, second])[1] == (round(second_s, 1), TRIGGERED, ANY)
 
 
 @pytest.mark.parametrize(("second_s", "fired_s"), [(1.1, 1.1), (9.0, 1.0 + GATHER_S)])
@@ -93,7 +101,7 @@ def test_before_all_nodes_crash_the_first_waits_a_moment_for_the_others(second_s
         await asyncio.sleep(0.1)
 
     of_all = PlannedFault(kind="kill", at_s=1.0, target="all", after=Trigger("rename"))
-    assert follow(nemesis, [of_all])[0] == (fired_s, TRIGGERED, "n1")
+    assert run_with_nemesis(nemesis, [of_all])[0] == (fired_s, TRIGGERED, "n1")
 
 
 def test_a_busy_nemesis_loses_the_server_and_gets_a_later_call():
@@ -104,7 +112,11 @@ def test_a_busy_nemesis_loses_the_server_and_gets_a_later_call():
         points.on_event(start(points, 0).ok())
 
     at_leader = PlannedFault(kind="kill", at_s=1.0, after=Trigger("rename", "leader"))
-    assert follow(nemesis, [at_leader]) == [(1.0, TRIGGERED, "n2"), (1.5, WITHDRAWN, None), (2.0, TRIGGERED, "n2")]
+    assert run_with_nemesis(nemesis, [at_leader]) == [
+        (1.0, TRIGGERED, "n2"),
+        (1.5, WITHDRAWN, None),
+        (2.0, TRIGGERED, "n2"),
+    ]
 
 
 @pytest.mark.parametrize("index", [0, 7], ids=["refused", "another fault comes first"])
@@ -114,10 +126,11 @@ def test_a_fault_that_cannot_strike_at_its_call_waits_for_the_next(index):
         points.on_event(start(points, index).fail("no-target"))
         await asyncio.sleep(0.2)
 
-    assert follow(nemesis) == [(1.0, TRIGGERED, "n1"), (1.1, WITHDRAWN, None)]
+    assert run_with_nemesis(nemesis) == [(1.0, TRIGGERED, "n1"), (1.1, WITHDRAWN, None)]
 
 
 def in_hex(path):
+    """Quote a path as `strace -xx` does."""
     return '"' + "".join(f"\\x{byte:02x}" for byte in path.encode()) + '"'
 
 
@@ -137,17 +150,18 @@ def test_interleaved_reports_of_strace_are_told_apart():
 
 def test_a_simulated_run_counts_its_file_calls_and_strikes_at_one_of_them():
     fields = {"nodes": 3, "time_limit_s": 1.5, "quiet_s": 0.2, "rate": 40.0, "seed": 1}
-    calm = execute_in_scratch(resolve(fields | {"nemesis": (), "watch_files": True}))
-    counts = [operation.count for operation in calm.file_operations]
+    without_faults = execute_in_scratch(resolve(fields | {"nemesis": (), "watch_files": True}))
+    counts = [operation.count for operation in without_faults.file_operations]
     assert counts == sorted(counts)
-    commonest = calm.file_operations[-1]
+    commonest = without_faults.file_operations[-1]
     assert commonest.event == "sync"
 
     faults = []
     for file in (commonest.file, "no-such-file"):
         trigger = Trigger("sync", file=file, when="after")
         faults.append(PlannedFault(kind="kill", at_s=0.5, duration_s=0.1, target="there", after=trigger))
-    (window,) = fault_windows(execute_in_scratch(resolve(fields | {"faults": faults})).history.events)
+    events = execute_in_scratch(resolve(fields | {"faults": faults})).history.events
+    (window,) = fault_windows(events)
     assert window.start_ns >= 0.5e9
     assert window.detail == f"{window.nodes[0]}, just after `{commonest.file}` is synced"
 
@@ -160,7 +174,7 @@ def test_a_crash_point_is_refused_where_servers_cannot_be_traced():
         validate_faults(plan, {"processes", CRASH_POINTS}, {CRASH_POINTS: "install strace"})
 
 
-class Laptop(Environment):
+class FakeEnvironment(Environment):
     name = "laptop"
     faults = frozenset({"net", "processes", "disks", CRASH_POINTS})
 
@@ -172,7 +186,8 @@ class Laptop(Environment):
 
 
 def test_the_bugs_that_cannot_show_are_named_with_a_remedy():
-    power, clock = describe_blind_spots(Laptop(), {})
+    power, clock = describe_blind_spots(FakeEnvironment(), {})
     assert power == "A missing fsync cannot be found here: no disks; run as root."
-    assert "wrong clock" in clock and "--on docker" in clock
-    assert describe_blind_spots(Laptop(), {"root": True}) == [clock]
+    assert "wrong clock" in clock
+    assert "--on docker" in clock
+    assert describe_blind_spots(FakeEnvironment(), {"root": True}) == [clock]

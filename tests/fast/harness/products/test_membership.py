@@ -64,7 +64,8 @@ def test_a_removed_member_comes_back_without_its_data() -> None:
     assert asyncio.run(product.members(cluster)) == ("n1",)
     assert asyncio.run(product.remove_node(cluster, "n2")) == "n1: KeyError: 'n2'"
     assert asyncio.run(product.add_node(cluster, "n2")) is None
-    assert (asyncio.run(product.members(cluster)), nodes[1].actions) == (("n1", "n2"), ["wiped"])
+    assert asyncio.run(product.members(cluster)) == ("n1", "n2")
+    assert nodes[1].actions == ["wiped"]
 
 
 def test_a_member_defragments_its_database() -> None:
@@ -82,7 +83,8 @@ def test_a_member_that_was_not_killed_while_it_defragmented_is_an_error(
     monkeypatch.setattr(etcd_faults, "defragment", lambda _node: is_over)
 
     async def without_thread(function: Any, node: Any) -> Any:
-        await asyncio.sleep(0 if is_over else 2 * etcd_faults.CRASH_AFTER_S)
+        duration_s = 0 if is_over else 2 * etcd_faults.CRASH_AFTER_S
+        await asyncio.sleep(duration_s)
         return function(node)
 
     monkeypatch.setattr(asyncio, "to_thread", without_thread)
@@ -90,6 +92,7 @@ def test_a_member_that_was_not_killed_while_it_defragmented_is_an_error(
     if is_over:
         with pytest.raises(RuntimeError, match="before the member could be killed"):
             idle_time.run(work)
+        assert node.actions == []
     else:
         assert idle_time.run(work).startswith("killed")
-    assert node.actions == ([] if is_over else ["restarted"])
+        assert node.actions == ["restarted"]

@@ -20,29 +20,32 @@ OPTIONS: Mapping[str, Any] = MappingProxyType({"read": "primary", "isolation": "
 CLUSTER: Any = ClusterAt({"n1": ("n1", 1), "n2": ("n2", 1)})
 
 
-class Connection:
+class FakeConnection:
     """SQLite with the placeholders and errors of other drivers."""
 
     def __init__(self, file: Path) -> None:
         self.sqlite = sqlite3.connect(file, isolation_level=None, check_same_thread=False, timeout=10)
-        self.failures: dict[str, Exception] = {}
+        self.failures: dict[str, Exception] = {}  # by verb: the error of the next such statement
 
     def execute(self, statement: str, parameters: tuple[Any, ...] = ()) -> Any:
-        if (verb := statement.split()[0]) in self.failures:
+        verb = statement.split()[0]
+        if verb in self.failures:
             raise self.failures.pop(verb)
+        if verb == "BEGIN":
+            statement = "BEGIN IMMEDIATE"
         try:
-            return self.sqlite.execute(
-                "BEGIN IMMEDIATE" if verb == "BEGIN" else statement.replace("%s", "?"), parameters
-            )
+            return self.sqlite.execute(statement.replace("%s", "?"), parameters)
         except sqlite3.IntegrityError as error:
-            raise failure("23505") from error
+            raise make_driver_error("23505") from error  # unique violation
 
     def close(self) -> None:
         self.sqlite.close()
 
 
-def failure(code: str | None) -> Exception:
-    error = RuntimeError("the server said no" if code else "connection lost")
+def make_driver_error(code: str | None) -> Exception:
+    """An error with the SQLSTATE `code`. Without a code, the connection was lost."""
+    message = "the server said no" if code else "connection lost"
+    error = RuntimeError(message)
     error.sqlstate = code  # type: ignore[attr-defined]  # as drivers do
     return error
 
@@ -52,12 +55,13 @@ class Sqlite(Sql):
     ports = MappingProxyType({"client": 1})
 
     def __init__(self, file: Path) -> None:
-        self.file, self.opened = file, list[tuple[str, bool]]()
-        self.connections: list[Connection] = []
+        self.file = file
+        self.opened: list[tuple[str, bool]] = []  # node, and whether the connection is writable
+        self.connections: list[FakeConnection] = []
 
-    def open(self, node: Any, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Connection:
+    def open(self, node: Any, options: Mapping[str, Any], deadline_s: float, writable: bool) -> FakeConnection:
         self.opened.append((node.name, writable))
-        self.connections.append(Connection(self.file))
+        self.connections.append(FakeConnection(self.file))
         return self.connections[-1]
 
     def node_of(self, connection: Any, node: Any) -> str:
@@ -131,10 +135,11 @@ def test_reads_go_where_the_option_says(
 ) -> None:
     (answer,) = invoke_all(product, Op(f="read", key="a", node=chosen), read=read, hops=hops)
     assert product.opened == [("n2", not replica)]
-    assert answer.node == ("n2" if replica else "n1")
+    expected_node = "n2" if replica else "n1"
+    assert answer.node == expected_node
 
 
-def open_store(product: Sqlite) -> tuple[SqlStore, Connection]:
+def open_store(product: Sqlite) -> tuple[SqlStore, FakeConnection]:
     store = product.connect(product.members_of(CLUSTER)["n1"], OPTIONS, 5.0)
     store.get("a")
     return store, product.connections[-1]
@@ -142,22 +147,22 @@ def open_store(product: Sqlite) -> tuple[SqlStore, Connection]:
 
 def test_a_refused_statement_fails_and_a_lost_commit_is_indeterminate(product: Sqlite) -> None:
     transfer = [["append", "t", 1]]
-    for verb, code, outcome in (
+    for verb, code, expected_error in (
         ("INSERT", None, Refused),
-        ("COMMIT", "40001", Refused),
-        ("COMMIT", "40003", RuntimeError),
-        ("COMMIT", "57P01", RuntimeError),
+        ("COMMIT", "40001", Refused),  # serialization failure
+        ("COMMIT", "40003", RuntimeError),  # statement completion unknown
+        ("COMMIT", "57P01", RuntimeError),  # administrator shutdown
         ("COMMIT", None, RuntimeError),
     ):
         store, connection = open_store(product)
-        connection.failures[verb] = failure(code)
-        with pytest.raises(outcome):
+        connection.failures[verb] = make_driver_error(code)
+        with pytest.raises(expected_error):
             store.transact(transfer)
         store.close()
     store, connection = open_store(product)
-    for code, outcome in (("57P01", RuntimeError), ("40003", RuntimeError), ("25006", Refused)):
-        connection.failures["INSERT"] = failure(code)
-        with pytest.raises(outcome):
+    for code, expected_error in (("57P01", RuntimeError), ("40003", RuntimeError), ("25006", Refused)):
+        connection.failures["INSERT"] = make_driver_error(code)
+        with pytest.raises(expected_error):
             store.put("new", "1", 0)
     assert store.put("new", "1", 0) == 1
     assert product.connections[-1] is not connection  # a read-only server is no longer the primary
@@ -176,7 +181,7 @@ def test_scans_see_inserts_and_deletes_and_compare_numbers(product: Sqlite) -> N
 
 def test_a_conflict_is_rolled_back_on_the_same_connection(product: Sqlite) -> None:
     store, connection = open_store(product)
-    connection.failures["SELECT"] = failure("40P01")
+    connection.failures["SELECT"] = make_driver_error("40P01")  # deadlock
     with pytest.raises(Refused):
         store.transact([["w", "a", 1], ["r", "b", None]])
     assert store.transact([["r", "a", None]]) == [["r", "a", None]]
@@ -187,7 +192,7 @@ def test_a_conflict_is_rolled_back_on_the_same_connection(product: Sqlite) -> No
 @pytest.mark.parametrize("code", ["40001", "55000"])
 def test_a_refused_commit_leaves_no_transaction_open(product: Sqlite, code: str) -> None:
     store, connection = open_store(product)
-    connection.failures["COMMIT"] = failure(code)
+    connection.failures["COMMIT"] = make_driver_error(code)
     with pytest.raises(Refused):
         store.transact([["append", "t", 1]])
     assert store.get("t") == (None, 0)

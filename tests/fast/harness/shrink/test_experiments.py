@@ -26,7 +26,7 @@ from splitbrain.harness.shrink.suspects import (
 PLAN = Plan(nodes=3, time_limit_s=60.0, stop_on_violation=True)
 
 
-def suspect(position: int, start_s: float, hit: dict[str, str] | None = None, **planned: Any) -> Suspect:
+def make_suspect(position: int, start_s: float, hit: dict[str, str] | None = None, **planned: Any) -> Suspect:
     """A fault of one second. `hit` has the role of each of its nodes."""
     fault = PlannedFault(**{"kind": "kill", "at_s": start_s, "duration_s": 1.0, **planned})
     roles = hit or {}
@@ -35,7 +35,7 @@ def suspect(position: int, start_s: float, hit: dict[str, str] | None = None, **
 
 
 # Ten episodes of three faults each, five seconds apart.
-RUN = [suspect(number, 2.0 + 5 * (number // 3) + 0.5 * (number % 3)) for number in range(30)]
+RUN = [make_suspect(number, 2.0 + 5 * (number // 3) + 0.5 * (number % 3)) for number in range(30)]
 
 
 def reduce(fails: Callable[[set[int]], TrialOutcome], first_s: float = 23.0, last_s: float = 24.0) -> Experiments:
@@ -45,9 +45,15 @@ def reduce(fails: Callable[[set[int]], TrialOutcome], first_s: float = 23.0, las
     return experiments
 
 
-def by_chance(needed: set[int], share: float, seed: int) -> Callable[[set[int]], TrialOutcome]:
+def fail_by_chance(needed: set[int], share: float, seed: int) -> Callable[[set[int]], TrialOutcome]:
     random = Random(seed)
-    return lambda faults: "same" if needed <= faults and random.random() < share else "none"
+
+    def fails(faults: set[int]) -> TrialOutcome:
+        if needed <= faults and random.random() < share:
+            return "same"
+        return "none"
+
+    return fails
 
 
 def positions(faults: Sequence[Suspect]) -> set[int]:
@@ -56,24 +62,26 @@ def positions(faults: Sequence[Suspect]) -> set[int]:
 
 @pytest.mark.parametrize("needed", [set(), {13}, {12, 14}, {10, 13}, {1, 13}])
 def test_a_failure_that_always_repeats_keeps_exactly_the_faults_that_it_needs(needed: set[int]) -> None:
-    experiments = reduce(by_chance(needed, 1.0, 0))
+    experiments = reduce(fail_by_chance(needed, 1.0, 0))
     assert experiments.best is not None
     assert positions(experiments.best.faults) == positions(experiments.find_needed()) == needed
 
 
 def test_a_failure_of_every_other_run_is_mostly_reduced_and_no_needed_fault_is_ever_dropped() -> None:
-    exact = 0
+    exact_count = 0
     for seed in range(20):
-        best = reduce(by_chance({12, 14}, 0.5, seed)).best
-        assert best is not None and positions(best.faults) >= {12, 14}
-        exact += len(best.faults) == 2
-    assert exact >= 16
+        best = reduce(fail_by_chance({12, 14}, 0.5, seed)).best
+        assert best is not None
+        assert positions(best.faults) >= {12, 14}
+        exact_count += len(best.faults) == 2
+    assert exact_count >= 16
 
 
 def test_the_first_guess_is_the_episode_of_the_witness_and_no_guess_has_a_later_fault() -> None:
     guesses = guess_excerpts(RUN, 23.0, 24.0, 60.0)
     assert positions(guesses[0].faults) == {12, 13, 14}
-    assert positions(guesses[-1].faults) == set(range(15)) and guesses[-1].start_s == 0
+    assert positions(guesses[-1].faults) == set(range(15))
+    assert guesses[-1].start_s == 0
     assert positions(guess_excerpts(RUN, 25.0, 25.5, 60.0)[0].faults) == {12, 13, 14}, "or else the one before it"
 
 
@@ -85,15 +93,16 @@ def test_the_experiments_end_if_nothing_repeats_and_another_anomaly_does_not_cou
 
 
 def test_a_smaller_plan_that_failed_only_once_gives_way_to_one_that_fails_often() -> None:
-    lucky: list[TrialOutcome] = ["same"]
+    one_time_failure: list[TrialOutcome] = ["same"]
 
     def fails(faults: set[int]) -> TrialOutcome:
-        if faults == {12} and lucky:
-            return lucky.pop()
+        if faults == {12} and one_time_failure:
+            return one_time_failure.pop()
         return "same" if faults >= {12, 14} else "none"
 
     experiments = reduce(fails)
-    assert not lucky and experiments.best is not None
+    assert not one_time_failure
+    assert experiments.best is not None
     assert positions(experiments.best.faults) == {12, 14}
     assert positions(experiments.find_needed()) == {12}, "one run failed without the other"
 
@@ -121,9 +130,9 @@ def test_a_sentence_claims_no_more_than_its_controls_show(control: TrialCount, i
 
 def test_a_short_plan_begins_just_before_its_faults_and_aims_them_by_roles() -> None:
     faults = [
-        suspect(7, 20.0, {"n2": "leader"}, target="one"),
-        suspect(8, 21.5, {"n2": "follower", "n3": "leader"}, target="n2,n3"),
-        suspect(9, 22.0, {"n1": "follower"}, target="random"),
+        make_suspect(7, 20.0, {"n2": "leader"}, target="one"),
+        make_suspect(8, 21.5, {"n2": "follower", "n3": "leader"}, target="n2,n3"),
+        make_suspect(9, 22.0, {"n1": "follower"}, target="random"),
     ]
     plan = build_short_plan(PLAN, cut_around(faults, 23.5))
     assert [(fault.at_s, fault.target) for fault in plan.faults or ()] == [
@@ -131,12 +140,13 @@ def test_a_short_plan_begins_just_before_its_faults_and_aims_them_by_roles() -> 
         (3.0, "old-leader,leader"),
         (3.5, "follower-1"),
     ]
-    assert plan.time_limit_s == 6.0 and not plan.stop_on_violation
+    assert plan.time_limit_s == 6.0
+    assert not plan.stop_on_violation
 
 
 def test_a_fault_of_an_episode_keeps_its_cue_only_if_the_fault_before_it_stays() -> None:
-    cut = suspect(4, 20.0, {"n2": "leader"}, kind="partition", target="leader", episode="e", at_s=0.4)
-    kill = suspect(5, 21.2, {"n2": "leader"}, target="there", episode="e", cue="lifted", at_s=0.2)
+    cut = make_suspect(4, 20.0, {"n2": "leader"}, kind="partition", target="leader", episode="e", at_s=0.4)
+    kill = make_suspect(5, 21.2, {"n2": "leader"}, target="there", episode="e", cue="lifted", at_s=0.2)
     both = cut_around([cut, kill], 22.0)
 
     def list_faults(excerpt: Excerpt) -> list[tuple[float, str, str]]:
@@ -148,7 +158,7 @@ def test_a_fault_of_an_episode_keeps_its_cue_only_if_the_fault_before_it_stays()
 
 def test_a_crash_point_keeps_its_trigger_and_is_named_by_it() -> None:
     trigger = Trigger("rename", file="dump", when="after")
-    crash = suspect(0, 12.0, target="all", after=trigger, at_s=10.0)
+    crash = make_suspect(0, 12.0, target="all", after=trigger, at_s=10.0)
     (fault,) = build_short_plan(PLAN, cut_around([crash], 13.0)).faults or ()
     assert (fault.after, fault.at_s) == (trigger, 1.5)
     assert describe_fault(fault) == "a kill of all nodes just after `dump` is renamed"
@@ -156,7 +166,9 @@ def test_a_crash_point_keeps_its_trigger_and_is_named_by_it() -> None:
 
 def test_a_fault_that_was_refused_is_no_suspect() -> None:
     plan = Plan(faults=(PlannedFault(kind="kill"), PlannedFault(kind="pause")))
-    refused = Op(0, 0, NEMESIS, "invoke", "start-kill", value={"planned": 0})
-    begun = Op(2, 10**9, NEMESIS, "invoke", "start-pause", value={"planned": 1})
+    refused = Op(index=0, time=0, process=NEMESIS, type="invoke", f="start-kill", value={"planned": 0})
+    begun = Op(index=2, time=10**9, process=NEMESIS, type="invoke", f="start-pause", value={"planned": 1})
     events = [refused, refused.fail("no-target"), begun, begun.ok({"fault": "pause-2", "planned": 1})]
-    assert [(each.planned.kind, each.start_s) for each in find_suspects(plan, events)] == [("pause", 1.0)]
+    (pause,) = find_suspects(plan, events)
+    assert pause.planned.kind == "pause"
+    assert pause.start_s == 1.0

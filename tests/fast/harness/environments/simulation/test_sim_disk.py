@@ -1,6 +1,7 @@
 """What a simulated disk keeps after a power loss, and how it fills up and gets damaged."""
 
 import errno
+from itertools import product
 
 import pytest
 from hypothesis import given, settings
@@ -16,16 +17,16 @@ PREFIX = World(survivors="prefix")
 
 def after_power_loss(prepare, observe, world=PREFIX, seeds=SEEDS):
     """The set of results of `observe(disk)` after a power loss, over many seeds."""
-    seen = set()
+    results = set()
     for seed in seeds:
         disk = SimDisk(Random(seed), world=world)
         prepare(disk)
         disk.lose_power()
-        seen.add(observe(disk))
-    return seen
+        results.add(observe(disk))
+    return results
 
 
-def content(disk):
+def read_log(disk):
     return disk.read("log") if "log" in disk.list() else None
 
 
@@ -34,7 +35,7 @@ def test_synced_data_survives():
         disk.append("log", b"ab")
         disk.sync("log")
 
-    assert after_power_loss(prepare, content) == {b"ab"}
+    assert after_power_loss(prepare, read_log) == {b"ab"}
 
 
 def test_any_prefix_of_unsynced_appends_may_survive():
@@ -44,11 +45,11 @@ def test_any_prefix_of_unsynced_appends_may_survive():
         disk.append("log", b"cd")
         disk.append("log", b"ef")
 
-    assert after_power_loss(prepare, content) == {b"abcdef"[:size] for size in range(2, 7)}
+    assert after_power_loss(prepare, read_log) == {b"abcdef"[:size] for size in range(2, 7)}
 
 
 def test_a_file_whose_name_was_never_synced_may_be_gone_empty_or_torn():
-    assert after_power_loss(lambda disk: disk.append("log", b"ab"), content) == {None, b"", b"a", b"ab"}
+    assert after_power_loss(lambda disk: disk.append("log", b"ab"), read_log) == {None, b"", b"a", b"ab"}
 
 
 def test_syncing_another_file_makes_all_names_durable_but_not_their_content():
@@ -57,7 +58,7 @@ def test_syncing_another_file_makes_all_names_durable_but_not_their_content():
         disk.append("other", b"")
         disk.sync("other")
 
-    assert after_power_loss(prepare, content) == {b"", b"a", b"ab"}
+    assert after_power_loss(prepare, read_log) == {b"", b"a", b"ab"}
 
 
 def test_a_rename_is_atomic():
@@ -81,7 +82,7 @@ def test_renaming_an_unsynced_file_may_leave_it_empty():
         disk.write("aside", b"new")
         disk.rename("aside", "log")
 
-    assert after_power_loss(prepare, content) == {b"old", b"", b"n", b"ne", b"new"}
+    assert after_power_loss(prepare, read_log) == {b"old", b"", b"n", b"ne", b"new"}
 
 
 def test_a_removal_may_be_undone_and_a_truncation_too():
@@ -90,14 +91,14 @@ def test_a_removal_may_be_undone_and_a_truncation_too():
         disk.sync("log")
         disk.truncate("log", 1)
 
-    assert after_power_loss(prepare, content) == {b"old", b"o"}
+    assert after_power_loss(prepare, read_log) == {b"old", b"o"}
 
-    def removed(disk):
+    def prepare_removal(disk):
         prepare(disk)
         disk.sync("log")
         disk.remove("log")
 
-    assert after_power_loss(removed, content) == {None, b"o"}
+    assert after_power_loss(prepare_removal, read_log) == {None, b"o"}
 
 
 def test_the_reported_loss_equals_the_missing_bytes():
@@ -112,7 +113,8 @@ def test_the_reported_loss_equals_the_missing_bytes():
         disk.append("fresh", b"xyz")
         lost = disk.lose_power()
         left = sum(len(disk.read(name)) for name in disk.list())
-        assert lost == 4 + 2 + 4 + 3 - left
+        written = len(b"kept" + b"ab" + b"cdef" + b"xyz")
+        assert lost == written - left
         losses.add(lost)
     assert {0, 7} <= losses
 
@@ -122,9 +124,9 @@ def test_a_second_loss_of_power_takes_nothing_more():
         disk = SimDisk(Random(seed))
         disk.append("log", b"abcdef")
         disk.lose_power()
-        left = content(disk)
+        left = read_log(disk)
         assert disk.lose_power() == 0
-        assert content(disk) == left
+        assert read_log(disk) == left
 
 
 def test_a_full_disk_takes_what_fits_and_says_so():
@@ -153,7 +155,7 @@ def test_a_loss_of_power_makes_room_on_a_full_disk():
         disk = SimDisk(Random(seed), capacity_bytes=10)
         disk.append("log", b"1234567890")
         disk.lose_power()
-        room = 10 - len(content(disk) or b"")
+        room = 10 - len(read_log(disk) or b"")
         disk.append("log", bytes(room))
         with pytest.raises(OSError, match="log"):
             disk.append("log", b"x")
@@ -178,26 +180,29 @@ def test_in_prefix_mode_a_state_since_the_last_sync_survives(steps, seed):
     disk = SimDisk(Random(seed), world=PREFIX)
     disk.append("log", b"")
     disk.sync("log")
-    now = b""
+    current = b""
     allowed = {b""}
     for step in steps:
-        if step[0] == "append":
-            disk.append("log", step[1])
-            allowed |= {now + step[1][:size] for size in range(len(step[1]) + 1)}
-            now += step[1]
-        elif step[0] == "sync":
-            disk.sync("log")
-            allowed = {now}
-        elif step[1] <= len(now):
-            disk.truncate("log", step[1])
-            now = now[: step[1]]
-            allowed.add(now)
-        assert disk.read("log") == now
+        match step:
+            case ("append", data):
+                disk.append("log", data)
+                allowed |= {current + data[:size] for size in range(len(data) + 1)}
+                current += data
+            case ("sync",):
+                disk.sync("log")
+                allowed = {current}
+            case ("cut", size) if size <= len(current):
+                disk.truncate("log", size)
+                current = current[:size]
+                allowed.add(current)
+        assert disk.read("log") == current
     disk.lose_power()
     assert disk.read("log") in allowed
 
 
-def appended(*pieces):
+def prepare_appends(*pieces):
+    """Return a `prepare` that syncs "ab" and then appends `pieces` without a sync."""
+
     def prepare(disk):
         disk.append("log", b"ab")
         disk.sync("log")
@@ -208,28 +213,35 @@ def appended(*pieces):
 
 
 def test_on_ext4_a_size_can_be_there_before_its_bytes():
-    seen = after_power_loss(appended(b"cd", b"ef"), content, World(survivors="ext4"), range(4000))
-    ends = {b"abcdef"[:kept].ljust(size, b"\0") for kept in range(2, 7) for size in (kept, 4, 6) if size >= kept}
-    assert seen == ends
-    assert b"ab\0\0\0\0" in seen
+    results = after_power_loss(prepare_appends(b"cd", b"ef"), read_log, World(survivors="ext4"), range(4000))
+    # Any prefix survives. Zeros may extend it to the size that the file had after a later append.
+    expected = set()
+    for kept in range(2, 7):
+        for size in (kept, 4, 6):
+            expected.add(b"abcdef"[:kept].ljust(size, b"\0"))
+    assert results == expected
+    assert b"ab\0\0\0\0" in results
 
 
 def test_as_a_subset_later_pieces_survive_without_earlier_ones():
     sectors = World(survivors="subset", torn="sector")
-    seen = after_power_loss(appended(b"c" * 510, b"d" * 512, b"e"), content, sectors)
-    parts = [b"c" * 510, b"d" * 512, b"e"]
+    parts = [b"c" * 510, b"d" * 512, b"e"]  # one for each sector
+    results = after_power_loss(prepare_appends(*parts), read_log, sectors)
+
+    # A lost part reads as zeros, and the file ends with the last part that survives.
     expected = set()
-    for kept in range(8):
-        pieces = [part if kept >> place & 1 else bytes(len(part)) for place, part in enumerate(parts)]
-        last = max((place for place in range(3) if kept >> place & 1), default=-1)
-        expected.add(b"ab" + b"".join(pieces[: last + 1]))
-    assert seen == expected
+    for survives in product((False, True), repeat=len(parts)):
+        data = b"ab"
+        for part, is_kept in zip(parts, survives, strict=True):
+            data += part if is_kept else bytes(len(part))
+        expected.add(data.rstrip(b"\0"))
+    assert results == expected
 
 
 def test_writes_tear_at_sectors_where_the_world_says_so():
     world = World(survivors="prefix", torn="sector")
-    seen = after_power_loss(appended(b"x" * 2000), content, world, range(400))
-    assert {len(data) for data in seen} == {2, 512, 1024, 1536, 2002}
+    results = after_power_loss(prepare_appends(b"x" * 2000), read_log, world, range(400))
+    assert {len(data) for data in results} == {2, 512, 1024, 1536, 2002}
 
 
 def test_a_truncation_may_get_lost_while_what_was_appended_after_it_stays():
@@ -239,7 +251,7 @@ def test_a_truncation_may_get_lost_while_what_was_appended_after_it_stays():
         disk.truncate("log", 2)
         disk.append("log", b"XY")
 
-    assert b"abXYef" in after_power_loss(prepare, content, World(survivors="subset"))
+    assert b"abXYef" in after_power_loss(prepare, read_log, World(survivors="subset"))
 
 
 def test_names_may_survive_out_of_order_where_the_world_says_so():
@@ -270,6 +282,10 @@ def test_a_failed_sync_loses_its_data_even_if_the_next_one_succeeds():
     assert disk.read("log") == b"ab\0\0ef"
 
 
+def count_flipped_bits(data, original):
+    return sum((a ^ b).bit_count() for a, b in zip(data, original, strict=False))
+
+
 def test_damage_survives_a_power_loss():
     disk = SimDisk(Random(1))
     disk.append("log-1", b"abcdef")
@@ -282,7 +298,7 @@ def test_damage_survives_a_power_loss():
     assert disk.damage("none", "bitflip", 1, rng) is None
     assert disk.damage("*", "truncate", 0, rng).split(":")[0] in ("log-1", "other")
     before = disk.read("log-1"), disk.read("other")
-    flipped = [sum((a ^ b).bit_count() for a, b in zip(data, b"abcdef", strict=False)) for data in before]
+    flipped = [count_flipped_bits(data, b"abcdef") for data in before]
     assert flipped == [0, 3]
     disk.lose_power()
     assert (disk.read("log-1"), disk.read("other")) == before

@@ -13,8 +13,8 @@ from tests.support.little import ProgramSystem, ask, simulate
 STEPS = ("append", "append done", "sync", "sync done", "rename", "rename done", "send", "sent")
 
 
-def storing(marks):
-    """A server that, for each line: writes it aside, syncs, renames, answers. `finally` blocks try to do harm."""
+def storing_server(marks):
+    """A server that writes each line aside, syncs, renames and answers. Its `finally` block tries to do harm."""
 
     async def program(machine, addresses):
         disk = machine.disk
@@ -44,6 +44,11 @@ def storing(marks):
     return program
 
 
+def get_files_at_last_start(marks):
+    listings = [files for kind, files in marks if kind == "found"]
+    return dict(listings[-1])
+
+
 def crash_at(step, marks, power=False):
     """Send one request, crash n1 at `step`, and restart it. Returns the events that the listener saw."""
 
@@ -71,7 +76,7 @@ def crash_at(step, marks, power=False):
         await asyncio.sleep(1)
         return events
 
-    return simulate(storing(marks), test, nodes=("n1",))
+    return simulate(storing_server(marks), test, nodes=("n1",))
 
 
 @pytest.mark.parametrize("step", STEPS)
@@ -79,12 +84,18 @@ def test_a_kill_can_fall_on_each_side_of_each_effect(step):
     marks = []
     events = [event for _, event in crash_at(step, marks) if event != "log"]
     assert events == list(STEPS[: STEPS.index(step) + 1])
-    files = dict([content for what, content in marks if what == "found"][-1])
-    aside = STEPS.index(step) >= 1
-    renamed = STEPS.index(step) >= 5
-    assert files == ({"state": b"hello\n"} if renamed else {"aside": b"hello\n"} if aside else {})
-    answers = [answer for what, answer in marks if what == "answered"]
-    assert answers == ([b"hello\n"] if step == "sent" else [b""])
+
+    files = get_files_at_last_start(marks)
+    if "rename done" in events:
+        assert files == {"state": b"hello\n"}
+    elif "append done" in events:
+        assert files == {"aside": b"hello\n"}
+    else:
+        assert files == {}
+
+    answers = [answer for kind, answer in marks if kind == "answered"]
+    expected_answer = b"hello\n" if step == "sent" else b""
+    assert answers == [expected_answer]
     assert ("harm", None) not in marks
 
 
@@ -94,15 +105,19 @@ def test_a_loss_of_power_between_append_and_sync_may_take_what_was_appended():
         marks = []
 
         async def test(cluster, loop, marks=marks):
-            cluster.listen(lambda node, event, text: event == "sync" and cluster.strike(node, power=True))
+            def cut_power_before_sync(node, event, text):
+                if event == "sync":
+                    cluster.strike(node, power=True)
+
+            cluster.listen(cut_power_before_sync)
             with pytest.raises(TimeoutError):
                 await ask(cluster, "n1")
             await cluster.disks.power_off("n1")
             await cluster.processes.start("n1")
             await asyncio.sleep(0.1)
-            return dict([content for what, content in marks if what == "found"][-1])
+            return get_files_at_last_start(marks)
 
-        left = simulate(storing(marks), test, nodes=("n1",), seed=seed)
+        left = simulate(storing_server(marks), test, nodes=("n1",), seed=seed)
         survivors.add(left.get("aside"))
     assert {None, b""} & survivors
     assert b"hello\n" in survivors
@@ -111,9 +126,9 @@ def test_a_loss_of_power_between_append_and_sync_may_take_what_was_appended():
 def test_nothing_after_an_await_runs_in_a_dead_process_not_even_a_finally():
     ran = []
 
-    async def wait(what):
+    async def wait(awaitable):
         try:
-            await what
+            await awaitable
         finally:
             ran.append("finally")
 
@@ -133,15 +148,16 @@ def test_nothing_after_an_await_runs_in_a_dead_process_not_even_a_finally():
 
 
 def test_a_listener_does_not_change_the_run():
-    def answers(listened):
+    def answers(has_listener):
         async def test(cluster, loop):
-            if listened:
+            if has_listener:
                 cluster.listen(lambda *_: None)
-            return [await ask(cluster, "n1", b"%d\n" % number) for number in range(5)], loop.trace.digest()
+            replies = [await ask(cluster, "n1", b"%d\n" % number) for number in range(5)]
+            return replies, loop.trace.digest()
 
-        return simulate(storing([]), test, nodes=("n1",))
+        return simulate(storing_server([]), test, nodes=("n1",))
 
-    assert answers(True) == answers(False)
+    assert answers(has_listener=True) == answers(has_listener=False)
 
 
 def test_a_listener_gets_log_lines_and_can_kill_at_one():
@@ -168,7 +184,7 @@ def test_a_listener_gets_log_lines_and_can_kill_at_one():
 
 
 def test_a_server_may_expose_its_state_and_the_digest_covers_it():
-    def digest(hidden):
+    def run(hidden):
         async def program(machine, addresses):
             machine.expose(lambda: {"role": "leader", "hidden": hidden})
             await asyncio.sleep(100)
@@ -182,15 +198,18 @@ def test_a_server_may_expose_its_state_and_the_digest_covers_it():
 
         return simulate(program, test, nodes=("n1",))
 
-    assert digest(1)[:2] == ({"role": "leader", "hidden": 1}, {})
-    assert digest(1) == digest(1)
-    assert digest(1)[2] != digest(2)[2]
+    state_alive, state_dead, digest = run(hidden=1)
+    assert state_alive == {"role": "leader", "hidden": 1}
+    assert state_dead == {}
+    assert run(hidden=1) == (state_alive, state_dead, digest)
+    _, _, other_digest = run(hidden=2)
+    assert other_digest != digest
 
 
 # ── in recovery ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def recovering(lives):
+def recovering_server(lives):
     """A server whose start reads and rewrites its disk in many steps."""
 
     async def program(machine, addresses):
@@ -213,7 +232,7 @@ def test_recovery_crashes_hit_starting_servers_which_then_restart():
     lives = []
 
     async def main():
-        async with environment.cluster(ProgramSystem(recovering(lives)), ("n1",), {}, "run") as cluster:
+        async with environment.cluster(ProgramSystem(recovering_server(lives)), ("n1",), {}, "run") as cluster:
             for _ in range(20):
                 await asyncio.sleep(1)
                 await cluster.processes.kill("n1")
@@ -223,10 +242,10 @@ def test_recovery_crashes_hit_starting_servers_which_then_restart():
 
     assert loop.run_until_complete(main()) == "running"
     loop.close()
-    struck = [life for life in lives if "up" not in life]
-    assert len(lives) == 21 + len(struck)
-    assert 5 < len(struck) < 60
-    assert len({life["steps"] for life in struck}) >= 3
+    crashed = [life for life in lives if "up" not in life]
+    assert len(lives) == 21 + len(crashed)  # the first start, 20 restarts, and one more after each crash
+    assert 5 < len(crashed) < 60
+    assert len({life["steps"] for life in crashed}) >= 3
 
 
 def test_a_powered_off_node_is_not_restarted_after_a_recovery_crash():
@@ -234,7 +253,7 @@ def test_a_powered_off_node_is_not_restarted_after_a_recovery_crash():
     loop = environment.new_event_loop()
 
     async def main():
-        async with environment.cluster(ProgramSystem(recovering([])), ("n1",), {}, "run") as cluster:
+        async with environment.cluster(ProgramSystem(recovering_server([])), ("n1",), {}, "run") as cluster:
             while await cluster.processes.state("n1") != "stopped":  # noqa: ASYNC110 - the moment after the crash
                 await asyncio.sleep(0.001)
             await cluster.disks.power_off("n1")
@@ -250,11 +269,11 @@ def test_a_cut_before_a_message_holds_it_back_and_a_cut_after_it_lets_it_through
     arrived = []
 
     async def program(machine, addresses):
-        async def take(reader, writer):
+        async def receive(reader, writer):
             while line := await reader.readline():
                 arrived.append(line)
 
-        server = await asyncio.start_server(take, *addresses[machine.name])
+        server = await asyncio.start_server(receive, *addresses[machine.name])
         if machine.name == "n1":
             await asyncio.sleep(0.2)
             _, writer = await asyncio.open_connection(*addresses["n2"])
@@ -264,17 +283,18 @@ def test_a_cut_before_a_message_holds_it_back_and_a_cut_after_it_lets_it_through
         await server.serve_forever()
 
     async def test(cluster, loop):
-        seen = []
+        messages = []
 
-        def listener(node, what, text):
-            if what == event and text == "n2":
-                seen.append(what)
-                if len(seen) == 2:
+        def listener(node, name, text):
+            if name == event and text == "n2":
+                messages.append(name)
+                if len(messages) == 2:
                     cluster.sever([("n1", "n2"), ("n2", "n1")])
 
         cluster.listen(listener)
         await asyncio.sleep(1)
-        assert len(seen) == 3 and not await cluster.net.reaches("n2", "n1")
+        assert len(messages) == 3
+        assert not await cluster.net.reaches("n2", "n1")
         before = list(arrived)
         await cluster.net.heal()
         await asyncio.sleep(5)

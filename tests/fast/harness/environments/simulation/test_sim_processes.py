@@ -12,8 +12,8 @@ from splitbrain.harness.environments.simulation.world import World
 from tests.support.little import NO_DRIFT, ask, echo, simulate
 
 
-def beating(notes, every_s=0.1):
-    """A program that notes each beat, and listens."""
+def beating_server(notes, every_s=0.1):
+    """A server that listens, and adds (node, "beat", seconds) to `notes` every `every_s` seconds."""
 
     async def program(machine, addresses):
         notes.append((machine.name, "up", machine.monotonic_ns() / 1e9))
@@ -31,16 +31,16 @@ def beating(notes, every_s=0.1):
 
 
 def beats(notes, node="n1"):
-    return [time for name, what, time in notes if (name, what) == (node, "beat")]
+    return [time for name, kind, time in notes if (name, kind) == (node, "beat")]
 
 
 def test_nodes_come_up_one_after_the_other_within_a_moment():
     notes = []
 
     async def test(cluster, loop):
-        return sorted(time for _, what, time in notes if what == "up")
+        return sorted(time for _, kind, time in notes if kind == "up")
 
-    times = simulate(beating(notes), test)
+    times = simulate(beating_server(notes), test)
     assert len(set(times)) == 3
     assert times[-1] < 0.05
 
@@ -55,7 +55,7 @@ def test_a_killed_process_runs_no_further_and_cleans_nothing_up():
         await cluster.processes.kill("n1")
         states.append(await cluster.processes.state("n1"))
         seen = list(notes)
-        killed = loop.time()
+        killed_s = loop.time()
         await asyncio.sleep(10)
         assert [note for note in notes if note[0] == "n1"] == [note for note in seen if note[0] == "n1"]
         await cluster.processes.resume("n1")
@@ -64,11 +64,11 @@ def test_a_killed_process_runs_no_further_and_cleans_nothing_up():
         with pytest.raises(ConnectionRefusedError):
             await ask(cluster, "n1")
         assert len(beats(notes, "n2")) > 90
-        return killed
+        return killed_s
 
-    killed = simulate(beating(notes), test)
+    killed_s = simulate(beating_server(notes), test)
     assert states == ["running", "stopped", "stopped"]
-    assert killed < 0.2
+    assert killed_s < 0.2
 
 
 def test_cleanup_code_of_a_dead_process_has_no_effect(tmp_path):
@@ -78,7 +78,7 @@ def test_cleanup_code_of_a_dead_process_has_no_effect(tmp_path):
         await cluster.processes.kill("n1")
         await cluster.collect_logs(tmp_path)
 
-    simulate(beating(notes), test)
+    simulate(beating_server(notes), test)
     assert "cleaned up" not in (tmp_path / "n1" / "server.log").read_text()
 
 
@@ -92,7 +92,7 @@ def test_collecting_a_dead_process_schedules_no_callbacks():
             asyncio.get_running_loop().call_soon(ran.append, name)
 
     async def program(machine, addresses):
-        asyncio.create_task(wait(machine.name))  # noqa: RUF006 - the timer holds it, until it rings for nobody
+        asyncio.create_task(wait(machine.name))  # noqa: RUF006 - only the timer may refer to the task
         await asyncio.sleep(100)
 
     async def test(cluster, loop):
@@ -117,8 +117,8 @@ def test_a_killed_node_starts_again_with_its_port_free_and_once_only():
         await asyncio.sleep(5)
         return await cluster.processes.state("n1")
 
-    assert simulate(beating(notes), test) == "running"
-    assert [what for name, what, _ in notes if name == "n1" and what == "up"] == ["up", "up"]
+    assert simulate(beating_server(notes), test) == "running"
+    assert [kind for name, kind, _ in notes if name == "n1" and kind == "up"] == ["up", "up"]
     assert len(beats(notes)) < 60
 
 
@@ -128,7 +128,7 @@ def test_peers_notice_a_kill_but_not_a_power_loss(fault):
         reader, writer = await asyncio.open_connection(*cluster.address("n1"))
         writer.write(b"hello\n")
         assert await reader.readline() == b"hello\n"
-        struck = loop.time()
+        fault_s = loop.time()
         if fault == "kill":
             await cluster.processes.kill("n1")
         else:
@@ -137,19 +137,24 @@ def test_peers_notice_a_kill_but_not_a_power_loss(fault):
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(5):
                 received = await reader.read()
-        assert loop.time() - struck < 0.1 or received == "silence"
+        assert loop.time() - fault_s < 0.1 or received == "silence"
         reachable = [await cluster.net.reaches("n2", "n1"), await cluster.net.reaches("n1", "n2")]
         with contextlib.suppress(OSError):
             writer.write(b"are you there?\n")
             await cluster.processes.start("n1")
             await asyncio.sleep(10)
             await writer.drain()
-            raise AssertionError("the old connection is still taken for good")
+            raise AssertionError("the old connection still works")
         assert await ask(cluster, "n1") == b"hello\n"
         return received, reachable
 
     received, reachable = simulate(echo, test)
-    assert (received, reachable) == ((b"", [True, True]) if fault == "kill" else ("silence", [False, False]))
+    if fault == "kill":
+        assert received == b""
+        assert reachable == [True, True]
+    else:
+        assert received == "silence"
+        assert reachable == [False, False]
 
 
 def test_connecting_to_a_powered_off_machine_times_out():
@@ -187,15 +192,15 @@ def test_the_timers_of_a_paused_process_fire_when_it_resumes():
         await asyncio.sleep(10)
         assert len(beats(notes)) == before
         assert len(beats(notes, "n2")) > 90
-        resumed = loop.time()
+        resumed_s = loop.time()
         await cluster.processes.resume("n1")
         await cluster.processes.resume("n1")
         assert await cluster.processes.state("n1") == "running"
         await asyncio.sleep(1)
-        return before, resumed
+        return before, resumed_s
 
-    before, resumed = simulate(beating(notes), test, world=NO_DRIFT)
-    assert beats(notes)[before] == resumed
+    before, resumed_s = simulate(beating_server(notes), test, world=NO_DRIFT)
+    assert beats(notes)[before] == resumed_s
     assert len(beats(notes)) - before == pytest.approx(11, abs=1)
 
 
@@ -206,11 +211,11 @@ def test_a_paused_process_answers_late_on_connections_that_stay_open():
         for line in (b"one\n", b"two\n"):
             writer.write(line)
             await asyncio.sleep(1)
-        resumed = loop.time()
+        resumed_s = loop.time()
         await cluster.processes.resume("n1")
         lines = [await reader.readline(), await reader.readline()]
         writer.close()
-        return lines, loop.time() - resumed
+        return lines, loop.time() - resumed_s
 
     lines, late_s = simulate(echo, test)
     assert lines == [b"one\n", b"two\n"]
@@ -243,7 +248,7 @@ def test_a_paused_process_can_be_killed():
         await asyncio.sleep(1)
         return len(beats(notes)) - before
 
-    assert simulate(beating(notes), test) == 0
+    assert simulate(beating_server(notes), test) == 0
 
 
 @pytest.mark.parametrize("how", ["returns", "raises"])
@@ -273,7 +278,10 @@ def test_a_server_that_ends_is_stopped_with_all_that_it_left_running(how, tmp_pa
         return await cluster.processes.state("n1")
 
     assert simulate(program, test, nodes=("n1",)) == "stopped"
-    message = "the server ended: RuntimeError: the log is damaged" if how == "raises" else "the server ended by itself"
+    if how == "raises":
+        message = "the server ended: RuntimeError: the log is damaged"
+    else:
+        message = "the server ended by itself"
     assert message in (tmp_path / "n1" / "server.log").read_text()
 
 
@@ -300,12 +308,12 @@ def test_logs_are_collected_per_node_with_virtual_times_and_the_state(tmp_path):
 # ── disks and power ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def writing(steps, sync):
-    """A program that keeps appending to a file, and records in `steps` what it held at each start."""
+def appending_server(contents_by_node, sync):
+    """A server that keeps appending the bytes 0, 1, 2, … to a file, and records the file's content at each start."""
 
     async def program(machine, addresses):
         content = machine.disk.read("log") if "log" in machine.disk.list() else b""
-        steps.setdefault(machine.name, []).append(content)
+        contents_by_node.setdefault(machine.name, []).append(content)
         number = len(content)
         while True:
             await asyncio.sleep(0.01)
@@ -317,9 +325,13 @@ def writing(steps, sync):
     return program
 
 
+def counting_bytes(length):
+    return bytes(number % 256 for number in range(length))
+
+
 @pytest.mark.parametrize("sync", [True, False])
 def test_a_kill_loses_no_written_data(sync):
-    steps = {}
+    contents_by_node = {}
 
     async def test(cluster, loop):
         for _ in range(20):
@@ -328,17 +340,18 @@ def test_a_kill_loses_no_written_data(sync):
             await cluster.processes.start("n1")
             await asyncio.sleep(0.01)
 
-    simulate(writing(steps, sync), test)
-    sizes = [len(content) for content in steps["n1"]]
+    simulate(appending_server(contents_by_node, sync), test)
+    sizes = [len(content) for content in contents_by_node["n1"]]
     assert sizes == sorted(sizes)
     assert len(sizes) == 21
     assert sizes[-1] > 20 * 40
-    assert all(content == bytes(number % 256 for number in range(len(content))) for content in steps["n1"])
+    for content in contents_by_node["n1"]:
+        assert content == counting_bytes(len(content))
 
 
-def power_cuts(sync, cuts=25):
+def cut_power_repeatedly(sync, cuts=25):
     """Cut the power of n1 repeatedly. Returns the reported losses, and the file's content at each start."""
-    steps = {}
+    contents_by_node = {}
     lost = []
 
     async def test(cluster, loop):
@@ -349,28 +362,28 @@ def power_cuts(sync, cuts=25):
             await cluster.processes.start("n1")
             await asyncio.sleep(0.01)
 
-    simulate(writing(steps, sync), test)
-    return lost, steps["n1"]
+    simulate(appending_server(contents_by_node, sync), test)
+    return lost, contents_by_node["n1"]
 
 
 def test_a_power_cut_loses_unsynced_data():
-    lost, contents = power_cuts(sync=False)
+    lost, contents = cut_power_repeatedly(sync=False)
     assert sum(lost) > 100
     assert any(len(later) < len(earlier) + 30 for earlier, later in itertools.pairwise(contents))
-    for content in contents:  # what was read last stands before what was written since: a beginning of that, or zeros
-        numbers = bytes(number % 256 for number in range(len(content)))
-        assert content in (numbers, content.rstrip(b"\0").ljust(len(content), b"\0"))
+    for content in contents:
+        # A torn append leaves a prefix of its data, or zeros.
+        assert content in (counting_bytes(len(content)), content.rstrip(b"\0").ljust(len(content), b"\0"))
 
 
 def test_a_power_cut_leaves_what_was_synced_but_strikes_between_write_and_sync():
-    lost, contents = power_cuts(sync=True)
+    lost, contents = cut_power_repeatedly(sync=True)
     sizes = [len(content) for content in contents]
     assert sizes == sorted(sizes)
     assert set(lost) == {0, 1}  # one: the byte that was written when the power went, and not yet synced
 
 
 def test_a_killed_process_cannot_catch_the_kill():
-    passed = []
+    effects = []
 
     async def program(machine, addresses):
         while True:
@@ -378,19 +391,19 @@ def test_a_killed_process_cannot_catch_the_kill():
             try:
                 machine.disk.append("log", b"x")
             except Exception:
-                passed.append("caught")
+                effects.append("caught")
             finally:
                 machine.log("in finally")
                 with contextlib.suppress(OSError):
-                    asyncio.get_running_loop().call_soon(passed.append, "scheduled")
+                    asyncio.get_running_loop().call_soon(effects.append, "scheduled")
 
     async def test(cluster, loop):
         for _ in range(20):
             await cluster.processes.kill("n1")
             assert await cluster.processes.state("n1") == "stopped"
-            passed.clear()
+            effects.clear()
             await asyncio.sleep(1)
-            assert passed == []
+            assert effects == []
             await cluster.processes.start("n1")
             await asyncio.sleep(0.1)
 
@@ -398,14 +411,16 @@ def test_a_killed_process_cannot_catch_the_kill():
 
 
 def test_power_off_of_a_stopped_node_loses_what_the_kill_had_left():
-    steps = {}
+    contents_by_node = {}
 
     async def test(cluster, loop):
         await asyncio.sleep(1)
         await cluster.processes.kill("n1")
-        return sum([await cluster.disks.power_off("n1"), await cluster.disks.power_off("n1")])
+        first_loss = await cluster.disks.power_off("n1")
+        second_loss = await cluster.disks.power_off("n1")
+        return first_loss + second_loss
 
-    lost = [simulate(writing(steps, sync=False), test, seed=seed) for seed in range(8)]
+    lost = [simulate(appending_server(contents_by_node, sync=False), test, seed=seed) for seed in range(8)]
     assert max(lost) > 50
 
 
@@ -419,12 +434,14 @@ def test_wall_clocks_drift_a_little_and_can_be_set():
             writer.write(b"%d\n" % machine.wall_ns())
             writer.close()
 
-        await (await asyncio.start_server(send_time, *addresses[machine.name])).serve_forever()
+        server = await asyncio.start_server(send_time, *addresses[machine.name])
+        await server.serve_forever()
 
     async def test(cluster, loop):
         await asyncio.sleep(1000)
         drift = [await cluster.clocks.offset_ns(node) for node in cluster.nodes]
-        assert all(0 < abs(offset) <= World().drift_ppm * 1001 * 1000 for offset in drift)
+        drift_ns_max = World().drift_ppm * 1001 * 1000  # a ppm is 1,000 ns a second, and under 1,001 s have passed
+        assert all(0 < abs(offset) <= drift_ns_max for offset in drift)
         assert len(set(drift)) == 3
         await cluster.clocks.set_offset_ns("n1", -60 * 10**9)
         assert await cluster.clocks.offset_ns("n1") == -60 * 10**9

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import errno
+import math
 
 import pytest
 
@@ -37,7 +38,10 @@ def in_world(world, program, test, nodes=("n1", "n2"), seed=1):
 
 
 def syncing_server(notes, every_s=0.01):
-    """A server that appends and syncs now and then, notes each error, and answers each line once it is synced."""
+    """A server that regularly appends and syncs, and answers each line once it is synced.
+
+    It adds (node, kind, time in ns, detail) to `notes` when it starts, after each sync and after each error.
+    """
 
     async def program(machine, addresses):
         async def serve(reader, writer):
@@ -63,8 +67,10 @@ def syncing_server(notes, every_s=0.01):
     return program
 
 
-def times(notes, what, since_ns=0, node="n1"):
-    return [at for name, kind, at, _ in notes if (name, kind) == (node, what) and at >= since_ns]
+def find_times(notes, kind, since_ns=0, until_ns=math.inf, node="n1"):
+    """Return the times of a node's notes of one kind, from `since_ns` until just before `until_ns`."""
+    all_times = [at for name, note_kind, at, _ in notes if name == node and note_kind == kind]
+    return [at for at in all_times if since_ns <= at < until_ns]
 
 
 def test_the_fault_interfaces_have_these_capabilities():
@@ -89,70 +95,73 @@ def test_a_broken_disk_answers_with_its_error_until_it_is_mended(kind, number, m
     notes = []
 
     async def test(cluster, loop):
-        broken = loop.now_ns()
+        broken_ns = loop.now_ns()
         evidence = await cluster.disks.break_disk("n1", kind)
         await asyncio.sleep(1)
-        mended = loop.now_ns()
-        again = await cluster.disks.mend_disk("n1")
+        mended_ns = loop.now_ns()
+        mend_evidence = await cluster.disks.mend_disk("n1")
         await asyncio.sleep(1)
-        return broken, mended, evidence, again
+        return broken_ns, mended_ns, evidence, mend_evidence
 
-    broken, mended, evidence, again = simulate(syncing_server(notes), test)
+    broken_ns, mended_ns, evidence, mend_evidence = simulate(syncing_server(notes), test)
     assert message in evidence
-    assert "done" in again
+    assert "done" in mend_evidence
     errors = [(at, code) for name, what, at, code in notes if (name, what) == ("n1", "error")]
     assert {code for _, code in errors} == {number}
-    assert all(broken <= at < mended for at, _ in errors)
-    assert not [at for at in times(notes, "synced", broken) if at < mended]
-    assert len(times(notes, "synced", mended)) > 90
-    assert times(notes, "error", node="n2") == []
+    assert all(broken_ns <= at < mended_ns for at, _ in errors)
+    assert not find_times(notes, "synced", broken_ns, mended_ns)
+    assert len(find_times(notes, "synced", mended_ns)) > 90
+    assert find_times(notes, "error", node="n2") == []
 
 
-def test_a_slow_disk_holds_the_process_up_and_what_it_sends():
+def test_a_slow_disk_delays_the_process_and_its_answers():
     notes = []
 
     async def test(cluster, loop):
-        quick = loop.time()
+        asked_s = loop.time()
         await ask(cluster, "n1", timeout_s=5)
-        quick = loop.time() - quick
+        quick_s = loop.time() - asked_s
+
         evidence = await cluster.disks.break_disk("n1", "slow")
-        began = loop.now_ns()
-        slow = loop.time()
+        broken_ns = loop.now_ns()
+        asked_s = loop.time()
         await ask(cluster, "n1", timeout_s=5)
-        slow = loop.time() - slow
+        slow_s = loop.time() - asked_s
         await asyncio.sleep(5)
-        ended = loop.now_ns()
+
+        mended_ns = loop.now_ns()
         await cluster.disks.mend_disk("n1")
         await asyncio.sleep(1)
-        return quick, slow, evidence, began, ended
+        return quick_s, slow_s, evidence, broken_ns, mended_ns
 
-    quick, slow, evidence, began, ended = simulate(syncing_server(notes), test)
-    assert quick < 0.05
-    assert 0.2 <= slow < 1
+    quick_s, slow_s, evidence, broken_ns, mended_ns = simulate(syncing_server(notes), test)
+    assert quick_s < 0.05
+    assert 0.2 <= slow_s < 1
     assert "100 ms" in evidence
-    rate = len([at for at in times(notes, "synced", began) if at < ended]) / ((ended - began) / SECOND_NS)
+    broken_for_s = (mended_ns - broken_ns) / SECOND_NS
+    rate = len(find_times(notes, "synced", broken_ns, mended_ns)) / broken_for_s
     assert rate == pytest.approx(5, abs=1)  # two calls of 0.1 s for each
-    assert len(times(notes, "synced", ended)) > 90
+    assert len(find_times(notes, "synced", mended_ns)) > 90
 
 
 def test_a_hung_disk_holds_the_process_until_it_is_mended_and_nothing_is_lost():
     notes = []
 
     async def test(cluster, loop):
-        hung = loop.now_ns()
+        hung_ns = loop.now_ns()
         assert "no answer" in await cluster.disks.break_disk("n1", "hung")
         asking = asyncio.create_task(ask(cluster, "n1", timeout_s=60))
         await asyncio.sleep(10)
         assert not asking.done()
         assert await cluster.processes.state("n1") == "running"
-        mended = loop.now_ns()
+        mended_ns = loop.now_ns()
         await cluster.disks.mend_disk("n1")
         assert await asking == b"hello\n"
-        return hung, mended, loop.now_ns()
+        return hung_ns, mended_ns, loop.now_ns()
 
-    hung, mended, answered = simulate(syncing_server(notes), test)
-    assert len([at for at in times(notes, "synced", hung) if at < mended]) <= 1
-    assert answered - mended < SECOND_NS // 10
+    hung_ns, mended_ns, answered_ns = simulate(syncing_server(notes), test)
+    assert len(find_times(notes, "synced", hung_ns, mended_ns)) <= 1
+    assert answered_ns - mended_ns < SECOND_NS // 10
 
 
 @pytest.mark.parametrize("end", ["kill", "power_off"])
@@ -162,16 +171,19 @@ def test_a_process_on_a_hung_disk_can_be_ended(end):
     async def test(cluster, loop):
         await cluster.disks.break_disk("n1", "hung")
         await asyncio.sleep(1)
-        await (cluster.processes.kill("n1") if end == "kill" else cluster.disks.power_off("n1"))
+        if end == "kill":
+            await cluster.processes.kill("n1")
+        else:
+            await cluster.disks.power_off("n1")
         assert await cluster.processes.state("n1") == "stopped"
         await cluster.disks.mend_disk("n1")
         await cluster.processes.start("n1")
-        since = loop.now_ns()
+        restarted_ns = loop.now_ns()
         await asyncio.sleep(1)
-        return since
+        return restarted_ns
 
-    since = simulate(syncing_server(notes), test)
-    assert len(times(notes, "synced", since)) > 90
+    restarted_ns = simulate(syncing_server(notes), test)
+    assert len(find_times(notes, "synced", restarted_ns)) > 90
 
 
 def test_a_power_loss_exposes_a_lying_sync():
@@ -222,7 +234,7 @@ def test_files_are_damaged_for_good():
     assert 1 <= sum((byte ^ ord("x")).bit_count() for byte in data) <= 3
 
 
-# ── by chance, as the world has it ───────────────────────────────────────────────────────────────────────────────────
+# ── random disk faults of a world ────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_a_world_of_failing_writes_fails_some_of_them_and_goes_on():
@@ -233,8 +245,8 @@ def test_a_world_of_failing_writes_fails_some_of_them_and_goes_on():
 
     in_world(World(failed_writes=0.05), syncing_server(notes), test)
     for node in ("n1", "n2"):
-        assert 50 < len(times(notes, "error", node=node)) < 150
-        assert len(times(notes, "synced", node=node)) > 800
+        assert 50 < len(find_times(notes, "error", node=node)) < 150
+        assert len(find_times(notes, "synced", node=node)) > 800
 
 
 def test_a_world_of_lying_syncs_loses_now_and_then():
@@ -255,7 +267,7 @@ def test_bad_disks_may_be_those_of_some_nodes_only():
         await asyncio.sleep(5)
 
     in_world(World(failed_writes=0.1, bad_disks=0.3), syncing_server(notes), test, nodes)
-    bad = [node for node in nodes if times(notes, "error", node=node)]
+    bad = [node for node in nodes if find_times(notes, "error", node=node)]
     assert 2 <= len(bad) <= 12
 
 
@@ -274,7 +286,9 @@ def test_a_read_may_flip_a_bit_and_the_next_one_not():
     in_world(World(flipped_reads=0.1), program, test, ("n1",))
     wrong = [read for read in reads if read != b"abc"]
     assert 8 < len(wrong) < 40
-    assert all(sum((a ^ b).bit_count() for a, b in zip(read, b"abc", strict=True)) == 1 for read in wrong)
+    for read in wrong:
+        flipped_bits = sum((a ^ b).bit_count() for a, b in zip(read, b"abc", strict=True))
+        assert flipped_bits == 1
 
 
 # ── clocks ───────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -283,32 +297,33 @@ def test_a_read_may_flip_a_bit_and_the_next_one_not():
 def test_a_wall_clock_runs_fast_slow_and_not_at_all_and_keeps_what_it_gained():
     async def test(cluster, loop):
         clocks = cluster.clocks
-        seen = []
+        gains_s = []
 
-        async def gained():
+        async def measure_gain_s():
             before = await clocks.offset_ns("n1")
             await asyncio.sleep(10)
             return (await clocks.offset_ns("n1") - before) / SECOND_NS
 
-        seen.append(await gained())
+        gains_s.append(await measure_gain_s())
         await clocks.set_rate_ppm("n1", 1_000_000)
-        seen.append(await gained())
+        gains_s.append(await measure_gain_s())
         await clocks.set_rate_ppm("n1", -500_000)
-        seen.append(await gained())
+        gains_s.append(await measure_gain_s())
         await clocks.freeze_clock("n1", True)
         await clocks.freeze_clock("n1", True)
-        seen.append(await gained())
+        gains_s.append(await measure_gain_s())
         await clocks.set_rate_ppm("n1", 0)
         await clocks.freeze_clock("n1", False)
-        seen.append(await gained())
+        gains_s.append(await measure_gain_s())
         kept = await clocks.offset_ns("n1") / SECOND_NS
         await clocks.set_offset_ns("n1", -3 * SECOND_NS)
-        return seen, kept, await clocks.offset_ns("n1"), await clocks.monotonic_offset_ns("n1")
+        return gains_s, kept, await clocks.offset_ns("n1"), await clocks.monotonic_offset_ns("n1")
 
-    seen, kept, offset, monotonic = simulate(echo, test, world=NO_DRIFT)
-    assert seen == pytest.approx([0, 10, -5, -10, 0], abs=0.01)
+    gains_s, kept, offset, monotonic = simulate(echo, test, world=NO_DRIFT)
+    assert gains_s == pytest.approx([0, 10, -5, -10, 0], abs=0.01)
     assert kept == pytest.approx(-5, abs=0.01)
-    assert (offset, monotonic) == (-3 * SECOND_NS, 0)
+    assert offset == -3 * SECOND_NS
+    assert monotonic == 0
 
 
 def test_a_frozen_clock_stands_still_for_the_server_and_can_jump():
@@ -350,40 +365,40 @@ def test_a_frozen_machine_stands_still_answers_nothing_and_goes_on():
     notes = []
 
     async def test(cluster, loop):
-        frozen = loop.now_ns()
+        frozen_ns = loop.now_ns()
         await cluster.processes.freeze("n1")
-        await cluster.processes.resume("n1")  # of no use to a machine that stands still
+        await cluster.processes.resume("n1")  # has no effect on a frozen machine
         assert not await cluster.net.reaches("n2", "n1")
         assert (await cluster.processes.limits("n1"))["frozen"] == 1
         with pytest.raises(TimeoutError):
             await ask(cluster, "n1", timeout_s=5)
-        thawed = loop.now_ns()
+        thawed_ns = loop.now_ns()
         await cluster.processes.thaw("n1")
         await cluster.processes.thaw("n1")
         assert await ask(cluster, "n1") == b"hello\n"
-        return frozen, thawed
+        return frozen_ns, thawed_ns
 
-    frozen, thawed = simulate(syncing_server(notes), test, world=NO_DRIFT)
-    assert not [at for at in times(notes, "synced", frozen + 1) if at < thawed]
-    assert times(notes, "synced", thawed)[0] == thawed  # its timers ring late
+    frozen_ns, thawed_ns = simulate(syncing_server(notes), test, world=NO_DRIFT)
+    assert not find_times(notes, "synced", frozen_ns + 1, thawed_ns)
+    assert find_times(notes, "synced", thawed_ns)[0] == thawed_ns  # its timers fire late
 
 
 def test_a_cpu_limit_slows_the_process_in_proportion():
+    beats = []
+
     async def program(machine, addresses):
         server = await asyncio.start_server(lambda *_: None, *addresses[machine.name])
         while server:
             await asyncio.sleep(0.001)
             beats.append(machine.monotonic_ns())
 
-    beats = []
-
     async def test(cluster, loop):
         counts = []
         for share in (0, 0.2, 0.5, 1):
             await cluster.processes.limit_cpu("n1", share)
-            begun = len(beats)
+            count_before = len(beats)
             await asyncio.sleep(10)
-            counts.append(len(beats) - begun)
+            counts.append(len(beats) - count_before)
         limits = await cluster.processes.limits("n1")
         await cluster.processes.limit_cpu("n1", 0.1)
         await asyncio.sleep(1)
@@ -393,8 +408,8 @@ def test_a_cpu_limit_slows_the_process_in_proportion():
         return counts, limits
 
     counts, limits = simulate(program, test, nodes=("n1",))
-    whole = counts[0]
-    assert [count / whole for count in counts] == pytest.approx([1, 0.2, 0.5, 1], abs=0.03)
+    unlimited_count = counts[0]
+    assert [count / unlimited_count for count in counts] == pytest.approx([1, 0.2, 0.5, 1], abs=0.03)
     assert limits["throttled_ms"] == pytest.approx(8000 + 5000, rel=0.05)
     assert limits["cpu_share"] == 0
 
