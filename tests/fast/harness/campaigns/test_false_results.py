@@ -1,4 +1,4 @@
-"""A campaign is not green when something is broken, and accuses nobody of what the user has ruled out."""
+"""A campaign does not pass when something is broken, and reports nothing that the user has ruled out."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ WRONG_ARROW = "A wrong arrow\nwrite x=1 by alice -> done\nread x by bob -> 2\nex
 
 
 @pytest.fixture(autouse=True)
-def here(tmp_path, monkeypatch):
+def work_in_tmp_path(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SPLITBRAIN_STORE", "store")
     monkeypatch.delenv("SPLITBRAIN_SEED", raising=False)
@@ -51,11 +51,11 @@ def panicking(monkeypatch):
     monkeypatch.setattr(system, "program", panic)
 
 
-def command(words):
+def run_command(words):
     return main(words.split())
 
 
-def suite_of(path):
+def read_suite(path):
     return ElementTree.parse(path).find("testsuite").attrib
 
 
@@ -66,7 +66,8 @@ def suite_of(path):
 def test_a_crash_breaks_a_table_although_it_has_no_column(capsys):
     assert main(["run", "--matrix", "--only", "quorum at rest", "--runs", "1", "--time-limit", "0.3"]) == 1
     assert "panic: runtime error: index out of range" in " ".join(capsys.readouterr().out.split())
-    assert [[found.promised for found in record.findings] for record in index.read(Path("store"))] == [[True]]
+    [record] = index.read(Path("store"))
+    assert [finding.promised for finding in record.findings] == [True]
     assert list(Path("store").glob("matrix-*/2*/runs/*/2*/plan.json"))  # `make_here` brings back no other file
 
 
@@ -86,7 +87,7 @@ def test_a_crash_is_a_surprise_unless_the_scenario_expects_it(capsys):
     assert main(["run", str(STALE_READ)]) == 1
     assert "no line expects log-line" in capsys.readouterr().out
     Path("crash.txt").write_text(STALE_READ.read_text() + "expect log-line\n")
-    assert command("run crash.txt") == 0
+    assert run_command("run crash.txt") == 0
 
 
 @pytest.fixture
@@ -97,7 +98,9 @@ def garbling(monkeypatch):
 
     async def garble(self, op):
         answer = await invoke(self, op)
-        return structs.replace(answer, key="other") if op.f == "write" and next(writes) % 3 == 0 else answer
+        if op.f == "write" and next(writes) % 3 == 0:
+            return structs.replace(answer, key="other")
+        return answer
 
     monkeypatch.setattr(StoreClient, "invoke", garble)
 
@@ -105,7 +108,7 @@ def garbling(monkeypatch):
 @pytest.mark.usefixtures("garbling")
 def test_a_malformed_answer_is_a_surprise_in_a_scenario_and_breaks_a_table(capsys):
     Path("write.txt").write_text("A write\nwrite x=1 by alice\nread x by bob\nexpect nothing broken\n")
-    assert command("run write.txt") == 1
+    assert run_command("run write.txt") == 1
     assert "Client error" in " ".join(capsys.readouterr().out.split())
     assert main(["run", "--matrix", "--only", "quorum at rest", "--runs", "1", "--time-limit", "0.3"]) == 1
     assert "Client error" in " ".join(capsys.readouterr().out.split())
@@ -114,19 +117,21 @@ def test_a_malformed_answer_is_a_surprise_in_a_scenario_and_breaks_a_table(capsy
 def test_the_reports_and_the_summary_of_scenarios_say_whether_they_went_as_written():
     Path("wrong.txt").write_text(WRONG_ARROW)
     Path("right.txt").write_text(STALE_READ.read_text())
-    assert command("run wrong.txt right.txt --shard 1/2 --store a") == 1
-    assert command("run wrong.txt right.txt --shard 2/2 --store b") == 0
-    assert [suite_of(f"{store}/latest/junit.xml")["failures"] for store in "ab"] == ["1", "0"]
-    assert [record.outcome for store in "ab" for record in index.read(Path(store))] == ["violation", "valid"]
-    assert command("runs summary a b --store both") == 1
-    assert command("run right.txt --store c") == 0
-    assert command("runs summary c --store right") == 0
+    assert run_command("run wrong.txt right.txt --shard 1/2 --store a") == 1
+    assert run_command("run wrong.txt right.txt --shard 2/2 --store b") == 0
+    assert read_suite("a/latest/junit.xml")["failures"] == "1"
+    assert read_suite("b/latest/junit.xml")["failures"] == "0"
+    assert [record.outcome for record in index.read(Path("a"))] == ["violation"]
+    assert [record.outcome for record in index.read(Path("b"))] == ["valid"]
+    assert run_command("runs summary a b --store both") == 1
+    assert run_command("run right.txt --store c") == 0
+    assert run_command("runs summary c --store right") == 0
 
 
 @pytest.mark.parametrize("steps", ["cut n1 from n1", "call n1 A\ncut A from n1"])
 def test_a_node_cannot_be_cut_from_itself(steps, capsys):
     Path("cut.txt").write_text(f"No cut\nwrite x=1 by alice\n{steps}\nexpect nothing broken\n")
-    assert command("run cut.txt") == 254
+    assert run_command("run cut.txt") == 254
     assert "cannot be cut from itself" in capsys.readouterr().err
 
 
@@ -141,28 +146,29 @@ def test_the_summary_of_a_hunt_with_a_failed_run_fails_too(shards, monkeypatch):
         return CaseResult(outcome="valid", is_decided=True)
 
     make_cases_here(monkeypatch, make)
-    assert max(command(f"hunt --seed 1 --rounds 4 --shard {shard} --store jobs") for shard in shards) == 255
-    assert command("runs summary jobs") == 255
+    assert max(run_command(f"hunt --seed 1 --rounds 4 --shard {shard} --store jobs") for shard in shards) == 255
+    assert run_command("runs summary jobs") == 255
 
 
 def test_a_missing_shard_is_in_the_reports_until_the_night_is_repeated(monkeypatch):
-    made = []
+    seeds = []
 
     def make(case, store):
-        made.append(case.plan.seed)
+        seeds.append(case.plan.seed)
         return make_here(case, store)
 
     make_cases_here(monkeypatch, make)
     Path("night.toml").write_text("runs = 2\n[[configurations]]\n")
-    assert command(f"nightly night.toml {SHORT} --seed 5 --shard 1/2 --store jobs") == 0
-    assert [command(f"run {SHORT} --runs 1 --shard {number}/2 --store jobs") for number in (1, 2)] == [0, 0]
-    assert made == [5, 1]
-    assert command("runs summary jobs --store first") == 2
+    assert run_command(f"nightly night.toml {SHORT} --seed 5 --shard 1/2 --store jobs") == 0
+    for number in (1, 2):
+        assert run_command(f"run {SHORT} --runs 1 --shard {number}/2 --store jobs") == 0
+    assert seeds == [5, 1]
+    assert run_command("runs summary jobs --store first") == 2
     assert "shard 2/2 is missing" in Path("first/nights/latest.md").read_text()
-    assert suite_of("first/nights/latest.xml")["errors"] == "1"
+    assert read_suite("first/nights/latest.xml")["errors"] == "1"
 
-    assert command(f"nightly night.toml {SHORT} --seed 7 --store jobs") == 0
-    assert command("runs summary jobs --store second") == 0
+    assert run_command(f"nightly night.toml {SHORT} --seed 7 --store jobs") == 0
+    assert run_command("runs summary jobs --store second") == 0
 
 
 def test_shards_without_a_seed_take_it_from_the_environment_if_they_can(monkeypatch):
@@ -170,53 +176,57 @@ def test_shards_without_a_seed_take_it_from_the_environment_if_they_can(monkeypa
     assert plan_arguments.parse_fields(["--runs", "2", "--shard", "1/2"])[1]["seed"] == 41
 
 
-def receipt(number, day, campaign="a", **fields):
+def make_receipt(number, day, campaign="a", **fields):
     began = datetime(2026, 12, day, tzinfo=UTC)
     fields = {"series": campaign, "count": 2, "is_complete": True, **fields}
     return Receipt(campaign=campaign, began=began, number=number, **fields)
 
 
-def job_of(name, *receipts):
-    return Job(Path(name), receipts={f"receipts/{position}": each for position, each in enumerate(receipts)})
+def make_job(name, *receipts):
+    by_path = {f"receipts/{position}": shard_receipt for position, shard_receipt in enumerate(receipts)}
+    return Job(Path(name), receipts=by_path)
 
 
 @pytest.mark.parametrize(
     ("receipts", "excuses_findings", "codes"),
     [
-        ([receipt(2, 1, exit_code=1)], False, [1]),
-        ([receipt(2, 1, exit_code=1)], True, []),
-        ([receipt(2, 1, exit_code=1, failed_runs=1)], True, [255]),
-        ([receipt(2, 1, exit_code=2)], False, [2]),
-        ([receipt(2, 1, exit_code=2, provisional_codes=(2,))], False, []),
-        ([receipt(2, 1, exit_code=255), receipt(2, 2)], False, []),
-        ([receipt(2, 1), receipt(2, 2, is_complete=False)], False, [2]),
-        ([receipt(1, 2, "b"), receipt(2, 2, "b")], False, [2]),
+        ([make_receipt(2, 1, exit_code=1)], False, [1]),
+        ([make_receipt(2, 1, exit_code=1)], True, []),
+        ([make_receipt(2, 1, exit_code=1, failed_runs=1)], True, [255]),
+        ([make_receipt(2, 1, exit_code=2)], False, [2]),
+        ([make_receipt(2, 1, exit_code=2, provisional_codes=(2,))], False, []),
+        ([make_receipt(2, 1, exit_code=255), make_receipt(2, 2)], False, []),
+        ([make_receipt(2, 1), make_receipt(2, 2, is_complete=False)], False, [2]),
+        ([make_receipt(1, 2, "b"), make_receipt(2, 2, "b")], False, [2]),
     ],
 )
-def test_what_the_receipts_beside_a_good_first_shard_come_to(receipts, excuses_findings, codes):
-    gaps = find_gaps(NightEvidence([job_of("jobs", receipt(1, 1), *receipts)], excuses_findings=excuses_findings))
+def test_the_receipts_beside_a_good_first_shard_decide_the_exit_codes(receipts, excuses_findings, codes):
+    gaps = find_gaps(
+        NightEvidence([make_job("jobs", make_receipt(1, 1), *receipts)], excuses_findings=excuses_findings)
+    )
     assert [gap.exit_code for gap in gaps] == codes
 
 
 def test_a_night_with_other_seeds_replaces_a_killed_one_only_in_its_store():
-    killed = receipt(1, 1, "a", series="night", count=1, is_complete=False)
-    later = receipt(1, 2, "b", series="night", count=1)
-    assert not find_gaps(NightEvidence([job_of("one", killed, later)]))
-    gaps = find_gaps(NightEvidence([job_of("one", killed), job_of("two", later)]))
+    killed = make_receipt(1, 1, "a", series="night", count=1, is_complete=False)
+    later = make_receipt(1, 2, "b", series="night", count=1)
+    assert not find_gaps(NightEvidence([make_job("one", killed, later)]))
+    gaps = find_gaps(NightEvidence([make_job("one", killed), make_job("two", later)]))
     assert [gap.clause for gap in gaps] == ["job one is unfinished"]
 
 
 def test_a_campaign_of_an_earlier_summary_is_not_judged_again():
-    assert command(f"run {SHORT} --runs 2 --seed 1 --shard 1/2 --store jobs") == 0
-    assert command("runs summary jobs") == 2
-    assert [command(f"run {SHORT} --runs 1 --seed 5 --shard {number}/2 --store jobs") for number in (1, 2)] == [0, 0]
-    assert command("runs summary jobs") == 0
+    assert run_command(f"run {SHORT} --runs 2 --seed 1 --shard 1/2 --store jobs") == 0
+    assert run_command("runs summary jobs") == 2
+    for number in (1, 2):
+        assert run_command(f"run {SHORT} --runs 1 --seed 5 --shard {number}/2 --store jobs") == 0
+    assert run_command("runs summary jobs") == 0
 
 
 def test_a_late_shard_completes_the_campaign_in_its_store():
     for number, code in ((1, 2), (2, 0)):
-        assert command(f"run {SHORT} --runs 2 --seed 1 --shard {number}/2 --store jobs") == 0
-        assert command("runs summary jobs") == code
+        assert run_command(f"run {SHORT} --runs 2 --seed 1 --shard {number}/2 --store jobs") == 0
+        assert run_command("runs summary jobs") == code
 
 
 # ── hunts and seeds ──────────────────────────────────────────────────────────────────────────────────────────────────
@@ -231,14 +241,16 @@ def test_a_late_shard_completes_the_campaign_in_its_store():
         ("--single-faults --nemesis none", "not none."),
     ],
 )
-def test_a_hunt_refuses_what_it_would_not_keep_to(words, message, capsys):
-    assert command(f"hunt {words}") == 254
+def test_a_hunt_refuses_options_that_it_would_ignore(words, message, capsys):
+    assert run_command(f"hunt {words}") == 254
     assert message in capsys.readouterr().err
 
 
 def test_single_faults_have_default_kinds_that_they_can_inject(monkeypatch, capsys):
     make_cases_here(monkeypatch, lambda _case, _store: CaseResult(outcome="valid", is_decided=True))
-    assert command("hunt --nodes 3 --round-time 0.1 --quiet-period 0 --seed 1 --single-faults --rounds 2 --json") == 0
+    assert (
+        run_command("hunt --nodes 3 --round-time 0.1 --quiet-period 0 --seed 1 --single-faults --rounds 2 --json") == 0
+    )
     printed = capsys.readouterr()
     assert "kill and partition" in printed.err
     assert json.loads(printed.out)["rounds"] == 2
@@ -266,19 +278,19 @@ def test_a_night_names_the_hunt_whose_round_failed(monkeypatch, capsys):
     monkeypatch.setattr(Round, "make", make)
     Path("night.toml").write_text(f"[[hunts]]\nrounds = 3\nplan = {{ {TINY} }}\n")
     for words in ("nightly night.toml", "runs summary store --store all"):
-        assert command(words) == 2
+        assert run_command(words) == 2
         assert "1 of the 3 rounds of this hunt failed. Round 2: The server did not start." in capsys.readouterr().out
 
 
 def test_a_night_names_the_load_that_proves_nothing(capsys):
     loads = "[[configurations]]\nrate = 150\n[[configurations]]\nrate = 10\n"
     Path("night.toml").write_text(f"plan = {{ {TINY} }}\n{loads}")
-    assert command("nightly night.toml") == 2
+    assert run_command("nightly night.toml") == 2
     assert "why: With rate 10: " in capsys.readouterr().out
 
 
 @pytest.mark.usefixtures("panicking")
 def test_a_violation_does_not_make_an_untested_run_evidence():
-    assert command(f"run {SHORT} --rate 10") == 1
+    assert run_command(f"run {SHORT} --rate 10") == 1
     [record] = index.read(Path("store"))
     assert (record.outcome, record.decided) == ("violation", 0)

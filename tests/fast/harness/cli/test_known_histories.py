@@ -7,10 +7,18 @@ import pytest
 from splitbrain.harness.cli import main
 from tests.support import ROOT
 
+NO_VALUE = object()
 
-def operation(process, f, *value, kind="ok", **more):
-    """An operation as two lines."""
-    fields = {"process": process, "f": f, **more} | ({"value": value[0]} if value else {})
+
+def format_lines(events):
+    return "".join(json.dumps(event) + "\n" for event in events)
+
+
+def operation(process, f, value=NO_VALUE, kind="ok", **more):
+    """The invocation and the completion of an operation."""
+    fields = {"process": process, "f": f, **more}
+    if value is not NO_VALUE:
+        fields["value"] = value
     return [{**fields, "type": "invoke"}, {**fields, "type": kind}]
 
 
@@ -25,6 +33,7 @@ MAPS = """{:process 0 :type :invoke :f :cas :value [nil {:a 2}]}
 {:process 0 :type :ok :f :read :value {:a 2}}
 """
 LATE_READ = [*read(1, None), *operation(0, "write", 1)]
+# Each case has a history (as text or as events), its exit code, and a part of its report.
 KNOWN = {
     "values are maps": (MAPS, 0, "Linearizability held"),
     "null is what was there": ([*operation(0, "write", 1), *read(1, None)], 1, "add --nil-reads unknown"),
@@ -60,7 +69,7 @@ KNOWN = {
         "VIOLATION",
     ),
     "the index hides it": (
-        [{**e, "index": i} for e, i in zip(LATE_READ, (2, 3, 0, 1), strict=True)],
+        [{**event, "index": index} for event, index in zip(LATE_READ, (2, 3, 0, 1), strict=True)],
         1,
         "p1 read: nothing",
     ),
@@ -95,7 +104,7 @@ KNOWN = {
 
 @pytest.mark.parametrize(("events", "code", "message"), KNOWN.values(), ids=KNOWN)
 def test_a_small_history_has_its_known_answer(events, code, message, tmp_path, capsys):
-    text = events if isinstance(events, str) else "".join(json.dumps(event) + "\n" for event in events)
+    text = events if isinstance(events, str) else format_lines(events)
     (tmp_path / "history").write_text(text)
     assert main(["check", str(tmp_path / "history")]) == code
     assert message in " ".join(capsys.readouterr().out.split())
@@ -104,7 +113,7 @@ def test_a_small_history_has_its_known_answer(events, code, message, tmp_path, c
 def test_a_read_of_null_can_be_declared_unknown(tmp_path):
     path = tmp_path / "history"
     events = [*operation(0, "write", 1), *read(1, None), *read(2, 1)]
-    path.write_text("".join(json.dumps(event) + "\n" for event in events))
+    path.write_text(format_lines(events))
     assert main(["check", str(path)]) == 1
     assert main(["check", str(path), "--nil-reads", "unknown"]) == 0
     assert main(["check", str(path), "--nil-reads", "unknown", "--stream", "--model", "register"]) == 0
@@ -114,9 +123,7 @@ def test_conversion_keeps_an_explicit_null(tmp_path):
     """Otherwise conversion would turn it into a write of an unknown value."""
     source = tmp_path / "one.jsonl"
     target = tmp_path / "other.jsonl"
-    source.write_text(
-        "".join(json.dumps(event) + "\n" for event in [*operation(0, "write", None), *operation(0, "write")])
-    )
+    source.write_text(format_lines([*operation(0, "write", None), *operation(0, "write")]))
     for _ in range(2):
         assert main(["check", str(source), "--convert-to", str(target)]) == 0
         values = [json.loads(line).get("value", "none") for line in target.read_text().splitlines()[1:]]

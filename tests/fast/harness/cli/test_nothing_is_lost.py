@@ -46,7 +46,7 @@ def test_a_full_disk_after_the_verdict_does_not_hide_it(
 ) -> None:
     write = Run.write
 
-    def write_little(run: Run, name: str, content: bytes) -> Path:
+    def write_until_verdict(run: Run, name: str, content: bytes) -> Path:
         if (run.path / "verdict.json").exists():
             raise StoreError(f"{name}: cannot be written: No space left on device.")
         return write(run, name, content)
@@ -54,7 +54,7 @@ def test_a_full_disk_after_the_verdict_does_not_hide_it(
     def fail(_store: Path) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    monkeypatch.setattr(Run, "write", write_little)
+    monkeypatch.setattr(Run, "write", write_until_verdict)
     monkeypatch.setattr(overview, "refresh", fail)
     assert main([*BUGGY.split(), "--store", str(tmp_path)]) == 1
     assert "VIOLATION" in capsys.readouterr().out
@@ -91,8 +91,11 @@ def test_a_name_that_occurs_twice_is_refused(
 def test_in_our_format_a_failed_cas_is_an_observation_only_if_its_error_says_so(
     tmp_path: Path, checker: str, is_ours: bool, error: str, is_observed: bool
 ) -> None:
-    header = json.dumps({"splitbrain": 1}) + "\n" if is_ours else ""
+    header = ""
+    if is_ours:
+        header = json.dumps({"splitbrain": 1}) + "\n"
+    error_field = f',"error":"{error}"' if error else ""
     path = tmp_path / "history.jsonl"
-    path.write_text(header + REFUSED_CAS % (f',"error":"{error}"' if error else ""))
+    path.write_text(header + REFUSED_CAS % error_field)
     options = ["--model", "cas-register", "--fail-cas", "returned", "--checkers", checker]
     assert main(["check", str(path), *options]) == int(is_observed)

@@ -27,13 +27,17 @@ def save(model, operations, end="ok"):
     """Write operations that follow one another, each as "process f value [key]", with semicolons between."""
     events = [{"splitbrain": 1, "model": model}]
     for operation in operations.split(";"):
-        process, f, value, *key = operation.split()
-        event = {"process": int(process), "f": f, "key": key[0] if key else "x", "value": json.loads(value)}
-        events += [event | ({"value": None} if f in ("read", "pop") else {}), event | {"type": end}]
+        process, f, value, *rest = operation.split()
+        key = rest[0] if rest else "x"
+        event = {"process": int(process), "f": f, "key": key, "value": json.loads(value)}
+        invocation = dict(event)
+        if f in ("read", "pop"):
+            invocation["value"] = None
+        events += [invocation, event | {"type": end}]
     Path(FILE).write_text("".join(json.dumps(event) + "\n" for event in events))
 
 
-def levels():
+def find_levels():
     checked = checking.check(checking.CheckOptions(Path(FILE)), lambda _: None)
     return find_level_states([*checked.result.verdicts, *pages.judge_levels(checked.result, checked.history)])
 
@@ -74,14 +78,14 @@ def test_the_checkers_of_a_workload_can_be_named(name):
 def test_a_violation_of_real_time_breaks_no_level_that_ignores_it(model, writer, state, monkeypatch):
     monkeypatch.setattr(pages, "LEVELS_BUDGET_S", 600.0)
     save(model, f"0 write 1; {writer} write 2; 1 read 2; 1 read 1")
-    states = levels()
+    states = find_levels()
     assert {states[name].state for name in ("pram", "causal-convergent", "sequential")} == {state}
     assert states["monotonic-reads"].state == states["linearizability"].state == "broken"
 
 
 def test_the_levels_of_registers_are_not_judged_on_a_set():
     save("grow-set", "0 add 1; 0 add 2; 1 read [1]")
-    assert [name for name, level in levels().items() if level.state == "broken"] == ["linearizability"]
+    assert [name for name, level in find_levels().items() if level.state == "broken"] == ["linearizability"]
 
 
 @pytest.mark.parametrize("page", [FILE, "link.html", "missing/page.html"])

@@ -1,4 +1,7 @@
-"""Faults on a fake cluster: what they do, and that none is reported as proven unless it took effect."""
+"""Faults on a fake cluster: what they do, and that none is reported as proven unless it took effect.
+
+The fakes have switches that make them ignore commands without an error, as a broken tool on a real node would.
+"""
 
 import pytest
 
@@ -58,12 +61,14 @@ class FakeProcesses:
 
 
 class FakeDisks:
+    BYTES_LOST = 17
+
     def __init__(self, processes):
         self.processes = processes
 
     async def power_off(self, node):
         await self.processes.kill(node)
-        return 17
+        return self.BYTES_LOST
 
 
 class FakeClocks:
@@ -84,50 +89,58 @@ class FakeCluster(Cluster):
     nodes = ("n1", "n2", "n3")
 
     def __init__(self, net=None, processes=None, clocks=None):
-        self.net, self.processes, self.clocks = net or FakeNet(), processes or FakeProcesses(), clocks or FakeClocks()
+        self.net = net or FakeNet()
+        self.processes = processes or FakeProcesses()
+        self.clocks = clocks or FakeClocks()
         self.disks = FakeDisks(self.processes)
 
 
-def run(cluster, *fs, leader="n2", **plan):
+def run_faults(cluster, *functions, leader="n2", **plan):
+    """Run fault operations such as "start-kill" one after another. Returns the nemesis and their completions."""
+
     async def lead():
         return leader
 
-    kinds = tuple(dict.fromkeys(f.split("-", 1)[1] for f in fs))
+    kinds = tuple(dict.fromkeys(f.split("-", 1)[1] for f in functions))
     nemesis = SingleFaults(Plan(nemesis=kinds, nodes=3, **plan), cluster, lead)
 
     async def main():
-        return [await nemesis.do(f) for f in fs]
+        return [await nemesis.do(f) for f in functions]
 
     return nemesis, idle_time.run(main())
 
 
 def test_a_partition_is_proven_when_it_holds_and_when_it_is_lifted():
     cluster = FakeCluster()
-    _, (start, stop) = run(cluster, "start-partition", "stop-partition", target="leader")
+    _, (start, stop) = run_faults(cluster, "start-partition", "stop-partition", target="leader")
     assert start.type == stop.type == "ok"
     assert start.value["nodes"] == ["n2"]
     assert start.value["detail"] == "n2 | n1 n3"
-    assert start.value["proven"] and stop.value["proven"]
+    assert start.value["proven"]
+    assert stop.value["proven"]
     assert start.value["fault"] == stop.value["fault"] == "partition-1"
     assert cluster.net.cuts == set()
 
 
 def test_a_partition_that_silently_does_nothing_is_not_proven():
-    _, (start,) = run(FakeCluster(net=FakeNet(works=False)), "start-partition", target="leader")
+    _, (start,) = run_faults(FakeCluster(net=FakeNet(works=False)), "start-partition", target="leader")
     assert start.value["proven"] is False
     assert "still passing" in start.value["evidence"]
 
 
 def test_a_heal_that_silently_does_nothing_is_not_proven():
-    _, (_, stop) = run(FakeCluster(net=FakeNet(heals=False)), "start-partition", "stop-partition", target="leader")
+    _, (_, stop) = run_faults(
+        FakeCluster(net=FakeNet(heals=False)), "start-partition", "stop-partition", target="leader"
+    )
     assert stop.value["proven"] is False
 
 
 @pytest.mark.parametrize(("kind", "state"), [("kill", "stopped"), ("pause", "paused"), ("power", "stopped")])
 def test_a_process_fault_is_proven_by_the_state_of_the_process(kind, state):
     cluster = FakeCluster()
-    nemesis, (start,) = run(cluster, f"start-{kind}", target="n1,n3")
-    assert start.value["proven"] and start.value["nodes"] == ["n1", "n3"]
+    nemesis, (start,) = run_faults(cluster, f"start-{kind}", target="n1,n3")
+    assert start.value["proven"]
+    assert start.value["nodes"] == ["n1", "n3"]
     assert cluster.processes.states == {"n1": state, "n3": state}
     assert [op.f for op in nemesis.lifting_ops()] == [f"stop-{kind}"]
     idle_time.run(nemesis.heal())
@@ -136,21 +149,22 @@ def test_a_process_fault_is_proven_by_the_state_of_the_process(kind, state):
 
 
 def test_a_kill_that_leaves_the_process_running_is_not_proven():
-    _, (start,) = run(FakeCluster(processes=FakeProcesses(unkillable=("n1",))), "start-kill", target="n1")
+    _, (start,) = run_faults(FakeCluster(processes=FakeProcesses(unkillable=("n1",))), "start-kill", target="n1")
     assert start.value["proven"] is False
     assert "n1 running" in start.value["evidence"]
 
 
 def test_a_power_loss_reports_the_lost_bytes():
-    _, (start,) = run(FakeCluster(), "start-power", target="n1")
-    assert "bytes lost: 17" in start.value["evidence"]
+    _, (start,) = run_faults(FakeCluster(), "start-power", target="n1")
+    assert f"bytes lost: {FakeDisks.BYTES_LOST}" in start.value["evidence"]
 
 
 def test_a_clock_jump_is_read_back_and_reset():
     cluster = FakeCluster()
-    _, (start, again, stop) = run(cluster, "start-clock", "start-clock", "stop-clock", target="n1,n3")
+    _, (start, again, stop) = run_faults(cluster, "start-clock", "start-clock", "stop-clock", target="n1,n3")
     assert start.value["nodes"] == ["n1", "n3"]
-    assert start.value["proven"] and stop.value["proven"]
+    assert start.value["proven"]
+    assert stop.value["proven"]
     assert start.value["fault"] == stop.value["fault"] == "clock-1"
     jumped = start.value["detail"]
     right = "n1 +0 ms, n3 +0 ms"
@@ -163,26 +177,27 @@ def test_a_clock_jump_is_read_back_and_reset():
 
 def test_clocks_jump_both_ways_and_by_all_orders_of_magnitude():
     cluster = FakeCluster()
-    jumps = []
-    nemesis, _ = run(cluster, "start-clock", "stop-clock", target="n1")
+    jumps_ms = []
+    nemesis, _ = run_faults(cluster, "start-clock", "stop-clock", target="n1")
     for _ in range(200):
         idle_time.run(nemesis.do("start-clock"))
-        jumps.append(cluster.clocks.offsets["n1"] / 1e6)
+        jumps_ms.append(cluster.clocks.offsets["n1"] / 1e6)
         idle_time.run(nemesis.do("stop-clock"))
-    assert all(20 <= abs(jump) <= 5000 for jump in jumps)
-    assert 60 < sum(jump > 0 for jump in jumps) < 140
-    assert sum(abs(jump) < 100 for jump in jumps) > 30 < sum(abs(jump) > 1000 for jump in jumps)
+    assert all(20 <= abs(jump) <= 5000 for jump in jumps_ms)
+    assert 60 < sum(jump > 0 for jump in jumps_ms) < 140
+    assert sum(abs(jump) < 100 for jump in jumps_ms) > 30
+    assert sum(abs(jump) > 1000 for jump in jumps_ms) > 30
 
 
 @pytest.mark.parametrize("clocks", [FakeClocks(works=False), FakeClocks(drift_ns=11_000_000)])
 def test_a_clock_that_is_not_where_it_was_set_proves_nothing(clocks):
-    _, (start,) = run(FakeCluster(clocks=clocks), "start-clock", target="all")
+    _, (start,) = run_faults(FakeCluster(clocks=clocks), "start-clock", target="all")
     assert start.value["proven"] is False
 
 
 def test_heal_resets_all_clocks():
     cluster = FakeCluster()
-    nemesis, _ = run(cluster, "start-clock", target="all")
+    nemesis, _ = run_faults(cluster, "start-clock", target="all")
     assert [op.f for op in nemesis.lifting_ops()] == ["stop-clock"]
     idle_time.run(nemesis.heal())
     assert set(cluster.clocks.offsets.values()) == {0}
@@ -191,14 +206,14 @@ def test_heal_resets_all_clocks():
 
 def test_a_fault_without_a_target_fails_and_changes_nothing():
     cluster = FakeCluster()
-    _, (start,) = run(cluster, "start-kill", leader=None, target="leader")
+    _, (start,) = run_faults(cluster, "start-kill", leader=None, target="leader")
     assert start.type == "fail"
     assert start.error.startswith("no-target")
     assert cluster.processes.states == {}
 
 
 def test_lifting_an_inactive_fault_fails():
-    _, (stop,) = run(FakeCluster(), "stop-pause", target="n1")
+    _, (stop,) = run_faults(FakeCluster(), "stop-pause", target="n1")
     assert stop.type == "fail"
 
 
@@ -222,7 +237,7 @@ def test_impossible_plans_are_refused_before_anything_starts(plan, message):
 def test_a_node_that_another_fault_holds_is_left_alone():
     """Paused and then killed, it could be neither resumed nor shown to run again."""
     cluster = FakeCluster()
-    _, (pause, kill, unpause) = run(cluster, "start-pause", "start-kill", "stop-pause", target="n1,n2")
+    _, (pause, kill, unpause) = run_faults(cluster, "start-pause", "start-kill", "stop-pause", target="n1,n2")
     assert pause.value["nodes"] == ["n1", "n2"]
     assert (kill.type, kill.error) == ("fail", "no-target: another fault holds n1 n2")
     assert unpause.value["proven"]
@@ -230,9 +245,9 @@ def test_a_node_that_another_fault_holds_is_left_alone():
 
 def test_a_paused_node_can_be_partitioned_but_not_killed():
     cluster = FakeCluster()
-    _, (_, kill) = run(cluster, "start-pause", "start-kill", target="all", leader=None)
+    _, (_, kill) = run_faults(cluster, "start-pause", "start-kill", target="all", leader=None)
     assert kill.type == "fail"
-    _, (_, cut) = run(cluster, "start-pause", "start-partition", target="n1")
+    _, (_, cut) = run_faults(cluster, "start-pause", "start-partition", target="n1")
     assert cut.value["proven"]
 
 
@@ -243,12 +258,12 @@ def test_links_of_a_machine_without_power_prove_nothing():
         async def reaches(self, source, destination):
             return "n1" not in (source, destination) and await super().reaches(source, destination)
 
-    async def main(dark):
+    async def main(offline_nodes):
         cluster = FakeCluster(NetWithoutN1())
         planned = PlannedFault(kind="partition", partition="isolate")
         context = FaultContext("partition", planned, "n2", Plan(nodes=3), cluster, Streams(1).stream("faults"))
         runner = FaultRunner("partition-1", find_fault("partition"), context)
-        scene = Scene(offline=frozenset(dark))
+        scene = Scene(offline=frozenset(offline_nodes))
         op = Op(process=NEMESIS, f="any")
         return await runner.inject(op, scene), await runner.lift(op, scene)
 
@@ -259,13 +274,14 @@ def test_links_of_a_machine_without_power_prove_nothing():
     _, heal = idle_time.run(main(()))
     assert not heal.value["proven"]
     cut, _ = idle_time.run(main({"n1", "n3"}))
-    assert (cut.type, cut.error.split(":")[0]) == ("fail", "no-target")
+    assert cut.type == "fail"
+    assert cut.error.split(":")[0] == "no-target"
 
 
 def test_a_partition_is_not_lifted_while_its_links_cannot_be_probed():
     cluster = FakeCluster()
-    kinds = ("start-partition", "start-power", "stop-partition", "start-partition", "stop-power", "stop-partition")
-    _, (_, _, early, again, _, late) = run(cluster, *kinds, target="n2")
+    operations = ("start-partition", "start-power", "stop-partition", "start-partition", "stop-power", "stop-partition")
+    _, (_, _, early, again, _, late) = run_faults(cluster, *operations, target="n2")
     assert (early.type, early.error) == ("fail", "not-now: every cut link has an end without power")
     assert (again.type, again.error) == ("fail", "in-force: partition-1 is not lifted yet")
     assert late.value["proven"]
@@ -273,21 +289,19 @@ def test_a_partition_is_not_lifted_while_its_links_cannot_be_probed():
 
 
 def test_power_comes_back_before_links_are_probed():
-    nemesis, _ = run(FakeCluster(), "start-partition", "start-power", target="n2")
+    nemesis, _ = run_faults(FakeCluster(), "start-partition", "start-power", target="n2")
     assert [op.f for op in nemesis.lifting_ops()] == ["stop-power", "stop-partition"]
 
 
 def test_an_injection_records_the_nodes_their_roles_and_the_phase():
-    _, (kill, lifted, again) = run(FakeCluster(), "start-kill", "stop-kill", "start-kill", target="n1,n2")
-    assert (kill.value["nodes"], kill.value["roles"], kill.value["phase"]) == (
-        ["n1", "n2"],
-        ["follower", "leader"],
-        "steady",
-    )
+    _, (kill, lifted, again) = run_faults(FakeCluster(), "start-kill", "stop-kill", "start-kill", target="n1,n2")
+    assert kill.value["nodes"] == ["n1", "n2"]
+    assert kill.value["roles"] == ["follower", "leader"]
+    assert kill.value["phase"] == "steady"
     assert "roles" not in lifted.value
     assert again.value["phase"] == "recovering"
-    _, (headless,) = run(FakeCluster(), "start-pause", target="n1", leader=None)
-    assert (headless.value["roles"], headless.value["phase"]) == (["follower"], "electing")
+    _, (without_leader,) = run_faults(FakeCluster(), "start-pause", target="n1", leader=None)
+    assert (without_leader.value["roles"], without_leader.value["phase"]) == (["follower"], "electing")
 
 
 def test_without_a_leader_command_an_injection_names_no_role_and_no_phase():

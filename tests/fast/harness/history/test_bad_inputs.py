@@ -130,7 +130,10 @@ ALL = {"history.jsonl": JSON_LINES, "history.edn": EDN, "register.log": LOGS, "h
 def test_each_error_is_one_sentence_with_its_line(name, text, message, tmp_path, capsys):
     path = tmp_path / name
     path.write_text(text, encoding="utf-8")
-    code = main(["check", str(path), "--model", "transactions" if name == "history.json" else "register"])
+    model = "transactions" if name == "history.json" else "register"
+    code = main(["check", str(path), "--model", model])
     out, err = capsys.readouterr()
-    assert (code, out) == (254, "")
-    assert message in err and err.count("\n") == 1
+    assert code == 254
+    assert out == ""
+    assert message in err
+    assert err.count("\n") == 1

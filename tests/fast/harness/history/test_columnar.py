@@ -18,7 +18,7 @@ from splitbrain.harness.history.operations import pair
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.randomness.streams import Random
 
-ODD: list[Any] = [
+ODD_VALUES: list[Any] = [
     None,
     7,
     -7,
@@ -40,10 +40,13 @@ ODD: list[Any] = [
 ERRORS = ["held", None, "empty", "held: by 7", "refused"]
 
 
+# The nodes to choose from, by the number of keys: each list of keys is tested with other node names.
 NODES: dict[int, list[str | None]] = {1: [None, "n1"], 2: ["n1", "n22", "n"], 3: ["a"], 9: ["n1", "k1", "2", None]}
 
 
-def random_events(random: Random, values: list[Any], keys: list[Any], count: int, fault: bool = False) -> list[Op]:
+def random_events(
+    random: Random, values: list[Any], keys: list[Any], count: int, with_faults: bool = False
+) -> list[Op]:
     """Random invocations and completions. The last operations may still be running."""
     ops: list[Op] = []
     running: dict[int, Op] = {}
@@ -52,7 +55,7 @@ def random_events(random: Random, values: list[Any], keys: list[Any], count: int
         if process in running:
             invocation = running.pop(process)
             kind = random.choice(("ok", "ok", "fail"))
-            version = (1, random.randrange(9)) if random.random() < 0.3 and fault else None
+            version = (1, random.randrange(9)) if random.random() < 0.3 and with_faults else None
             op = msgspec.structs.replace(invocation, type=kind, value=random.choice(values), version=version)
             op = msgspec.structs.replace(op, node=random.choice(NODES[len(keys)]))
             if kind == "fail":
@@ -61,12 +64,12 @@ def random_events(random: Random, values: list[Any], keys: list[Any], count: int
                 op = msgspec.structs.replace(op, version=(1, random.randrange(99)), token=(0, 7), applied=(1, len(ops)))
         else:
             f = random.choice(("look", "place", "swap"))  # of no model, so that any value will do
-            session = random.choice((None, "s", 3)) if fault else None
+            session = random.choice((None, "s", 3)) if with_faults else None
             op = Op(process=process, f=f, key=random.choice(keys), value=random.choice(values), session=session)
             running[process] = op
         ops.append(msgspec.structs.replace(op, index=len(ops), time=random.choice((None, 5, 10**12))))
-        if fault and random.random() < 0.05:
-            ops.append(Op(len(ops), 3, "nemesis", "invoke", "start-kill"))
+        if with_faults and random.random() < 0.05:
+            ops.append(Op(index=len(ops), time=3, process="nemesis", type="invoke", f="start-kill"))
     return ops
 
 
@@ -76,18 +79,25 @@ def write_history(path: Path, ops: list[Op], header: str = '{"splitbrain":1}') -
     return path
 
 
+# For each column of codes, the table that has their meanings.
+TABLE_OF_COLUMN = {
+    "argument": "values",
+    "result": "values",
+    "process": "names",
+    "session": "names",
+    "node": "names",
+    "error": "errors",
+    "f": "fs",
+    "key": "keys",
+}
+
+
 def decode_column(operations: Operations, name: str) -> list[Any]:
-    column = getattr(operations, name)
-    tables = {
-        "argument": "values",
-        "result": "values",
-        "process": "names",
-        "session": "names",
-        "node": "names",
-        "error": "errors",
-    }
-    table = getattr(operations, tables.get(name, {"f": "fs", "key": "keys"}.get(name, "")), None)
-    return [repr(table[code]) for code in column.tolist()] if table is not None else column.tolist()
+    column = getattr(operations, name).tolist()
+    if name not in TABLE_OF_COLUMN:
+        return column
+    table = getattr(operations, TABLE_OF_COLUMN[name])
+    return [repr(table[code]) for code in column]
 
 
 def assert_same(history: History, ops: list[Op]) -> None:
@@ -97,7 +107,8 @@ def assert_same(history: History, ops: list[Op]) -> None:
             assert decode_column(history.operations, column.name) == decode_column(expected, column.name), column.name
             assert getattr(history.operations, column.name).dtype == getattr(expected, column.name).dtype, column.name
     assert list(history.events) == ops
-    assert [history.events[place] for place in (0, -1, len(ops) // 2)] == [ops[0], ops[-1], ops[len(ops) // 2]]
+    for place in (0, -1, len(ops) // 2):
+        assert history.events[place] == ops[place]
     assert list(history.events[2:5]) == ops[2:5]
     assert history.fault_events == [op for op in ops if op.process == "nemesis"]
 
@@ -109,14 +120,15 @@ def every_file_is_long(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-@pytest.mark.parametrize("values", [[None, 1, 2], [3, [1, 2], [2, 1], None], ["a", None, 5], ODD])
+@pytest.mark.parametrize("values", [[None, 1, 2], [3, [1, 2], [2, 1], None], ["a", None, 5], ODD_VALUES])
 @pytest.mark.parametrize(
     "keys", [[None], [1, 2, 10], ["x", "y"], ["k1", "k22", "k", "1", 1, "k07", "k1x", "j1", "k 1"]]
 )
 def test_the_columns_match_the_events(tmp_path: Path, seed: int, values: list[Any], keys: list[Any]) -> None:
-    ops = random_events(Random(seed), values, keys, 150, fault=seed > 2)
+    ops = random_events(Random(seed), values, keys, 150, with_faults=seed > 2)
     path = write_history(tmp_path / "history.jsonl", ops)
-    history = columnar.read_columns(path, len(path.read_bytes().split(b"\n")[0]) + 1, Header(1))
+    header_line = path.read_bytes().split(b"\n")[0]
+    history = columnar.read_columns(path, len(header_line) + 1, Header(1))
     assert history is not None
     assert_same(history, ops)
     assert_same(read_history(path), ops)
@@ -136,8 +148,8 @@ def test_strings_that_end_in_digits_stay_distinct(tmp_path: Path) -> None:
     pairs = [("k1", "n"), ("k", "n1"), ("1", "n1"), ("k1", "n1"), ("k", "n"), ("k11", "n1"), ("k1", "n11")]
     ops = []
     for key, node in pairs * 20:
-        ops.append(Op(len(ops), 1, 0, "invoke", "read", key))
-        ops.append(Op(len(ops), 1, 0, "ok", "read", key, 5, node))
+        ops.append(Op(index=len(ops), time=1, process=0, type="invoke", f="read", key=key))
+        ops.append(Op(index=len(ops), time=1, process=0, type="ok", f="read", key=key, value=5, node=node))
     path = write_history(tmp_path / "history.jsonl", ops)
     assert_same(read_history(path), ops)
 
@@ -179,31 +191,31 @@ def test_numbers_that_are_written_in_other_ways_are_read_all_the_same(tmp_path: 
     assert history.operations.invoke.tolist() == [0, 2]
 
 
-def line(**fields: Any) -> str:
+def format_line(**fields: Any) -> str:
     return json.dumps(fields)
 
 
-INVOCATION = line(process=0, type="invoke", f="read")
+INVOCATION = format_line(process=0, type="invoke", f="read")
 LEFT_TO_THE_PLAIN_READER = {
     "an index that contradicts the lines": (
-        line(index=5, **json.loads(INVOCATION)),
-        line(index=4, process=0, type="ok", f="read", value=1),
+        format_line(index=5, **json.loads(INVOCATION)),
+        format_line(index=4, process=0, type="ok", f="read", value=1),
     ),
     "a time that contradicts the lines": (
-        line(time=5, **json.loads(INVOCATION)),
-        line(time=4, process=1, type="invoke", f="read"),
+        format_line(time=5, **json.loads(INVOCATION)),
+        format_line(time=4, process=1, type="invoke", f="read"),
     ),
-    "a read that found no value": (INVOCATION, line(process=0, type="ok", f="read")),
+    "a read that found no value": (INVOCATION, format_line(process=0, type="ok", f="read")),
     "a function that the model does not have": (INVOCATION.replace("read", "raed"),),
-    "a completion of something else": (INVOCATION, line(process=0, type="ok", f="write", value=1)),
-    "a cas of one value": (line(process=0, type="invoke", f="cas", value=[1]),),
-    "a write of who knows what": (line(process=0, type="invoke", f="write"),),
+    "a completion of something else": (INVOCATION, format_line(process=0, type="ok", f="write", value=1)),
+    "a cas of one value": (format_line(process=0, type="invoke", f="cas", value=[1]),),
+    "a write without a value": (format_line(process=0, type="invoke", f="write"),),
     "a cas that answers false": (
-        line(process=0, type="invoke", f="cas", value=[1, 2]),
-        line(process=0, type="ok", f="cas", value=False),
+        format_line(process=0, type="invoke", f="cas", value=[1, 2]),
+        format_line(process=0, type="ok", f="cas", value=False),
     ),
-    "a read that asks for a key": (line(process=0, type="invoke", f="read", value=[1, None]),),
-    "a process that is none": (line(process=-1, type="invoke", f="read"),),
+    "a read that asks for a key": (format_line(process=0, type="invoke", f="read", value=[1, None]),),
+    "a negative process": (format_line(process=-1, type="invoke", f="read"),),
 }
 
 
@@ -211,12 +223,12 @@ LEFT_TO_THE_PLAIN_READER = {
 @pytest.mark.parametrize("numbered", [True, False])
 def test_doubtful_input_is_left_to_the_plain_reader(tmp_path: Path, lines: Any, numbered: bool) -> None:
     """Lines that are numbered as ours are read by their shapes, others one by one."""
-    before = [line(time=1, process=9, type=kind, f="read", value=1) for kind in ("invoke", "ok")]
-    texts = [json.loads(text) for text in (*before, *lines)]
-    if numbered and not {"index", "time"} & texts[2].keys():
-        texts = [{"index": place, **fields} for place, fields in enumerate(texts)]
+    before = [format_line(time=1, process=9, type=kind, f="read", value=1) for kind in ("invoke", "ok")]
+    events = [json.loads(text) for text in (*before, *lines)]
+    if numbered and not {"index", "time"} & events[2].keys():
+        events = [{"index": place, **fields} for place, fields in enumerate(events)]
     path = tmp_path / "history.jsonl"
-    path.write_text("".join(json.dumps(fields, separators=(",", ":")) + "\n" for fields in texts))
+    path.write_text("".join(json.dumps(fields, separators=(",", ":")) + "\n" for fields in events))
     assert columnar.read_columns(path, 0, Header(1, "cas-register")) is None
     path.write_text("".join(text + "\n" for text in before))
     assert columnar.read_columns(path, 0, Header(1, "cas-register")) is not None
@@ -240,6 +252,7 @@ def test_the_smallest_64_bit_number_has_one_code_in_all_blocks(tmp_path: Path) -
     """The first block has only numbers, and the last one also has a string."""
     ops: list[Op] = []
     for value in [-(2**63), *[1] * 100, -(2**63), "a"]:
-        ops += [Op(len(ops), 1, 0, "invoke", "write", None, value), Op(len(ops) + 1, 1, 0, "ok", "write", None, value)]
+        for kind in ("invoke", "ok"):
+            ops.append(Op(index=len(ops), time=1, process=0, type=kind, f="write", value=value))
     codes = read_history(write_history(tmp_path / "history.jsonl", ops)).operations.argument
     assert codes[0] == codes[-2]

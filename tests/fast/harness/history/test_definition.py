@@ -20,11 +20,15 @@ def read(tmp_path, *events, **header):
     return read_history(path)
 
 
-def event(type_, f, *value, **more):
-    return {"process": 0, "type": type_, "f": f, **({"value": value[0]} if value else {}), **more}
+def event(type_, f, value=msgspec.UNSET, **more):
+    """An event of process 0. Without a `value`, it has no such field."""
+    fields = {"process": 0, "type": type_, "f": f}
+    if value is not msgspec.UNSET:
+        fields["value"] = value
+    return fields | more
 
 
-WRONG = [
+MALFORMED_EVENTS = [
     ("register", [event("invoke", "cas", [1])], "the value of a cas must be [old, new], not [1]"),
     ("register", [event("invoke", "cas")], "a cas needs [old, new] as its value, and this one has none"),
     (
@@ -67,7 +71,7 @@ WRONG = [
 ]
 
 
-@pytest.mark.parametrize(("model", "events", "problem"), WRONG)
+@pytest.mark.parametrize(("model", "events", "problem"), MALFORMED_EVENTS)
 def test_an_event_that_lacks_what_its_operation_needs_is_refused_with_its_line(tmp_path, model, events, problem):
     with pytest.raises(HistoryError) as caught:
         read(tmp_path, *events, model=model)
@@ -102,8 +106,12 @@ def test_an_event_with_a_model_field_is_not_taken_for_a_header(tmp_path):
 
 def test_a_write_without_a_value_has_an_unknown_one_and_one_of_null_has_null(tmp_path):
     events = [event("invoke", "write", process=process) for process in range(4)]
-    ends = [("ok", {}), ("info", {}), ("fail", {}), ("ok", {"value": 7})]
-    events += [{**event(kind, "write", process=process), **value} for process, (kind, value) in enumerate(ends)]
+    events += [
+        event("ok", "write", process=0),
+        event("info", "write", process=1),
+        event("fail", "write", process=2),
+        event("ok", "write", 7, process=3),
+    ]
     history = read(tmp_path, *events, event("invoke", "write", None), event("ok", "write", None), model="register")
     assert history.unknown == (0, 1)
     assert [op.value for op in history.events] == [None, None, None, 7, None, None, None, 7, None, None]
@@ -119,20 +127,20 @@ def test_a_cas_that_answers_false_changed_nothing(tmp_path):
 def test_a_read_of_null_says_nothing_where_null_means_unknown(tmp_path):
     events = (event("invoke", "read"), event("ok", "read", None))
     assert [op.type for op in read(tmp_path, *events, model="register").events] == ["invoke", "ok"]
-    assert [op.type for op in read(tmp_path, *events, model="register", nil_reads="unknown").events] == [
-        "invoke",
-        "fail",
-    ]
+    history = read(tmp_path, *events, model="register", nil_reads="unknown")
+    assert [op.type for op in history.events] == ["invoke", "fail"]
 
 
 @pytest.mark.parametrize("model", MODELS)
 def test_the_fast_check_accepts_only_well_formed_events(model):
-    """The fast readers rely on `certain`. It may reject a good event, but must never accept a bad one."""
+    """The fast readers rely on `is_certain`. It may reject a good event, but must never accept a bad one."""
     check = EventCheck(Header(model=model), str)
     values = (msgspec.UNSET, None, 1, False, "x", [1, 2], [1, None], [["r", "x", 1]], {})
     cases = [(kind, f, value) for kind in ("invoke", "ok") for f in MODELS[model] for value in values]
-    assert all(not check.describe_problem(*case) for case in cases if check.is_certain(*case))
-    assert any(map(check.is_certain, *zip(*cases, strict=True)))
+    accepted = [case for case in cases if check.is_certain(*case)]
+    assert accepted
+    for case in accepted:
+        assert not check.describe_problem(*case), case
 
 
 def test_an_answer_for_another_range_is_recorded_as_malformed():

@@ -22,22 +22,22 @@ from splitbrain.harness.history.streaming import EventStream
 HEADER = '{"splitbrain":1,"model":"register"}\n'
 
 
-def lines(count: int) -> str:
+def format_history(count: int) -> str:
     """A history of `count` alternating writes and reads by one client."""
     ops = []
     for number in range(count):
         f = "read" if number % 2 else "write"
         fields = {"process": 0, "f": f, "value": number // 2}
         invocation = fields if f == "write" else {**fields, "value": None}
-        ops += [{"index": 2 * number, "time": 20 * number, "type": "invoke", **invocation}]
-        ops += [{"index": 2 * number + 1, "time": 20 * number + 10, "type": "ok", **fields}]
+        ops.append({"index": 2 * number, "time": 20 * number, "type": "invoke", **invocation})
+        ops.append({"index": 2 * number + 1, "time": 20 * number + 10, "type": "ok", **fields})
     return HEADER + "".join(json.dumps(op, separators=(",", ":")) + "\n" for op in ops)
 
 
 @pytest.fixture
 def run(tmp_path: Path) -> Run:
     run = Run(tmp_path / "run")
-    run.write("history.jsonl", lines(300).encode())
+    run.write("history.jsonl", format_history(300).encode())
     return run
 
 
@@ -49,7 +49,8 @@ def test_a_packed_history_takes_the_place_of_the_recorded_one_and_holds_the_same
     assert [path.name for path in run.path.iterdir()] == ["history.jsonl.gz"]
     assert gzip.decompress(run.history_path.read_bytes()) == recorded == files.read_content(run.history_path)
     assert files.digest_of(run.history_path) == digest
-    assert files.size_of(run.history_path) == len(recorded) > 5 * run.history_path.stat().st_size
+    assert files.size_of(run.history_path) == len(recorded)
+    assert len(recorded) > 5 * run.history_path.stat().st_size
     assert list(read_history(run.path).events) == list(events)
     run.pack_history()
     assert run.history_path.is_file(), "packing twice loses nothing"
@@ -62,8 +63,10 @@ def test_every_reader_takes_a_packed_history(run: Run, monkeypatch: pytest.Monke
     assert [(op.index, op.type, op.value) for op in streamed] == [(op.index, op.type, op.value) for op in events]
     assert check_stream(run.history_path).outcome == "valid"
     monkeypatch.setattr(reader, "LONG", 1)
-    long = read_history(run.path)
-    assert isinstance(long.events, Events) and list(long.events) == events and long.events[301] == events[301]
+    long_history = read_history(run.path)
+    assert isinstance(long_history.events, Events)
+    assert list(long_history.events) == events
+    assert long_history.events[301] == events[301]
 
 
 def test_long_transactions_are_read_packed(tmp_path: Path) -> None:
@@ -73,7 +76,8 @@ def test_long_transactions_are_read_packed(tmp_path: Path) -> None:
     path = tmp_path / "transactions.gz"
     path.write_bytes(gzip.compress(text.encode()))
     history = read_transactions(path)
-    assert history is not None and [op.type for op in history.events] == ["invoke", "ok"]
+    assert history is not None
+    assert [op.type for op in history.events] == ["invoke", "ok"]
 
 
 def test_events_stay_readable_after_their_file_was_packed(run: Run) -> None:
@@ -84,10 +88,10 @@ def test_events_stay_readable_after_their_file_was_packed(run: Run) -> None:
 
 
 def test_a_harness_killed_while_it_packs_loses_nothing(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    def killed(_path: Path) -> None:
+    def interrupt(_path: Path) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(Path, "unlink", killed)
+    monkeypatch.setattr(Path, "unlink", interrupt)
     with pytest.raises(KeyboardInterrupt):
         run.pack_history()
     assert {path.name for path in run.path.iterdir()} == {"history.jsonl", "history.jsonl.gz"}
@@ -95,10 +99,10 @@ def test_a_harness_killed_while_it_packs_loses_nothing(run: Run, monkeypatch: py
 
 
 def test_a_full_disk_leaves_the_recorded_history(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    def full(_descriptor: int) -> None:
+    def fail_with_full_disk(_descriptor: int) -> None:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(os, "fsync", full)
+    monkeypatch.setattr(os, "fsync", fail_with_full_disk)
     run.pack_history()
     assert [path.name for path in run.path.iterdir()] == ["history.jsonl"]
 
@@ -109,7 +113,8 @@ def test_files_of_others_may_be_compressed(name: str, tmp_path: Path) -> None:
     text = b"{:type :invoke, :process 0, :f :read}\n{:type :ok, :process 0, :f :read, :value 1}\n"
     path.write_bytes(gzip.compress(text))
     assert [op.value for op in read_history(path).events] == [None, 1]
-    assert name != "history.edn.gz" or len(read_history(tmp_path).events) == 2
+    if name == "history.edn.gz":  # this name is also found in a folder
+        assert len(read_history(tmp_path).events) == 2
 
 
 @pytest.mark.parametrize("read", [read_history, lambda path: list(EventStream(path))])

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain.checkers.evidence import RecordedRun, weigh_claims
 from splitbrain.harness.history import Header, History
@@ -23,20 +24,20 @@ def fault(kind: str, number: int, between: list[Op], **lifted: Any) -> list[Op]:
 
 def operation(type_: str = "ok", node: str = "n1") -> list[Op]:
     invocation = Op(process=0, f="read", key="k", node=node)
-    return [invocation, getattr(invocation, type_)(*([] if type_ == "ok" else ["timeout"]))]
+    if type_ == "ok":
+        return [invocation, invocation.ok()]
+    return [invocation, getattr(invocation, type_)("timeout")]
 
 
-def history(*events: Op) -> History:
-    numbered = [
-        Op(index, index * 10**8, op.process, op.type, op.f, op.key, op.value, op.node, error=op.error)
-        for index, op in enumerate(events)
-    ]
+def make_history(*events: Op) -> History:
+    """Number the events, and put them a tenth of a second apart."""
+    numbered = [replace(op, index=index, time=index * 10**8) for index, op in enumerate(events)]
     return History(Header(splitbrain=1), numbered)
 
 
-def reasons(*events: Op) -> list[str]:
+def list_reasons(*events: Op) -> list[str]:
     kinds = tuple({op.value["kind"] for op in events if op.process == NEMESIS and op.value})
-    claims = weigh_claims(RecordedRun(history(*events), Plan(nemesis=kinds), None))
+    claims = weigh_claims(RecordedRun(make_history(*events), Plan(nemesis=kinds), None))
     [gaps] = [claim.gaps for claim in claims if claim.name == "faults"]
     return [gap.detail for gap in gaps if gap.detail != "No operation ran during a fault."]
 
@@ -44,54 +45,56 @@ def reasons(*events: Op) -> list[str]:
 @pytest.mark.parametrize("kind", ["kill", "stop", "power", "pause", "freeze", "corrupt"])
 def test_a_node_that_answers_while_it_is_silenced_refutes_the_fault(kind: str) -> None:
     events = fault(kind, 1, operation())
-    assert reasons(*events) == [
+    assert list_reasons(*events) == [
         f"{kind}-1 did not stop n1: it answered the operation 'read' 0.30 s after the injection began."
     ]
-    [window] = assess_faults(history(*events))
+    [window] = assess_faults(make_history(*events))
     assert not window.proven
     assert window.evidence[-1] == window.refutation
 
 
 def test_several_refuted_faults_of_a_kind_share_one_sentence() -> None:
-    [reason] = reasons(*fault("pause", 1, operation()), *fault("pause", 2, operation()))
+    [reason] = list_reasons(*fault("pause", 1, operation()), *fault("pause", 2, operation()))
     assert reason.endswith("The same holds for 1 more fault.")
 
 
 def test_failed_operations_and_answers_of_other_nodes_refute_nothing() -> None:
-    assert reasons(*fault("pause", 1, operation(node="n2") + operation("fail") + operation("info"))) == []
+    assert list_reasons(*fault("pause", 1, operation(node="n2") + operation("fail") + operation("info"))) == []
 
 
 def test_an_operation_that_began_before_the_injection_or_ended_after_the_lifting_refutes_nothing() -> None:
     invocation, completion = operation()
-    paused = fault("pause", 1, [])
-    assert reasons(invocation, *paused[:2], completion, *paused[2:]) == []
-    assert reasons(*paused[:2], invocation, *paused[2:], completion) == []
-    assert reasons(*paused[:2], invocation, paused[2], completion, paused[3]) == []
+    start, started, stop, stopped = fault("pause", 1, [])
+    assert list_reasons(invocation, start, started, completion, stop, stopped) == []
+    assert list_reasons(start, started, invocation, stop, stopped, completion) == []
+    assert list_reasons(start, started, invocation, stop, completion, stopped) == []
 
 
 def test_a_server_that_only_restarts_or_is_cut_off_may_answer() -> None:
     for kind in ("restart", "crash-loop", "partition", "cpu"):
-        assert reasons(*fault(kind, 1, operation())) == []
+        assert list_reasons(*fault(kind, 1, operation())) == []
 
 
 def test_a_kind_of_fault_is_ineffective_only_if_none_reached_the_servers() -> None:
     missed = {"reached": False, "evidence": ["all pass again", "no packet met it"]}
-    [reason] = reasons(*fault("port", 1, [], **missed), *fault("port", 2, [], **missed), *fault("kill", 3, []))
+    [reason] = list_reasons(*fault("port", 1, [], **missed), *fault("port", 2, [], **missed), *fault("kill", 3, []))
     assert reason == "No port fault reached the servers: no packet met it."
     both = [*fault("port", 1, [], **missed), *fault("port", 2, [], reached=True)]
-    assert reasons(*both) == []
-    assert [window.proven for window in assess_faults(history(*both))] == [False, True]
+    assert list_reasons(*both) == []
+    assert [window.proven for window in assess_faults(make_history(*both))] == [False, True]
 
 
 def test_a_fault_of_which_nothing_is_known_does_not_excuse_those_that_missed() -> None:
     missed = {"reached": False, "evidence": ["no packet met it"]}
-    reason, _ = reasons(*fault("port", 1, [], **missed), *fault("port", 2, []))
+    reason, _ = list_reasons(*fault("port", 1, [], **missed), *fault("port", 2, []))
     assert reason == "No port fault reached the servers: no packet met it."
-    assert reasons(*fault("port", 1, []), *fault("port", 2, [])) == []
+    assert list_reasons(*fault("port", 1, []), *fault("port", 2, [])) == []
 
 
 def test_short_cuts_that_nothing_met_are_no_test_if_there_was_no_other_fault() -> None:
     unmet = fault("partition", 1, [], unmet=True)
-    assert reasons(*unmet) == ["The only faults were network faults, and they affected no traffic between the servers."]
-    assert reasons(*unmet, *fault("kill", 2, [])) == []
-    assert reasons(*unmet, *fault("partition", 2, [], reached=True)) == []
+    assert list_reasons(*unmet) == [
+        "The only faults were network faults, and they affected no traffic between the servers."
+    ]
+    assert list_reasons(*unmet, *fault("kill", 2, [])) == []
+    assert list_reasons(*unmet, *fault("partition", 2, [], reached=True)) == []

@@ -16,7 +16,7 @@ from tests.support.key_value_product import CLUSTER, FakeProduct, Store, Table, 
 
 
 class AsyncStore(Store):
-    """The same as coroutines."""
+    """The same store, with coroutines as methods."""
 
     async def get(self, key: str) -> Any:  # type: ignore[override]  # a product may write either
         return super().get(key)
@@ -123,8 +123,9 @@ class ScanningStore(Store):
 
     def commit(self, versions: Mapping[str, int], texts: Mapping[str, str], *ranges: Any) -> int | None:
         self.table.inject_failure("commit")
-        if any(version > seen for first, last, seen in ranges for _, version in self.scan(first, last).values()):
-            return None
+        for first, last, seen_version in ranges:
+            if any(version > seen_version for _, version in self.scan(first, last).values()):
+                return None
         return super().commit(versions, texts)
 
 

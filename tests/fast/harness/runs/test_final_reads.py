@@ -37,7 +37,9 @@ class HomeClient:
         pass
 
 
-class Tables(LeaderFollower):
+class FakeTables(LeaderFollower):
+    """A system whose nodes share one table if it is `replicated`, and else have one each."""
+
     follows_node = False
 
     def __init__(self, *, replicated):
@@ -49,13 +51,13 @@ class Tables(LeaderFollower):
 
 
 def test_one_client_that_knows_only_its_own_node_finds_that_nothing_is_replicated():
-    assert run_plan(PLAN, system=Tables(replicated=False)).result.outcome == "violation"
-    assert run_plan(PLAN, system=Tables(replicated=True)).result.outcome == "valid"
+    assert run_plan(PLAN, system=FakeTables(replicated=False)).result.outcome == "violation"
+    assert run_plan(PLAN, system=FakeTables(replicated=True)).result.outcome == "valid"
 
 
 def test_a_run_whose_writes_cannot_all_be_read_back_in_time_is_valid_and_says_so(monkeypatch):
     monkeypatch.setattr(read_back, "READ_BACK_S", 0.1)
-    result = run_plan(PLAN, system=Tables(replicated=True)).result
+    result = run_plan(PLAN, system=FakeTables(replicated=True)).result
     assert result.outcome == "valid"
     assert result.truncated.startswith("The time was too short for all final reads: ")
     counts = next(verdict.counts for verdict in result.verdicts if verdict.checker == "durability")
@@ -69,6 +71,6 @@ def test_final_reads_that_never_end_are_stopped(monkeypatch):
             return repeat(Op(f="read", key="k0"))
 
     monkeypatch.setattr(controller, "FINAL_READS_S", 0.2)
-    run = run_plan(PLAN, system=Tables(replicated=True), workload=Endless())
+    run = run_plan(PLAN, system=FakeTables(replicated=True), workload=Endless())
     assert run.history.events[-1].f == READS_CUT
     assert run.result.outcome == "valid"

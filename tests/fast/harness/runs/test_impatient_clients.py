@@ -9,7 +9,7 @@ from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 PLAN = {"nodes": 3, "nemesis": (), "time_limit_s": 2.0, "rate": 100, "quiet_s": 0, "seed": 1, "options": {"cas": False}}
 
 
-class Table(LeaderFollower):
+class FakeTable(LeaderFollower):
     """One table. `latency_s` maps the seconds since the first operation to the time that an answer takes."""
 
     def __init__(self, latency_s):
@@ -33,7 +33,10 @@ class Table(LeaderFollower):
 
 
 def test_writes_go_on_soon_after_an_outage_and_patient_clients_get_their_late_answers():
-    system = Table(lambda since_s: 1.5 if 0.5 < since_s < 0.8 else 0.001)
+    def latency_with_outage_s(since_s):
+        return 1.5 if 0.5 < since_s < 0.8 else 0.001
+
+    system = FakeTable(latency_with_outage_s)
     events = run_plan(PLAN, system=system).history.events
     writes = [op for op in events if op.type == "ok" and op.f == "write"]
     assert any(0.9e9 < op.time < 1.3e9 for op in writes)
@@ -41,15 +44,19 @@ def test_writes_go_on_soon_after_an_outage_and_patient_clients_get_their_late_an
 
 
 def test_on_a_slow_system_impatient_clients_learn_to_wait():
-    events = run_plan(PLAN | {"time_limit_s": 4.0}, system=Table(lambda _since_s: 0.45)).history.events
+    events = run_plan(PLAN | {"time_limit_s": 4.0}, system=FakeTable(lambda _since_s: 0.45)).history.events
     timeouts = [op for op in events if op.error == "timeout"]
     assert timeouts
     assert all(op.time < 1.2e9 for op in timeouts)
 
 
 def test_all_clients_are_patient_in_the_final_reads():
-    system = Table(lambda since_s: 0.001 if since_s < 0.5 else 0.6)
+    def latency_s(since_s):
+        return 0.001 if since_s < 0.5 else 0.6
+
+    system = FakeTable(latency_s)
     events = run_plan(PLAN | {"time_limit_s": 0.5}, system=system).history.events
-    final = next(op.index for op in events if op.f == FINAL_READS)
-    assert {op.type for op in events[final + 1 :]} == {"invoke", "ok"}
-    assert len({op.process for op in events[final + 1 :]}) == 10
+    final_index = next(op.index for op in events if op.f == FINAL_READS)
+    final_reads = events[final_index + 1 :]
+    assert {op.type for op in final_reads} == {"invoke", "ok"}
+    assert len({op.process for op in final_reads}) == 10

@@ -21,7 +21,8 @@ MS = 1_000_000
 PEER = "10.0.0.2"
 
 
-def packet(source: str = PEER, size: int = 100) -> bytes:
+def make_packet(source: str = PEER, size: int = 100) -> bytes:
+    """An IPv4 packet of `size` bytes with the protocol UDP. Only its 20-byte header is filled in."""
     header = struct.pack("!BBHHHBBH4s4s", 0x45, 0, size, 0, 0, 64, 17, 0, socket.inet_aton(source), bytes(4))
     return header + bytes(size - len(header))
 
@@ -40,52 +41,54 @@ def test_attributes_are_read_as_they_are_written() -> None:
     assert parse_attributes(b"\x00\x00\x01\x00") == {}
 
 
-def test_who_is_not_named_passes_at_once() -> None:
+def test_packets_of_an_unconfigured_peer_pass_at_once() -> None:
     links = make_shaper(delay_ms=20)
-    assert links.arrive(1, packet("10.0.0.3"), 0) == [(1, True, None)]
+    assert links.arrive(1, make_packet("10.0.0.3"), 0) == [(1, True, None)]
     assert links.arrive(2, b"short", 0) == [(2, True, None)]
     assert links.count_waiting() == 0
 
 
 def test_a_delay_lasts_as_long_as_it_should_and_not_longer() -> None:
     links = make_shaper(delay_ms=20)
-    assert links.arrive(1, packet(), 5 * MS) == []
-    assert (links.release_due(24 * MS), links.pause_s(15 * MS)) == ([], pytest.approx(0.01))
+    assert links.arrive(1, make_packet(), 5 * MS) == []
+    assert links.release_due(24 * MS) == []
+    assert links.pause_s(15 * MS) == pytest.approx(0.01)
     assert links.release_due(25 * MS) == [(1, True, None)]
     assert links.pause_s(25 * MS) is None
 
 
 def test_jitter_stays_within_its_bounds_and_keeps_the_order() -> None:
     links = make_shaper(delay_ms=20, jitter_ms=10)
-    gone: dict[int, int] = {}
+    delays_ns: dict[int, int] = {}  # by the packet's number, which is the millisecond of its arrival
     for now in range(0, 400 * MS, MS // 2):
         if now < 200 * MS and now % (2 * MS) == 0:
-            links.arrive(now // MS, packet(), now)
-        gone |= {number: now - number * MS for number, _, _ in links.release_due(now)}
-    assert list(gone) == sorted(gone)
-    assert len(gone) == 100
-    assert min(gone.values()) >= 10 * MS
-    assert max(gone.values()) <= 31 * MS
-    assert max(gone.values()) - min(gone.values()) > 10 * MS
+            links.arrive(now // MS, make_packet(), now)
+        for number, _, _ in links.release_due(now):
+            delays_ns[number] = now - number * MS
+    assert list(delays_ns) == sorted(delays_ns)
+    assert len(delays_ns) == 100
+    assert min(delays_ns.values()) >= 10 * MS
+    assert max(delays_ns.values()) <= 31 * MS
+    assert max(delays_ns.values()) - min(delays_ns.values()) > 10 * MS
 
 
 def test_loss_and_damage_take_their_share_and_no_more() -> None:
     links = make_shaper(loss=0.2, corrupt=0.25)
-    verdicts = [verdict for number in range(2000) for verdict in links.arrive(number, packet(), 0)]
-    lost = sum(not on for _, on, _ in verdicts)
-    damaged = [payload for _, on, payload in verdicts if payload is not None]
+    verdicts = [verdict for number in range(2000) for verdict in links.arrive(number, make_packet(), 0)]
+    lost = sum(not is_accepted for _, is_accepted, _ in verdicts)
+    damaged = [payload for _, _, payload in verdicts if payload is not None]
     assert 330 < lost < 470
     assert 330 < len(damaged) < 470
     assert links.counts["lost"] == lost
-    assert all(
-        sum(bin(a ^ b).count("1") for a, b in zip(one, packet(), strict=True)) == 1 and one[:20] == packet()[:20]
-        for one in damaged
-    )
+    for payload in damaged:
+        flipped_bits = sum((a ^ b).bit_count() for a, b in zip(payload, make_packet(), strict=True))
+        assert flipped_bits == 1
+        assert payload[:20] == make_packet()[:20], "the header stays intact"
 
 
-def test_those_that_overtake_do_not_wait() -> None:
+def test_reordered_packets_skip_the_delay() -> None:
     links = make_shaper(delay_ms=50, reorder=0.5)
-    at_once = sum(len(links.arrive(number, packet(), 0)) for number in range(200))
+    at_once = sum(len(links.arrive(number, make_packet(), 0)) for number in range(200))
     assert 70 < at_once < 130
     assert at_once + links.count_waiting() == 200
 
@@ -93,59 +96,61 @@ def test_those_that_overtake_do_not_wait() -> None:
 def test_a_share_of_packets_comes_again_as_late_as_the_first_time_and_undamaged() -> None:
     links = make_shaper(delay_ms=20, duplicate=0.5)
     for number in range(200):
-        assert links.arrive(number, packet() + bytes([number]), number) == []
-    assert (links.take_copies(19 * MS), links.pause_s(0)) == ([], 0.02)
-    went = [number for number, _, _ in links.release_due(21 * MS)]
+        assert links.arrive(number, make_packet() + bytes([number]), number) == []
+    assert links.take_copies(19 * MS) == []
+    assert links.pause_s(0) == 0.02
+    released = [number for number, _, _ in links.release_due(21 * MS)]
     copies = links.take_copies(21 * MS)
-    assert went == list(range(200))
+    assert released == list(range(200))
     assert 70 < len(copies) < 130
     assert links.counts["doubled"] == len(copies)
     assert [copy[-1] for copy in copies] == sorted({copy[-1] for copy in copies})
-    assert {copy[:-1] for copy in copies} == {packet()}
+    assert {copy[:-1] for copy in copies} == {make_packet()}
     assert links.pause_s(21 * MS) is None
 
 
 def test_without_a_delay_the_copy_comes_at_once() -> None:
     links = make_shaper(duplicate=1.0)
-    assert links.arrive(1, packet(), 5) == [(1, True, None)]
-    assert links.take_copies(5) == [packet()]
+    assert links.arrive(1, make_packet(), 5) == [(1, True, None)]
+    assert links.take_copies(5) == [make_packet()]
 
 
 def test_what_is_lost_or_held_is_not_doubled_and_what_waits_is_forgotten_when_the_link_changes() -> None:
     for shape in ({"loss": 1.0}, {"hold": True}):
         links = make_shaper(duplicate=1.0, **shape)
-        links.arrive(1, packet(), 0)
+        links.arrive(1, make_packet(), 0)
         assert links.take_copies(10**15) == []
     links = make_shaper(duplicate=1.0, delay_ms=20)
-    links.arrive(1, packet(), 0)
+    links.arrive(1, make_packet(), 0)
     links.configure({}, 0)
     assert links.take_copies(10**15) == []
 
 
 def test_a_narrow_link_lets_through_what_its_bandwidth_allows_and_loses_what_its_buffer_does_not_hold() -> None:
     links = make_shaper(rate_kbit=800)  # 100 bytes take a millisecond
-    gone = []
+    released_ns = []
     for number in range(500):
-        links.arrive(number, packet(), 0)
+        links.arrive(number, make_packet(), 0)
     for now in range(0, 1000 * MS, MS):
-        gone += [(now, number) for number, on, _ in links.release_due(now) if on]
+        released_ns += [now for _, is_accepted, _ in links.release_due(now) if is_accepted]
     assert links.counts["lost"] == 200
-    assert len(gone) == 300
-    assert gone[99][0] == pytest.approx(100 * MS, abs=2 * MS)
+    assert len(released_ns) == 300
+    assert released_ns[99] == pytest.approx(100 * MS, abs=2 * MS)
 
 
 def test_what_is_held_goes_on_in_order_once_it_is_released() -> None:
     links = make_shaper(hold=True)
     for number in (4, 5, 6):
-        assert links.arrive(number, packet(), 0) == []
-    assert (links.release_due(10**15), links.count_waiting()) == ([], 3)
+        assert links.arrive(number, make_packet(), 0) == []
+    assert links.release_due(10**15) == []
+    assert links.count_waiting() == 3
     assert links.configure({}, 0) == [(4, True, None), (5, True, None), (6, True, None)]
     assert links.count_waiting() == 0
 
 
 def test_what_waits_on_a_link_that_did_not_change_goes_on_waiting() -> None:
     links = make_shaper(delay_ms=20)
-    links.arrive(1, packet(), 0)
+    links.arrive(1, make_packet(), 0)
     assert links.configure({PEER: {"delay_ms": 20}, "10.0.0.3": {"loss": 1.0}}, 3) == []
     assert links.configure({PEER: {"delay_ms": 30}}, 3) == [(1, True, None)]
 
@@ -153,28 +158,36 @@ def test_what_waits_on_a_link_that_did_not_change_goes_on_waiting() -> None:
 # ── clock and fsync ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def settings(**changed: int) -> dict[str, int]:
+def make_settings(**changed: int) -> dict[str, int]:
     return dict.fromkeys(process_clocks.SETTING_NAMES, 0) | changed
 
 
-def test_a_clock_goes_on_from_where_it_is_whatever_is_changed_but_its_offset() -> None:
+def test_only_a_change_of_the_offset_makes_a_clock_jump() -> None:
+    second = 10**9
     now = 10**18
-    wrong = process_clocks.change_settings(settings(), "offset", -5 * 10**9, now, 7)
-    assert process_clocks.compute_reading_ns(wrong, now) == now - 5 * 10**9
-    fast = process_clocks.change_settings(wrong, "rate", 500_000, now, 7)
-    later = now + 2 * 10**9
-    assert process_clocks.compute_reading_ns(fast, later) == later - 4 * 10**9
-    right = process_clocks.change_settings(fast, "rate", 0, later, 8)
-    assert process_clocks.compute_reading_ns(right, later + 10**9) == later + 10**9 - 4 * 10**9
-    still = process_clocks.change_settings(right, "freeze", 1, later, 8)
-    assert process_clocks.compute_reading_ns(still, later + 10**12) == later - 4 * 10**9
-    on = process_clocks.change_settings(still, "freeze", 0, later + 10**9, 9)
-    assert process_clocks.compute_reading_ns(on, later + 10**9) == later - 4 * 10**9
-    assert process_clocks.compute_reading_ns(process_clocks.change_settings(on, "offset", 0, later, 9), later) == later
+    behind = process_clocks.change_settings(make_settings(), "offset", -5 * second, now, 7)
+    assert process_clocks.compute_reading_ns(behind, now) == now - 5 * second
+
+    # At 1.5 times the speed, the clock gains one second in two.
+    fast = process_clocks.change_settings(behind, "rate", 500_000, now, 7)
+    later = now + 2 * second
+    assert process_clocks.compute_reading_ns(fast, later) == later - 4 * second
+
+    normal_speed = process_clocks.change_settings(fast, "rate", 0, later, 8)
+    assert process_clocks.compute_reading_ns(normal_speed, later + second) == later + second - 4 * second
+
+    frozen = process_clocks.change_settings(normal_speed, "freeze", 1, later, 8)
+    assert process_clocks.compute_reading_ns(frozen, later + 1000 * second) == later - 4 * second
+
+    thawed = process_clocks.change_settings(frozen, "freeze", 0, later + second, 9)
+    assert process_clocks.compute_reading_ns(thawed, later + second) == later - 4 * second
+
+    corrected = process_clocks.change_settings(thawed, "offset", 0, later, 9)
+    assert process_clocks.compute_reading_ns(corrected, later) == later
 
 
 def test_a_jump_of_a_clock_that_stands_still_is_seen() -> None:
-    still = process_clocks.change_settings(settings(), "freeze", 1, 10**18, 0)
+    still = process_clocks.change_settings(make_settings(), "freeze", 1, 10**18, 0)
     jumped = process_clocks.change_settings(still, "offset", 5, 10**18, 0)
     assert process_clocks.compute_reading_ns(jumped, 10**19) == 10**18 + 5
 
@@ -203,14 +216,14 @@ def test_calls_that_overlap_in_the_trace_are_joined(tmp_path: Path, monkeypatch:
 # ── disks ────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_bits_are_turned_where_it_is_said(tmp_path: Path) -> None:
+def test_bits_are_flipped_at_the_reported_places(tmp_path: Path) -> None:
     (tmp_path / "log").write_bytes(bytes(1000))
     (tmp_path / "empty").touch()
-    found = disk_tool.damage(tmp_path, "*", "bitflip", 3, seed=5)
+    damage = disk_tool.damage(tmp_path, "*", "bitflip", 3, seed=5)
     data = (tmp_path / "log").read_bytes()
-    assert found["file"] == "log"
-    assert [place for place, byte in enumerate(data) if byte] == found["places"]
-    assert [bin(data[place]).count("1") for place in found["places"]] == [1, 1, 1]
+    assert damage["file"] == "log"
+    assert [place for place, byte in enumerate(data) if byte] == damage["places"]
+    assert [bin(data[place]).count("1") for place in damage["places"]] == [1, 1, 1]
 
 
 def test_space_that_is_only_reserved_is_not_what_gets_damaged(tmp_path: Path) -> None:
@@ -222,7 +235,8 @@ def test_space_that_is_only_reserved_is_not_what_gets_damaged(tmp_path: Path) ->
 def test_only_open_mapped_and_written_files_count_as_used(tmp_path: Path) -> None:
     for name in ("from-image", "open", "mapped", "written"):
         (tmp_path / name).write_text("data")
-        os.utime(tmp_path / name, ns=(0, 200 if name == "written" else 50))
+        modified_ns = 200 if name == "written" else 50
+        os.utime(tmp_path / name, ns=(0, modified_ns))
     (tmp_path / "empty").touch()
     with (tmp_path / "mapped").open("rb") as file:
         mapped = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
@@ -230,7 +244,7 @@ def test_only_open_mapped_and_written_files_count_as_used(tmp_path: Path) -> Non
         assert disk_tool.find_used(tmp_path, 100, [os.getpid()]) == ["mapped", "open", "written"]
 
 
-def test_a_file_is_cut_by_so_many_bytes_and_not_below_none(tmp_path: Path) -> None:
+def test_a_file_is_truncated_by_the_given_bytes_until_it_is_empty(tmp_path: Path) -> None:
     (tmp_path / "log").write_bytes(b"abcdef")
     assert disk_tool.damage(tmp_path, "l*", "truncate", 4, seed=1)["places"] == [2]
     assert (tmp_path / "log").read_bytes() == b"ab"
@@ -261,15 +275,15 @@ def test_captured_packets_are_cut_and_keep_their_length() -> None:
     assert len(record) == 16 + capture.SNAP_BYTES
 
 
-def test_control_is_told_from_other_packets() -> None:
-    def segment(source: int, destination: int, protocol: int = 6) -> bytes:
+def test_ssh_packets_are_told_from_others() -> None:
+    def make_segment(source: int, destination: int, protocol: int = 6) -> bytes:
         ip = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 40, 0, 0, 64, protocol, 0, bytes(4), bytes(4))
         return bytes(12) + b"\x08\x00" + ip + struct.pack("!HH", source, destination)
 
-    assert capture.is_ssh(segment(22, 40000))
-    assert capture.is_ssh(segment(40000, 22))
-    assert not capture.is_ssh(segment(7000, 40000))
-    assert not capture.is_ssh(segment(22, 40000, protocol=17))
+    assert capture.is_ssh(make_segment(22, 40000))
+    assert capture.is_ssh(make_segment(40000, 22))
+    assert not capture.is_ssh(make_segment(7000, 40000))
+    assert not capture.is_ssh(make_segment(22, 40000, protocol=17))
     assert not capture.is_ssh(bytes(60))
 
 

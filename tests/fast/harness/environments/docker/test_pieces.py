@@ -7,7 +7,6 @@ import io
 import os
 import tarfile
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -56,12 +55,12 @@ def test_a_build_context_has_the_same_bytes_for_the_same_files(tmp_path: Path) -
     ],
 )
 def test_exactly_one_image_is_pulled_never_all_of_a_name(image: str, parts: tuple[str, str]) -> None:
-    shelf = Shelf(set(), {":".join(parts)})
-    assert images.find_base(shelf, image, lambda: False) == image
-    assert shelf.asked == [parts]
+    engine = FakeEngine(set(), {":".join(parts)})
+    assert images.find_base(engine, image, lambda: False) == image
+    assert engine.asked == [parts]
 
 
-class Shelf:
+class FakeEngine:
     """An engine that has some images, and a registry that has some more."""
 
     def __init__(self, present: set[str], registry: set[str] = frozenset()) -> None:
@@ -86,7 +85,7 @@ class Shelf:
 
 
 @pytest.mark.parametrize(
-    ("present", "registry", "named", "found", "pulled"),
+    ("present", "registry", "named", "expected", "pulled"),
     [
         ({images.DEFAULT_BASE, images.MADE_BASE}, set(), None, images.DEFAULT_BASE, []),
         ({images.MADE_BASE}, {images.DEFAULT_BASE}, None, images.MADE_BASE, []),
@@ -95,29 +94,34 @@ class Shelf:
         ({images.DEFAULT_BASE}, {"own:1"}, "own:1", "own:1", ["own:1"]),
     ],
 )
-def test_the_base_image_is_the_named_one_else_a_local_one_else_pulled(present, registry, named, found, pulled) -> None:
-    shelf = Shelf(present, registry)
-    assert images.find_base(shelf, named, lambda: False) == found
-    assert [":".join(asked) for asked in shelf.asked] == pulled
+def test_the_base_image_is_the_named_one_else_a_local_one_else_pulled(
+    present, registry, named, expected, pulled
+) -> None:
+    engine = FakeEngine(present, registry)
+    assert images.find_base(engine, named, lambda: False) == expected
+    assert [":".join(asked) for asked in engine.asked] == pulled
 
 
 @pytest.mark.parametrize(
     ("named", "remedy"), [(None, "Make splitbrain-base:bookworm with .ci/base-image, or"), ("own:1", "Correct it, or")]
 )
-def test_a_base_image_that_cannot_be_had_comes_with_a_remedy(named: str | None, remedy: str) -> None:
+def test_an_unavailable_base_image_comes_with_a_remedy(named: str | None, remedy: str) -> None:
+    present = {images.MADE_BASE} if named else set()
     with pytest.raises(InfrastructureError) as caught:
-        images.find_base(Shelf({images.MADE_BASE} if named else set()), named, lambda: False)
-    said = f"cannot be pulled: dial tcp: no such host. {remedy} name another with --base-image."
-    assert str(caught.value) == f"The base image {named or images.DEFAULT_BASE} is not on this machine and {said}"
+        images.find_base(FakeEngine(present), named, lambda: False)
+    assert str(caught.value) == (
+        f"The base image {named or images.DEFAULT_BASE} is not on this machine and cannot be pulled:"
+        f" dial tcp: no such host. {remedy} name another with --base-image."
+    )
 
 
 def test_a_pull_that_nobody_waits_for_is_given_up() -> None:
     with pytest.raises(InfrastructureError, match="given up"):
-        images.find_base(Shelf(set(), {"own:1"}), "own:1", lambda: True)
+        images.find_base(FakeEngine(set(), {"own:1"}), "own:1", lambda: True)
 
 
-class Builder(Shelf):
-    """An engine whose builds say these messages."""
+class FakeBuildingEngine(FakeEngine):
+    """An engine whose builds emit these messages."""
 
     def __init__(self, *messages: dict[str, Any]) -> None:
         super().__init__({images.DEFAULT_BASE})
@@ -128,14 +132,14 @@ class Builder(Shelf):
         yield from self.messages
 
 
-def product(**versions: Recipe) -> System:
+def make_product(**versions: Recipe) -> System:
     """A product with an official image, and recipes for some versions."""
-    made = System()
-    made.name = "some-store"
-    made.version = "1"
-    made.image = "registry/store:{version}"
-    made.versions = {name.removeprefix("v"): recipe for name, recipe in versions.items()}
-    return made
+    system = System()
+    system.name = "some-store"
+    system.version = "1"
+    system.image = "registry/store:{version}"
+    system.versions = {name.removeprefix("v"): recipe for name, recipe in versions.items()}
+    return system
 
 
 RECIPE = Recipe("ARG BASE")
@@ -150,11 +154,13 @@ STEPS = (
 )
 
 
-def test_whoever_waits_for_an_image_hears_each_step_and_its_last_line() -> None:
-    heard: list[tuple[str, str]] = []
-    tag = images.build_node_image(Builder(*STEPS), None, lambda: False, lambda *said: heard.append(said))
+def test_a_build_reports_each_step_and_its_last_line() -> None:
+    progress: list[tuple[str, str]] = []
+    tag = images.build_node_image(
+        FakeBuildingEngine(*STEPS), None, lambda: False, lambda step, line: progress.append((step, line))
+    )
     assert tag.startswith("splitbrain-node:")
-    assert heard == [
+    assert progress == [
         ("building splitbrain-node", ""),
         ("building splitbrain-node, step 1/2: FROM ${BASE}", ""),
         ("building splitbrain-node, step 1/2: FROM ${BASE}", "---> 0123"),
@@ -164,61 +170,63 @@ def test_whoever_waits_for_an_image_hears_each_step_and_its_last_line() -> None:
     ]
 
 
-def test_an_image_that_is_there_is_not_talked_about() -> None:
-    shelf = Builder()
-    heard = list[str]()
+def test_an_image_that_is_already_built_reports_no_progress() -> None:
+    engine = FakeBuildingEngine()
+    progress = list[str]()
     for _ in range(2):
-        heard.clear()
-        images.build_node_image(shelf, None, lambda: False, lambda step, _line: heard.append(step))
-    assert heard == []
+        progress.clear()
+        images.build_node_image(engine, None, lambda: False, lambda step, _line: progress.append(step))
+    assert progress == []
 
 
-def of_product(engine: Shelf, wanted: System, chosen: str = "") -> str:
+def obtain_image_name(engine: FakeEngine, wanted: System, chosen: str = "") -> str:
     """The image that a product gets, without its digest."""
-    found = ProductImages(engine, None, lambda: False, lambda _step, _line: None).obtain(wanted, chosen)
-    return found.name.rpartition("-")[0] if found.name.startswith("splitbrain-") else found.name
+    image = ProductImages(engine, None, lambda: False, lambda _step, _line: None).obtain(wanted, chosen)
+    if image.name.startswith("splitbrain-"):
+        return image.name.rpartition("-")[0]
+    return image.name
 
 
 def test_the_official_image_comes_first_and_a_local_one_takes_its_place_where_no_registry_answers() -> None:
     official = "registry/store:1"
-    here = Builder()
-    reachable = Builder()
-    lonely = Builder()
-    here.present.add(official)
-    reachable.registry = {official}
-    assert of_product(here, product(v1=RECIPE)) == official
-    assert of_product(reachable, product(v1=RECIPE)) == official
-    assert of_product(lonely, product(v1=RECIPE)).startswith("splitbrain-some")
+    with_image = FakeBuildingEngine()
+    with_registry = FakeBuildingEngine()
+    with_neither = FakeBuildingEngine()
+    with_image.present.add(official)
+    with_registry.registry = {official}
+    assert obtain_image_name(with_image, make_product(v1=RECIPE)) == official
+    assert obtain_image_name(with_registry, make_product(v1=RECIPE)) == official
+    assert obtain_image_name(with_neither, make_product(v1=RECIPE)).startswith("splitbrain-some")
 
 
 def test_a_fall_back_is_announced_with_its_reason_and_is_not_remembered(caplog: pytest.LogCaptureFixture) -> None:
-    engine = Builder()
+    engine = FakeBuildingEngine()
     for _ in range(2):
         caplog.clear()
-        image = ProductImages(engine, None, lambda: False, lambda _step, _line: None).obtain(product(v1=RECIPE))
+        image = ProductImages(engine, None, lambda: False, lambda _step, _line: None).obtain(make_product(v1=RECIPE))
         assert image.fall_back.startswith("registry/store:1 cannot be pulled: ")
         assert caplog.messages == [f"Testing our own build of some-store 1, because {image.fall_back}."]
     engine.registry = {"registry/store:1"}
-    assert of_product(engine, product(v1=RECIPE)) == "registry/store:1"
+    assert obtain_image_name(engine, make_product(v1=RECIPE)) == "registry/store:1"
 
 
 def test_official_and_recipe_forbid_a_fall_back(caplog: pytest.LogCaptureFixture) -> None:
-    engine = Builder()
+    engine = FakeBuildingEngine()
     engine.present.add("registry/store:1")
-    assert of_product(engine, product(v1=RECIPE), "recipe").startswith("splitbrain-some")
-    assert of_product(engine, product(v1=RECIPE), "official") == "registry/store:1"
+    assert obtain_image_name(engine, make_product(v1=RECIPE), "recipe").startswith("splitbrain-some")
+    assert obtain_image_name(engine, make_product(v1=RECIPE), "official") == "registry/store:1"
     assert engine.asked == caplog.messages == []
     with pytest.raises(InfrastructureError, match="some-store 1 has no recipe; these versions have one: 2"):
-        of_product(engine, product(v2=RECIPE), "recipe")
+        obtain_image_name(engine, make_product(v2=RECIPE), "recipe")
     engine.present.remove("registry/store:1")
     with pytest.raises(InfrastructureError, match=r"registry/store:1 cannot be pulled: .* --image recipe"):
-        of_product(engine, product(v1=RECIPE), "official")
+        obtain_image_name(engine, make_product(v1=RECIPE), "official")
 
 
 @pytest.mark.parametrize("version", ["7", "latest", "stable"])
 def test_a_version_that_does_not_say_which_release_runs_is_refused(version: str) -> None:
     with pytest.raises(PlanError, match=r"does not say which release to test: name one, such as some-store@7\.0\.15"):
-        product(**{"7.0.15": RECIPE}).at(version)
+        make_product(**{"7.0.15": RECIPE}).at(version)
 
 
 @pytest.mark.parametrize("name", ["redis@8", "redis@8-alpine", "mongodb@7", "mysql@9", "etcd@4"])
@@ -232,50 +240,52 @@ def test_a_major_version_of_postgresql_is_one_series() -> None:
 
 
 def test_a_version_without_a_recipe_is_a_tag_of_the_official_image() -> None:
-    store = product(**{"7.0.15": RECIPE, "17": RECIPE})
+    store = make_product(**{"7.0.15": RECIPE, "17": RECIPE})
     chosen = [store.at(version).version for version in ("7.0", "v7.0.15", "7.4", "8", "17")]
     assert chosen == ["7.0.15", "7.0.15", "7.4", "8", "17"]
 
 
-def test_a_version_that_nobody_has_is_told_with_those_that_can_be_built() -> None:
+def test_the_error_for_an_unavailable_version_lists_those_that_can_be_built() -> None:
     with pytest.raises(InfrastructureError, match=r"registry/store:1 cannot be pulled: .* without a registry: 2\."):
-        of_product(Builder(), product(v2=RECIPE))
+        obtain_image_name(FakeBuildingEngine(), make_product(v2=RECIPE))
 
 
 def test_a_product_without_recipes_says_in_one_sentence_that_it_needs_its_image() -> None:
     with pytest.raises(
         InfrastructureError, match=r"needs --image here, .* registry/store:1 cannot be pulled: [^.]*\.$"
     ):
-        of_product(Builder(), product())
+        obtain_image_name(FakeBuildingEngine(), make_product())
 
 
 def test_an_image_that_the_user_names_is_taken_or_refused() -> None:
-    engine = Builder()
+    engine = FakeBuildingEngine()
     engine.present.add("mine:1")
-    assert of_product(engine, product(v1=RECIPE), "mine:1") == "mine:1"
+    assert obtain_image_name(engine, make_product(v1=RECIPE), "mine:1") == "mine:1"
     with pytest.raises(InfrastructureError, match="The image mine:2 is not on this machine and cannot be pulled"):
-        of_product(engine, product(v1=RECIPE), "mine:2")
+        obtain_image_name(engine, make_product(v1=RECIPE), "mine:2")
 
 
-def test_a_pull_tells_what_the_registry_is_at() -> None:
-    heard: list[tuple[str, str]] = []
-    images.find_base(Shelf(set(), {"own:1"}), "own:1", lambda: False, lambda *said: heard.append(said))
-    assert heard == [("pulling own:1", ""), ("pulling own:1", "Pulling"), ("pulling own:1", "Done")]
+def test_a_pull_reports_the_status_of_the_registry() -> None:
+    progress: list[tuple[str, str]] = []
+    images.find_base(
+        FakeEngine(set(), {"own:1"}), "own:1", lambda: False, lambda step, line: progress.append((step, line))
+    )
+    assert progress == [("pulling own:1", ""), ("pulling own:1", "Pulling"), ("pulling own:1", "Done")]
 
 
 def test_a_build_that_fails_shows_its_last_lines_and_no_others() -> None:
     printed = [{"stream": f"line {number}\n"} for number in range(30)]
-    engine = Builder(*printed, {"error": "The command '/bin/sh -c make' returned a non-zero code: 2"})
+    engine = FakeBuildingEngine(*printed, {"error": "The command '/bin/sh -c make' returned a non-zero code: 2"})
     with pytest.raises(InfrastructureError) as caught:
         images.build_node_image(engine, None, lambda: False)
-    shown = " / ".join(f"line {number}" for number in range(30 - images.LINES_SHOWN, 30))
-    said = f"{shown} / The command '/bin/sh -c make' returned a non-zero code: 2."
-    assert str(caught.value) == f"The image splitbrain-node could not be built on {images.DEFAULT_BASE}: {said}"
+    last_lines = " / ".join(f"line {number}" for number in range(30 - images.LINES_SHOWN, 30))
+    detail = f"{last_lines} / The command '/bin/sh -c make' returned a non-zero code: 2."
+    assert str(caught.value) == f"The image splitbrain-node could not be built on {images.DEFAULT_BASE}: {detail}"
 
 
 def test_every_file_of_the_node_image_is_there_and_sent() -> None:
-    there = {path.name for path in node_image.FOLDER.iterdir() if path.is_file()} - {"__init__.py"}
-    assert there == set(node_image.FILES)
+    present_files = {path.name for path in node_image.FOLDER.iterdir() if path.is_file()} - {"__init__.py"}
+    assert present_files == set(node_image.FILES)
 
 
 NODE_TAG = "splitbrain-node:0123456789abcdef"
@@ -283,7 +293,7 @@ USED_TAG = "splitbrain-etcd:0123456789abcdef"
 STORE_TAG = "splitbrain-store:0123456789abcdef"
 
 
-class Album:
+class FakeEngineWithBuiltImages:
     """An engine with images that were built here, of which one is in use; and a user's image built from one."""
 
     def __init__(self) -> None:
@@ -301,15 +311,15 @@ class Album:
 
 
 def test_images_are_removed_children_first_and_those_in_use_or_of_a_user_are_left() -> None:
-    album = Album()
-    assert list(leftovers._remove_images(album)) == [STORE_TAG, NODE_TAG]
-    assert set(album.left) == {USED_TAG, "mine:1"}
+    engine = FakeEngineWithBuiltImages()
+    assert list(leftovers._remove_images(engine)) == [STORE_TAG, NODE_TAG]
+    assert set(engine.left) == {USED_TAG, "mine:1"}
 
 
 # ── owners ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_number_given_out_again_is_another_process() -> None:
+def test_a_reused_process_id_is_another_process() -> None:
     assert not owner.is_alive(owner.identify_this_process() + "0")
 
 
@@ -328,7 +338,8 @@ def test_without_proc_everybody_counts_as_alive(monkeypatch: pytest.MonkeyPatch,
 # ── logs ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def packed(*members: tuple[str, bytes | None]) -> io.BytesIO:
+def pack_tar(*members: tuple[str, bytes | None]) -> io.BytesIO:
+    """Pack (name, content) pairs. A content of None makes a symbolic link to /etc/passwd."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as tar:
         for name, content in members:
@@ -346,9 +357,8 @@ def packed(*members: tuple[str, bytes | None]) -> io.BytesIO:
 def test_logs_stay_in_their_folder_whatever_a_node_names_them(tmp_path: Path) -> None:
     inside = tmp_path / "nodes" / "n1"
     inside.mkdir(parents=True)
-    unpack_logs(
-        packed(("splitbrain/server.log", b"a\n"), ("../../escaped", b"b\n"), ("x/..", b"c"), ("link", None)), inside
-    )
+    archive = pack_tar(("splitbrain/server.log", b"a\n"), ("../../escaped", b"b\n"), ("x/..", b"c"), ("link", None))
+    unpack_logs(archive, inside)
     assert {path.name: path.read_bytes() for path in inside.iterdir()} == {"server.log": b"a\n", "escaped": b"b\n"}
     assert [path.name for path in tmp_path.iterdir()] == ["nodes"]
 
@@ -356,11 +366,11 @@ def test_logs_stay_in_their_folder_whatever_a_node_names_them(tmp_path: Path) ->
 def test_of_a_log_that_is_too_long_the_end_is_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert LOG_BYTES_MAX >= 1 << 20
     monkeypatch.setattr("splitbrain.harness.environments.docker.cluster.LOG_BYTES_MAX", 4)
-    unpack_logs(packed(("server.log", b"begin end\n")), tmp_path)
+    unpack_logs(pack_tar(("server.log", b"begin end\n")), tmp_path)
     assert (tmp_path / "server.log").read_bytes() == b"end\n"
 
 
-class Logs:
+class FakeNodeWithLog:
     """A node that has a server's log."""
 
     host = "10.0.0.1"
@@ -374,22 +384,21 @@ def test_a_node_without_logs_is_named_in_a_file(tmp_path: Path) -> None:
     def read_logs(node: str) -> io.BytesIO:
         if node == "n2":
             raise InfrastructureError("No such container: abc.")
-        return packed(("packets.pcap", b"some"))
+        return pack_tar(("packets.pcap", b"some"))
 
-    nodes = {"n1": Logs(), "n2": Logs()}
+    nodes = {"n1": FakeNodeWithLog(), "n2": FakeNodeWithLog()}
     asyncio.run(DockerCluster(nodes, None, None, None, read_logs).collect_logs(tmp_path))
     assert (tmp_path / "n1" / "server.log").read_text() == "fine\n"
     assert (tmp_path / "n1" / "packets.pcap").read_text() == "some"
-    assert (
-        tmp_path / "n2" / "missing.txt"
-    ).read_text() == "The logs of n2 could not be read: No such container: abc.\n"
+    explanation = (tmp_path / "n2" / "missing.txt").read_text()
+    assert explanation == "The logs of n2 could not be read: No such container: abc.\n"
 
 
 # ── probes ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 @pytest.mark.parametrize(
-    ("datagram", "noted"),
+    ("datagram", "is_probe"),
     [
         (b"0123456789abcdef", True),
         (b"0123456789ABCDEF", False),
@@ -399,12 +408,13 @@ def test_a_node_without_logs_is_named_in_a_file(tmp_path: Path) -> None:
         (b"", False),
     ],
 )
-def test_only_probes_are_noted(datagram: bytes, noted: bool, tmp_path: Path) -> None:
-    assert probe_listener.record_probe(datagram, tmp_path) is noted
-    assert [path.name.encode() for path in tmp_path.iterdir()] == ([datagram] if noted else [])
+def test_only_probes_are_noted(datagram: bytes, is_probe: bool, tmp_path: Path) -> None:
+    assert probe_listener.record_probe(datagram, tmp_path) is is_probe
+    expected_names = [datagram] if is_probe else []
+    assert [path.name.encode() for path in tmp_path.iterdir()] == expected_names
 
 
-def test_notes_have_a_bound(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_number_of_recorded_probes_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(probe_listener, "FILES_MAX", 2)
     assert [probe_listener.record_probe(b"%016x" % number, tmp_path) for number in range(3)] == [True, True, False]
 
@@ -412,13 +422,12 @@ def test_notes_have_a_bound(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 # ── an engine that is not there ──────────────────────────────────────────────────────────────────────────────────────
 
 
-@contextmanager
-def entered() -> Iterator[None]:
+def use_engine() -> None:
     with connect():
-        yield
+        pass
 
 
-@pytest.mark.parametrize("use", [lambda: entered().__enter__(), leftovers.remove_leftovers], ids=["connect", "cleanup"])
+@pytest.mark.parametrize("use", [use_engine, leftovers.remove_leftovers], ids=["connect", "cleanup"])
 def test_no_engine_is_one_sentence_with_the_remedy(use, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none")
     with pytest.raises(InfrastructureError) as caught:
@@ -437,7 +446,7 @@ def test_a_socket_that_may_not_be_used_is_told_apart(monkeypatch: pytest.MonkeyP
     monkeypatch.setenv("DOCKER_HOST", "unix:///run/engine.sock")
     monkeypatch.setattr("socket.socket.connect", refuse)
     with pytest.raises(InfrastructureError, match=r"^You may not use the Docker engine at /run/engine\.sock\. Join"):
-        entered().__enter__()
+        use_engine()
 
 
 def test_an_engine_that_is_named_wrongly_is_a_sentence_too(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -445,7 +454,7 @@ def test_an_engine_that_is_named_wrongly_is_a_sentence_too(monkeypatch: pytest.M
     with pytest.raises(
         InfrastructureError, match=r"^The Docker engine at tcp://127\.0\.0\.1:1 does not answer: .*DOCKER_HOST"
     ):
-        entered().__enter__()
+        use_engine()
 
 
 def test_an_error_of_the_engine_becomes_one_line_of_bounded_length() -> None:

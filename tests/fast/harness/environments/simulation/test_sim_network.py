@@ -13,8 +13,8 @@ from tests.support.little import ask, echo, run, simulate
 BOTH_WAYS = [("n1", "n2"), ("n2", "n1")]
 
 
-def caller(state, to="n2"):
-    """A program on n1 that holds one connection to another node and notes what becomes of it; the others echo."""
+def calling_program(state, to="n2"):
+    """A program in which n1 holds one connection to another node and records its fate in `state`. The others echo."""
 
     async def program(machine, addresses):
         if machine.name != "n1":
@@ -23,7 +23,8 @@ def caller(state, to="n2"):
         loop = asyncio.get_running_loop()
         reader, writer = await asyncio.open_connection(*addresses[to])
         state["writer"] = writer
-        state["got"] = received = []
+        received = []
+        state["received"] = received
         try:
             while line := await reader.readline():
                 received.append((loop.time(), line))
@@ -62,7 +63,8 @@ def test_messages_take_time_and_arrive_in_order():
     sent, times, lines = simulate(echo, test)
     assert lines == list(range(300))
     assert times[0] - sent[0] >= 2 * 200_000
-    assert max(there - here for there, here in zip(times, sent, strict=True)) < 300e6 + 2 * SLOW_SPAN_NS
+    delays_ns = [received_ns - sent_ns for received_ns, sent_ns in zip(times, sent, strict=True)]
+    assert max(delays_ns) < 300e6 + 2 * SLOW_SPAN_NS
 
 
 def test_writes_of_one_instant_arrive_together():
@@ -87,16 +89,16 @@ def test_writes_of_one_instant_arrive_together():
 
 
 def test_links_draw_their_delays_from_streams_of_their_own():
-    async def times(cluster, loop, chatter):
+    async def measure_round_trip(cluster, loop, chatter):
         for _ in range(chatter):
             await ask(cluster, "n2")
         started = loop.now_ns()
         await ask(cluster, "n1")
         return loop.now_ns() - started
 
-    quiet = simulate(echo, lambda cluster, loop: times(cluster, loop, 0))
-    assert quiet == simulate(echo, lambda cluster, loop: times(cluster, loop, 25))
-    assert quiet != simulate(echo, lambda cluster, loop: times(cluster, loop, 0), seed=2)
+    quiet = simulate(echo, lambda cluster, loop: measure_round_trip(cluster, loop, 0))
+    assert quiet == simulate(echo, lambda cluster, loop: measure_round_trip(cluster, loop, 25))
+    assert quiet != simulate(echo, lambda cluster, loop: measure_round_trip(cluster, loop, 0), seed=2)
 
 
 def test_a_connection_knows_both_addresses():
@@ -207,14 +209,14 @@ def test_abort_resets_the_other_end():
 def test_a_slow_reader_holds_up_the_writer_and_gets_all():
     async def main(loop):
         received = loop.create_future()
-        go = asyncio.Event()
+        may_read = asyncio.Event()
 
-        async def slow(reader, writer):
-            await go.wait()
+        async def read_late(reader, writer):
+            await may_read.wait()
             received.set_result(len(await reader.read()))
             writer.close()
 
-        await asyncio.start_server(slow, "localhost", 5)
+        await asyncio.start_server(read_late, "localhost", 5)
         _, writer = await asyncio.open_connection("localhost", 5)
         total = 0
         with pytest.raises(TimeoutError):
@@ -225,7 +227,7 @@ def test_a_slow_reader_holds_up_the_writer_and_gets_all():
                     await writer.drain()
         assert writer.transport.get_write_buffer_size() > 64 * 1024
         assert total < 2**20
-        go.set()
+        may_read.set()
         await writer.drain()
         assert writer.transport.get_write_buffer_size() == 0
         writer.close()
@@ -255,7 +257,9 @@ def test_write_buffer_limits_are_those_that_were_set():
 def test_closing_after_the_run_does_no_harm():
     async def main(loop):
         await loop.create_server(asyncio.Protocol, "localhost", 5)
-        return [(await loop.create_connection(asyncio.Protocol, "localhost", 5))[0] for _ in range(2)]
+        first, _ = await loop.create_connection(asyncio.Protocol, "localhost", 5)
+        second, _ = await loop.create_connection(asyncio.Protocol, "localhost", 5)
+        return first, second
 
     (first, second), _ = run(main)
     first.close()
@@ -288,20 +292,20 @@ def test_a_protocol_that_fails_loses_its_connection_and_nothing_else():
 
 def test_probes_see_each_direction_of_a_cut_and_the_healing():
     async def test(cluster, loop):
-        async def links():
+        async def probe_links():
             return [await cluster.net.reaches(*link) for link in [("n1", "n2"), ("n2", "n1"), ("n1", "n3")]]
 
-        seen = [await links()]
+        seen = [await probe_links()]
         await cluster.net.cut([("n1", "n2")])
-        seen.append(await links())
+        seen.append(await probe_links())
         await cluster.net.cut([("n2", "n1"), ("n1", "n3")])
-        seen.append(await links())
+        seen.append(await probe_links())
         await cluster.net.heal()
         await cluster.net.heal()
-        return [*seen, await links()]
+        return [*seen, await probe_links()]
 
-    whole = [True, True, True]
-    assert simulate(echo, test) == [whole, [False, True, True], [True, False, False], whole]
+    all_pass = [True, True, True]
+    assert simulate(echo, test) == [all_pass, [False, True, True], [True, False, False], all_pass]
 
 
 def test_a_cut_of_an_unknown_node_is_refused():
@@ -330,21 +334,22 @@ def test_data_sent_into_a_cut_arrives_after_it_heals():
         await asyncio.sleep(0.5)
         state["writer"].write(b"two\n")
         await asyncio.sleep(9.5)
-        assert state["got"] == []
-        healed = loop.time()
+        assert state["received"] == []
+        healed_s = loop.time()
         await cluster.net.heal()
         state["writer"].write(b"three\n")
         await asyncio.sleep(60)
-        times, lines = zip(*state["got"], strict=True)
+        times, lines = zip(*state["received"], strict=True)
         assert lines == (b"one\n", b"two\n", b"three\n")
         # Timeouts at 0.2, 0.6, 1.4, 3.0, 6.2 and 12.6 s after the first write: the last is the first after the heal.
-        assert times[0] - healed == pytest.approx(2.6, abs=0.1)
+        assert times[0] - healed_s == pytest.approx(2.6, abs=0.1)
         state["writer"].write(b"four\n")
         sent = loop.time()
         await asyncio.sleep(1)
-        return state["got"][-1][0] - sent
+        last_received_s, _ = state["received"][-1]
+        return last_received_s - sent
 
-    assert simulate(caller(state), test) < 0.1
+    assert simulate(calling_program(state), test) < 0.1
 
 
 @pytest.mark.parametrize("cut", BOTH_WAYS)
@@ -358,7 +363,8 @@ def test_a_connection_needs_both_ways(cut):
                 received.append((asyncio.get_running_loop().time(), line))
 
         if machine.name == "n2":
-            await (await asyncio.start_server(serve, *addresses["n2"])).serve_forever()
+            server = await asyncio.start_server(serve, *addresses["n2"])
+            await server.serve_forever()
         await asyncio.sleep(0.05)
         if machine.name == "n1":
             _, writer = await asyncio.open_connection(*addresses["n2"])
@@ -370,9 +376,9 @@ def test_a_connection_needs_both_ways(cut):
     async def test(cluster, loop):
         await asyncio.sleep(1)
         await cluster.net.cut([cut])
-        shut = loop.time()
+        cut_s = loop.time()
         await asyncio.sleep(5)
-        during = [time - shut for time, _ in received if time > shut + 0.03]
+        during = [time - cut_s for time, _ in received if time > cut_s + 0.03]
         await cluster.net.heal()
         await asyncio.sleep(20)
         return during
@@ -396,8 +402,9 @@ def test_a_cut_that_lasts_kills_the_connection():
         await asyncio.sleep(2000)
         return state["ended"] - cut
 
-    waited = 0.2 * (2**10 - 1) + 120 * (RETRANSMISSIONS_MAX + 1 - 10)
-    assert simulate(caller(state), test) == pytest.approx(waited, rel=0.01)
+    # The timeout begins at 0.2 s and doubles for ten attempts. After that it stays at 120 s.
+    expected_s = 0.2 * (2**10 - 1) + 120 * (RETRANSMISSIONS_MAX + 1 - 10)
+    assert simulate(calling_program(state), test) == pytest.approx(expected_s, rel=0.01)
     assert state["end"].errno == errno.ETIMEDOUT
 
 
@@ -410,9 +417,9 @@ def test_an_idle_connection_survives_a_cut():
         await cluster.net.heal()
         state["writer"].write(b"still there\n")
         await asyncio.sleep(1)
-        return [line for _, line in state["got"]]
+        return [line for _, line in state["received"]]
 
-    assert simulate(caller(state), test) == [b"still there\n"]
+    assert simulate(calling_program(state), test) == [b"still there\n"]
 
 
 @pytest.mark.parametrize("cut", BOTH_WAYS)
@@ -464,26 +471,26 @@ def test_a_reset_on_a_cut_link_is_lost_and_noticed_later():
         await asyncio.sleep(120)
         return state["end"]
 
-    end = simulate(caller(state), test)
+    end = simulate(calling_program(state), test)
     assert end == "eof" or isinstance(end, ConnectionResetError)
 
 
 def test_a_listener_of_a_paused_process_fills_up():
     async def test(cluster, loop):
         await cluster.processes.pause("n1")
-        made = 0
-        refused = None
+        connected_count = 0
+        count_at_timeout = None
         for _ in range(150):
             try:
                 async with asyncio.timeout(0.5):
                     _, writer = await asyncio.open_connection(*cluster.address("n1"))
-                made += 1
+                connected_count += 1
                 writer.transport.abort()
             except TimeoutError:
-                refused = made
+                count_at_timeout = connected_count
                 break
         await cluster.processes.resume("n1")
         await asyncio.sleep(1)
-        return refused, await ask(cluster, "n1")
+        return count_at_timeout, await ask(cluster, "n1")
 
     assert simulate(echo, test) == (100, b"hello\n")

@@ -11,26 +11,30 @@ from tests.support.made_runs import about
 SECOND = 1_000_000_000
 
 
-def history(*events):
+def make_history(*events):
     """Each event is (seconds, process, type, f, value or version)."""
     ops = []
     for index, (at, process, kind, f, payload) in enumerate(events):
         version = payload if isinstance(payload, tuple) else None
         value = payload if isinstance(payload, dict) else None
-        ops.append(Op(index, int(at * SECOND), process, kind, f, "x", value, version=version))
+        time_ns = int(at * SECOND)
+        ops.append(
+            Op(index=index, time=time_ns, process=process, type=kind, f=f, key="x", value=value, version=version)
+        )
     return History(Header(), tuple(ops))
 
 
-def result(**broken):
+def make_result(lost=0):
+    durability = "invalid" if lost else "valid"
     verdicts = [
         Verdict("statistics", "valid", role="measure", measures={"write_ms_p50": 4.0, "unavailable_s_max": 1.5}),
-        about("durability", "invalid" if broken else "valid", counts={"anomalies": broken.get("lost", 0)}),
+        about("durability", durability, counts={"anomalies": lost}),
     ]
     return Result("valid", "", "", Counts(0, 0, 0, 0), tuple(verdicts), duration_ns=10 * SECOND)
 
 
 CUT = {"fault": "partition-1", "kind": "partition", "proven": True}
-RUN = history(
+RUN = make_history(
     (0.0, 0, "invoke", "write", None),
     (0.5, 0, "ok", "write", (1, 1)),
     (1.0, NEMESIS, "invoke", "start-partition", None),
@@ -42,7 +46,7 @@ RUN = history(
     (2.5, 0, "invoke", "write", None),
     (3.0, NEMESIS, "invoke", "stop-partition", None),
     (3.0, NEMESIS, "ok", "stop-partition", CUT),
-    (3.5, 0, "ok", "write", (1, 3)),  # asked within, answered outside: neither here nor there
+    (3.5, 0, "ok", "write", (1, 3)),  # invoked within the fault and answered after it: counts for neither rate
     (4.5, 0, "invoke", "write", None),
     (5.0, 0, "ok", "write", (1, 4)),  # the old leader, more than a second after the healing
     (5.0, 1, "invoke", "read", None),
@@ -53,7 +57,7 @@ RUN = history(
 
 
 def test_acknowledged_writes_are_counted_by_where_they_fall() -> None:
-    figures = measure(RUN, result())
+    figures = measure(RUN, make_result())
     assert figures.acked == 5
     assert figures.acked_per_s_in_faults == 2 / 2.0
     assert figures.acked_per_s_outside == 2 / (5.0 - 2.0)
@@ -62,7 +66,7 @@ def test_acknowledged_writes_are_counted_by_where_they_fall() -> None:
 def test_overlapping_faults_are_not_counted_twice() -> None:
     kill = {"fault": "kill-1", "kind": "kill", "proven": True}
     figures = measure(
-        history(
+        make_history(
             (1.0, NEMESIS, "invoke", "start-partition", None),
             (1.0, NEMESIS, "ok", "start-partition", CUT),
             (2.0, NEMESIS, "invoke", "start-kill", None),
@@ -76,30 +80,40 @@ def test_overlapping_faults_are_not_counted_twice() -> None:
             (5.0, 0, "invoke", "write", None),
             (5.0, 0, "ok", "write", (1, 2)),
         ),
-        result(),
+        make_result(),
     )
     assert figures.acked_per_s_in_faults == 1 / 3.0
     assert figures.acked_per_s_outside == 1 / 2.0
 
 
-def test_writes_of_a_deposed_leader_are_told_apart_by_whether_it_could_know() -> None:
-    figures = measure(RUN, result())
+def test_writes_of_a_replaced_leader_are_told_apart_by_whether_it_could_know() -> None:
+    figures = measure(RUN, make_result())
     assert (figures.deposed_acks, figures.deposed_acks_clear) == (3, 1)
 
 
 def test_measures_of_the_checkers_are_copied() -> None:
-    figures = measure(RUN, result(lost=7))
-    assert (figures.lost, figures.write_ms_p50, figures.unavailable_s_max) == (7, 4.0, 1.5)
+    figures = measure(RUN, make_result(lost=7))
+    assert figures.lost == 7
+    assert figures.write_ms_p50 == 4.0
+    assert figures.unavailable_s_max == 1.5
     assert figures.broken == {"durability": 1}
 
 
 def test_a_run_without_events_has_figures_too() -> None:
-    figures = measure(history(), result())
-    assert (figures.acked, figures.acked_per_s_in_faults, figures.acked_per_s_outside) == (0, 0.0, 0.0)
+    figures = measure(make_history(), make_result())
+    assert figures.acked == 0
+    assert figures.acked_per_s_in_faults == 0.0
+    assert figures.acked_per_s_outside == 0.0
 
 
 def test_several_runs_add_up() -> None:
-    figures = combine_figures([measure(RUN, result()), measure(RUN, result(lost=2)), measure(RUN, result(lost=3))])
-    assert (figures.runs, figures.acked, figures.lost) == (3, 15, 5)
-    assert (figures.write_ms_p50, figures.unavailable_s_max, figures.deposed_acks_clear) == (4.0, 1.5, 3)
+    figures = combine_figures(
+        [measure(RUN, make_result()), measure(RUN, make_result(lost=2)), measure(RUN, make_result(lost=3))]
+    )
+    assert figures.runs == 3
+    assert figures.acked == 15
+    assert figures.lost == 5
+    assert figures.write_ms_p50 == 4.0
+    assert figures.unavailable_s_max == 1.5
+    assert figures.deposed_acks_clear == 3
     assert figures.broken == {"durability": 2}
