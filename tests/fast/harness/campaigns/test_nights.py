@@ -15,7 +15,7 @@ from splitbrain.harness.runs.resolve import resolve
 from tests.support import ROOT
 
 
-def plans_of(night, words, seed):
+def list_plans(night, words, seed):
     plans = [resolve(fields).plan for fields in parse_configurations(night, Path(), words, seed)]
     campaign = NightCampaign(plans, night.runs, WHOLE, Path("no store"))
     return [case.plan for case in iter(campaign.next_case, None)]
@@ -26,20 +26,29 @@ def test_a_night_has_every_configuration_under_every_fault_with_seeds_of_its_own
 ) -> None:
     monkeypatch.delenv("SPLITBRAIN_SEED", raising=False)
     night = read_night(ROOT / "examples" / "nightly.toml")
-    plans = plans_of(night, ["--bug", "no-fencing"], first_seed(date(2026, 12, 18)))
-    assert len(plans) == (2 * 2 + 2) * 2 and {plan.options["bug"] for plan in plans} == {"no-fencing"}
-    assert {(plan.workload, plan.nemesis, plan.options["replication"]) for plan in plans} == {
-        (workload, (fault,), "quorum") for workload in ("register", "session") for fault in ("partition", "kill")
-    } | {("register", ("power",), "quorum"), ("session", ("partition",), "async")}
+    plans = list_plans(night, ["--bug", "no-fencing"], first_seed(date(2026, 12, 18)))
+    expected = {
+        ("register", ("partition",), "quorum"),
+        ("register", ("kill",), "quorum"),
+        ("session", ("partition",), "quorum"),
+        ("session", ("kill",), "quorum"),
+        ("register", ("power",), "quorum"),
+        ("session", ("partition",), "async"),
+    }
+    assert {(plan.workload, plan.nemesis, plan.options["replication"]) for plan in plans} == expected
+    assert len(plans) == 2 * len(expected)  # two seeds each
+    assert {plan.options["bug"] for plan in plans} == {"no-fencing"}
     assert {plan.nodes for plan in plans} == {3}
-    assert {plan.nodes for plan in plans_of(night, ["--nodes", "7"], 1)} == {7}
-    later = plans_of(night, [], first_seed(date(2026, 12, 19)))
+    assert {plan.nodes for plan in list_plans(night, ["--nodes", "7"], 1)} == {7}
+    later = list_plans(night, [], first_seed(date(2026, 12, 19)))
     assert {plan.seed for plan in later} == {plan.seed + SEEDS_A_NIGHT for plan in plans}
 
 
 def test_a_plan_is_a_night_of_one_run() -> None:
-    [plan] = plans_of(read_night(ROOT / "examples" / "all-faults.toml"), ["--on", "sim", "--seed", "7"], 1)
-    assert (plan.on, plan.seed, plan.combine) == ("sim", 7, True)
+    [plan] = list_plans(read_night(ROOT / "examples" / "all-faults.toml"), ["--on", "sim", "--seed", "7"], 1)
+    assert plan.on == "sim"
+    assert plan.seed == 7
+    assert plan.combine is True
 
 
 @pytest.mark.parametrize(
@@ -59,7 +68,7 @@ def test_an_invalid_file_is_refused_with_the_reason(text: str, message: str, tmp
     path = tmp_path / "night.toml"
     path.write_text(text, encoding="utf-8")
     with pytest.raises(PlanError, match=message):
-        plans_of(read_night(path), [], 1)
+        list_plans(read_night(path), [], 1)
 
 
 @pytest.mark.parametrize(
@@ -67,4 +76,4 @@ def test_an_invalid_file_is_refused_with_the_reason(text: str, message: str, tmp
 )
 def test_an_argument_that_a_night_cannot_honour_is_refused(word: str) -> None:
     with pytest.raises(UsageError, match="does not take"):
-        plans_of(read_night(ROOT / "examples" / "nightly.toml"), [word], 1)
+        list_plans(read_night(ROOT / "examples" / "nightly.toml"), [word], 1)

@@ -60,7 +60,9 @@ def test_exact_cuts_of_different_kinds_are_in_force_together_on_different_links(
     completions = run_steps(machines, faults, "start 0", "start 1")
     assert [op.value["proven"] for op in completions] == [True, True]
     assert (machines.reset, machines.cuts) == ({("n1", "n2")}, {("n2", "n3"), ("n3", "n2")})
-    completions = run_steps(machines := FakeMachines(), faults, "start 0", "start 1", "stop 0", "stop 1")
+
+    machines = FakeMachines()
+    completions = run_steps(machines, faults, "start 0", "start 1", "stop 0", "stop 1")
     assert [op.value["proven"] for op in completions] == [True] * 4
     assert (machines.reset, machines.cuts) == (set(), set())
 
@@ -89,13 +91,13 @@ def resolve_target(target: str, leader: str | None, nodes: tuple[str, ...] = NOD
 
 
 def test_followers_are_numbered_in_cluster_order() -> None:
-    assert [resolve_target("follower-1", leader) for leader in ("n1", "n2", "n3", None)] == [
-        ("n2",),
-        ("n1",),
-        ("n1",),
-        (),
-    ]
-    assert [resolve_target("follower-2", leader) for leader in ("n1", "n2", "n3")] == [("n3",), ("n3",), ("n2",)]
+    assert resolve_target("follower-1", leader="n1") == ("n2",)
+    assert resolve_target("follower-1", leader="n2") == ("n1",)
+    assert resolve_target("follower-1", leader="n3") == ("n1",)
+    assert resolve_target("follower-1", leader=None) == ()
+    assert resolve_target("follower-2", leader="n1") == ("n3",)
+    assert resolve_target("follower-2", leader="n2") == ("n3",)
+    assert resolve_target("follower-2", leader="n3") == ("n2",)
     assert resolve_target("follower-1", "a", ("a", "b", "follower-1")) == ("follower-1",)
     assert resolve_cuts([("follower-1", "n2")], NODES, Scene("n1")) == (("n2", "n2"),)
 

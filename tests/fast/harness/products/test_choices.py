@@ -1,4 +1,6 @@
-"""`{choose:20,5000}` in a command."""
+"""Choices such as `{choose:20,5000}` in a server's command: how they are drawn, recorded and refused."""
+
+from itertools import product
 
 import pytest
 
@@ -14,37 +16,37 @@ SERVER = """CONF='{"every":{choose:20,5000}}' db {port} --retry={choose:20,5000}
 ADDRESSES = {"n1": ("10.0.0.1", 80)}
 
 
-def plan_of(server, seed=1):
+def make_plan(server, seed=1):
     return resolve({"options": {"server": server, "client": "ask"}, "nemesis": (), "seed": seed}).plan
 
 
-def command_of(plan):
+def format_command(plan):
     return fill_in(plan.options["server"], "n1", ADDRESSES)
 
 
 def test_each_choice_is_drawn_by_itself_and_inserted_as_it_was_typed():
-    commands = {command_of(plan_of(SERVER, seed)) for seed in range(20)}
-    values = (20, 5000)
-    assert commands == {f"""CONF='{{"every":{one}}}' db 80 --retry={other}""" for one in values for other in values}
+    commands = {format_command(make_plan(SERVER, seed)) for seed in range(20)}
+    pairs = product((20, 5000), repeat=2)
+    assert commands == {f"""CONF='{{"every":{every}}}' db 80 --retry={retry}""" for every, retry in pairs}
 
 
 def test_a_plan_holds_what_was_drawn_whatever_its_next_seed():
-    plan = plan_of(SERVER)
-    assert {command_of(plan_of(plan.options["server"], seed)) for seed in range(10)} == {command_of(plan)}
+    plan = make_plan(SERVER)
+    assert {format_command(make_plan(plan.options["server"], seed)) for seed in range(10)} == {format_command(plan)}
 
 
 def test_many_runs_of_one_plan_draw_anew():
-    plan = reopen(plan_of(SERVER), {"server": SERVER})
+    plan = reopen(make_plan(SERVER), {"server": SERVER})
     campaign = SeedsCampaign(plan, 20, WHOLE, on_run=print)
-    assert len({command_of(case.plan) for case in iter(campaign.next_case, None)}) == 4
+    assert len({format_command(case.plan) for case in iter(campaign.next_case, None)}) == 4
 
 
 def test_the_value_that_was_drawn_makes_no_new_finding():
-    assert len({configuration_of(plan_of(SERVER, seed)).key for seed in range(10)}) == 1
+    assert len({configuration_of(make_plan(SERVER, seed)).key for seed in range(10)}) == 1
 
 
 def test_a_choice_is_named_after_the_word_before_it():
-    assert [choice.name for choice in find_choices(plan_of(SERVER))] == ["every", "retry"]
+    assert [choice.name for choice in find_choices(make_plan(SERVER))] == ["every", "retry"]
 
 
 @pytest.mark.parametrize(
@@ -59,12 +61,12 @@ def test_a_choice_is_named_after_the_word_before_it():
 )
 def test_a_malformed_choice_is_refused(choice, message):
     with pytest.raises(PlanError, match=message):
-        plan_of(f"db {choice}")
+        make_plan(f"db {choice}")
 
 
 def test_a_masked_draw_is_not_guessed():
     drawn = "db --password {choose:alpha1,beta22->beta22}"
-    stored = plan_of(drawn).masked()
+    stored = make_plan(drawn).masked()
     with pytest.raises(PlanError, match="Add ->VALUE"):
         with_commands(stored, {"server": "db --password {choose:alpha1,beta22}"})
     assert with_commands(stored, {"server": drawn}).options["server"] == drawn

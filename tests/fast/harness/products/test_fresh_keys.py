@@ -32,21 +32,22 @@ class RecordingClient:
 
 
 def test_the_system_gets_other_keys_than_the_history() -> None:
-    echo = RecordingClient()
-    client = FreshKeys(echo, "run-")
+    recorder = RecordingClient()
+    client = FreshKeys(recorder, "run-")
     write = asyncio.run(client.invoke(Op(process=0, f="write", key="k1", value=3)))
     txn = asyncio.run(client.invoke(Op(process=0, f="txn", value=[["append", "k1", 3], ["r", "k2", None]])))
     add = asyncio.run(client.invoke(Op(process=0, f="add", value=3)))
     assert [op.key for op in (write, txn, add)] == ["k1", None, None]
     assert txn.value == [["append", "k1", 3], ["r", "k2", None]]
-    assert [op.key for op in echo.sent] == ["run-k1", "run-", "run-"]
-    assert [step[1] for step in echo.sent[1].value] == ["run-k1", "run-k2"]
+    assert [op.key for op in recorder.sent] == ["run-k1", "run-", "run-"]
+    assert [step[1] for step in recorder.sent[1].value] == ["run-k1", "run-k2"]
 
 
 def test_scans_find_only_the_keys_of_their_run() -> None:
     class Scanner(RecordingClient):
         async def invoke(self, op: Op) -> Op:
-            return op.ok(value=[[*step[:2], select_rows(step, {"old-a": 5, "run-b": 6})] for step in op.value])
+            table = {"old-a": 5, "run-b": 6}
+            return op.ok(value=[[*step[:2], select_rows(step, table)] for step in op.value])
 
     steps = [["rr", ["a", "c"], None], ["rp", [">", 1], None]]
     txn = asyncio.run(FreshKeys(Scanner(), "run-").invoke(Op(process=0, f="txn", value=steps)))
@@ -63,14 +64,15 @@ def test_a_server_with_a_folder_of_its_own_gets_other_keys_in_each_run(
     test = resolve({"workload": workload, "nemesis": (), "options": {"server": server, "client": "ask"}})
     keys = set()
 
-    class Recording:
+    class KeyCollector:
         async def invoke(self, op: Op) -> Op:
             keys.add(op.key)
             return op
 
-    monkeypatch.setattr(test.system, "client", lambda *_arguments: Recording())
+    monkeypatch.setattr(test.system, "client", lambda *_arguments: KeyCollector())
     for name in ("first", "second"):
         controller = Controller(Run(tmp_path / name), test.plan, test.build_environment(), test.system, test.workload)
         client = controller._open_client(Cluster(), Streams(1), "n1", 0, hops=False)
         asyncio.run(client.invoke(Op(process=0, f="read", key="k1")))
-    assert keys == ({"first-k1", "second-k1"} if is_fresh else {"k1"})
+    expected = {"first-k1", "second-k1"} if is_fresh else {"k1"}
+    assert keys == expected

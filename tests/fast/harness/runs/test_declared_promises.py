@@ -72,7 +72,8 @@ def test_a_setting_excuses_only_the_anomalies_that_it_explains(
 def test_transactions_are_judged_by_the_level_that_is_asked_for_or_else_promised(arguments: str, level: str) -> None:
     test = parse(arguments)
     assert test.workload.header(test.plan).level == level
-    assert plan_arguments.parse(shlex.split(repeat_command(test.plan))[2:])[1].plan == test.plan
+    repeated = plan_arguments.parse(shlex.split(repeat_command(test.plan))[2:])[1]  # without "splitbrain run"
+    assert repeated.plan == test.plan
 
 
 @pytest.mark.parametrize(
@@ -142,7 +143,8 @@ def test_a_stale_read_does_not_hide_a_bad_update_of_the_same_key(
     assert any(classify_anomalies(test, result).values()) is is_bug
     assert ("does not promise" in result.headline) is not is_bug
     why = stories.story_of(run, result).why
-    assert why is not None and why.promised is is_bug
+    assert why is not None
+    assert why.promised is is_bug
 
 
 @pytest.mark.parametrize(
@@ -206,4 +208,5 @@ def test_a_committed_append_must_be_in_a_final_read_if_durability_is_promised(
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
     result = judge.judge(test, run.path)
     assert [verdict.answer for verdict in result.verdicts[:2]] == ["valid", answer]
-    assert classify_anomalies(test, result) == ({"lost-commit": True} if answer == "invalid" else {})
+    expected = {"lost-commit": True} if answer == "invalid" else {}
+    assert classify_anomalies(test, result) == expected

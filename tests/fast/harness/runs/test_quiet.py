@@ -15,7 +15,9 @@ NEVER = math.inf
 RECOVER_S = 15.0
 
 
-class Replica:
+class FakeReplica:
+    """Refuses connections for `answers_from_s` seconds, and lacks the last write for `has_write_from_s` seconds."""
+
     def __init__(self, answers_from_s, has_write_from_s):
         now_s = asyncio.get_running_loop().time()
         self.answers_from_s = now_s + answers_from_s
@@ -25,7 +27,8 @@ class Replica:
         now_s = asyncio.get_running_loop().time()
         if now_s < self.answers_from_s:
             raise ConnectionRefusedError
-        return op.ok(7 if now_s >= self.has_write_from_s else None)
+        value = 7 if now_s >= self.has_write_from_s else None
+        return op.ok(value)
 
     async def close(self):
         pass
@@ -48,7 +51,7 @@ def test_a_quiet_period_of_three_seconds_lasts_as_long_as_the_nodes_need(first, 
     async def measure():
         loop = asyncio.get_running_loop()
         began_s = loop.time()
-        replicas = {"n1": Replica(*first), "n2": Replica(*second)}
+        replicas = {"n1": FakeReplica(*first), "n2": FakeReplica(*second)}
         latest = Question(Op(f="read", key="w7"), 7)
         await wait_until_caught_up(list(replicas), replicas.get, latest, 3.0, 2.0, RECOVER_S)
         return loop.time() - began_s

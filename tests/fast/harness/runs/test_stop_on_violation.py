@@ -17,13 +17,16 @@ def run(tmp_path, capsys, *words):
 @pytest.mark.parametrize(("workload", "guarantee"), [("session", "read-your-writes"), ("register", "linearizability")])
 def test_a_weak_system_is_stopped_at_its_first_violation(tmp_path, capsys, workload, guarantee):
     code, result = run(tmp_path, capsys, "--workload", workload)
-    assert (code, result["outcome"]) == (1, "violation")
+    assert code == 1
+    assert result["outcome"] == "violation"
     assert result["truncated"].startswith("The run was stopped ")
     assert f"{guarantee} was broken by the operation at event " in result["truncated"]
     assert result["duration_ns"] < 10e9
     assert "--stop-on-violation" in result["repeat"]
-    parts = [part for verdict in result["verdicts"] for part in (verdict, *verdict.get("parts", ()))]
-    answers = {part["checker"]: part["answer"] for part in parts}
+    answers = {}
+    for verdict in result["verdicts"]:
+        for part in (verdict, *verdict.get("parts", ())):
+            answers[part["checker"]] = part["answer"]
     assert answers[guarantee] == "invalid"
     assert answers["durability"] == "valid"
 

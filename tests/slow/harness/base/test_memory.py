@@ -31,20 +31,28 @@ def count_page_faults(first):
 def test_pages_of_a_freed_block_are_reused():
     kept = count_page_faults("keep_pages()")
     handed_back = count_page_faults("")
-    assert kept < handed_back / 3 or platform.libc_ver()[0] != "glibc"  # others keep memory as they like
+    if platform.libc_ver()[0] == "glibc":  # other allocators keep memory as they like
+        assert kept < handed_back / 3
+
+
+def set_collector(is_enabled):
+    if is_enabled:
+        gc.enable()
+    else:
+        gc.disable()
 
 
 @pytest.mark.parametrize("on", [True, False])
 def test_the_state_of_the_collector_is_restored(on):
     was_on = gc.isenabled()
     try:
-        (gc.enable if on else gc.disable)()
+        set_collector(on)
         with pytest.raises(ZeroDivisionError), gc_paused():
             assert not gc.isenabled()
             _ = 1 / 0
         assert gc.isenabled() is on
     finally:
-        (gc.enable if was_on else gc.disable)()
+        set_collector(was_on)
 
 
 MANY_OBJECTS = """

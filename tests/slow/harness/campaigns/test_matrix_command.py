@@ -26,17 +26,20 @@ def matrix(tmp_path, capsys):
     return run
 
 
-def states(table):
-    return {
-        row["cell"]["name"]: {observation["guarantee"]: observation["state"] for observation in row["observations"]}
-        for row in table["rows"]
-    }
+def list_states(table):
+    """The state of each guarantee, by the name of the row."""
+    by_row = {}
+    for row in table["rows"]:
+        name = row["cell"]["name"]
+        by_row[name] = {observation["guarantee"]: observation["state"] for observation in row["observations"]}
+    return by_row
 
 
 def test_promised_guarantees_hold_and_the_others_break(matrix, tmp_path) -> None:
     code, table = matrix("--only", "reads | ")
-    assert code == 0 == table["exit_code"]
-    assert states(table) == {
+    assert code == 0
+    assert table["exit_code"] == 0
+    assert list_states(table) == {
         "follower reads": {"durability": "held", "read-your-writes": "seen", "monotonic-reads": "seen"},
         "session reads": {"durability": "held", "read-your-writes": "held", "monotonic-reads": "held"},
     }
@@ -48,9 +51,8 @@ def test_promised_guarantees_hold_and_the_others_break(matrix, tmp_path) -> None
 
 def test_a_run_of_the_table_is_repeated_by_its_command(matrix, capsys, tmp_path) -> None:
     _, table = matrix("--only", "async with the leader cut off")
-    observation = next(
-        observation for observation in table["rows"][0]["observations"] if observation["state"] == "seen"
-    )
+    observations = table["rows"][0]["observations"]
+    observation = next(candidate for candidate in observations if candidate["state"] == "seen")
     words = observation["repeat"].split()[1:]
     assert main([*words, "--store", str(tmp_path / "again"), "--json"]) == 1
     again = json.loads(capsys.readouterr().out)
@@ -62,7 +64,7 @@ def test_a_promise_that_is_not_kept_is_a_failure_and_its_run_is_kept(matrix, mon
     monkeypatch.setattr(StorePromises, "promise", lambda *_: Promise(True, "we wish it did"))
     code, table = matrix("--only", "follower reads")
     assert code == 1
-    assert states(table)["follower reads"]["read-your-writes"] == "broken"
+    assert list_states(table)["follower reads"]["read-your-writes"] == "broken"
     (kept,) = [run["kept"] for run in table["rows"][0]["runs"]]
     assert main(["check", kept, "--json"]) == 1
 
@@ -102,7 +104,8 @@ def test_the_shards_of_a_table_share_out_its_rows(matrix) -> None:
 def test_a_dry_table_runs_nothing(tmp_path, capsys) -> None:
     assert main(["run", "leader-follower", "--matrix", "--dry", "--store", str(tmp_path / "store")]) == 0
     out = capsys.readouterr().out
-    assert "quorum with the leader cut off" in out and "must hold" in out
+    assert "quorum with the leader cut off" in out
+    assert "must hold" in out
     assert not (tmp_path / "store").exists()
 
 

@@ -58,7 +58,7 @@ def address(request):
     return request.getfixturevalue("dask") if request.param == "dask" else None
 
 
-def probes(folder, **acts):
+def make_probes(folder, **acts):
     return {name: Probe(name=name, log=folder / f"{name}.log", act=act) for name, act in acts.items()}
 
 
@@ -66,12 +66,13 @@ def run_probes(cases, address, store, jobs=2):
     campaign = Listed(cases.values())
     with open_workers(jobs, address, []) as workers:
         result = run_campaign(campaign, workers, store)
-    assert not [pid for case in cases.values() for pid in case.attempts() if is_running(pid)]
+    for case in cases.values():
+        assert not any(is_running(pid) for pid in case.attempts())
     return result, campaign.by_name()
 
 
 def test_a_worker_that_dies_or_hangs_loses_no_case_and_the_culprit_is_reported(address, tmp_path):
-    cases = probes(tmp_path, unlucky="die once", deadly="die", stuck="hang", buggy="raise", good="")
+    cases = make_probes(tmp_path, unlucky="die once", deadly="die", stuck="hang", buggy="raise", good="")
     result, results = run_probes(cases, address, tmp_path / "store")
     attempts = {name: len(case.attempts()) for name, case in cases.items()}
     assert attempts == {"unlucky": 2, "deadly": ATTEMPTS, "stuck": 1, "buggy": 1, "good": 1}
@@ -86,7 +87,7 @@ def test_a_worker_that_dies_or_hangs_loses_no_case_and_the_culprit_is_reported(a
 
 
 def test_a_dask_worker_that_dies_loses_no_case(dask, tmp_path):
-    cases = probes(tmp_path, first="", killer="kill the parent once", **{f"other{n}": "" for n in range(6)})
+    cases = make_probes(tmp_path, first="", killer="kill the parent once", **{f"other{n}": "" for n in range(6)})
     result, results = run_probes(cases, dask, tmp_path / "store", jobs=None)
     assert len(cases["killer"].attempts()) == 2
     assert sorted(results) == sorted(cases)
@@ -94,7 +95,7 @@ def test_a_dask_worker_that_dies_loses_no_case(dask, tmp_path):
 
 
 def test_ctrl_c_keeps_what_has_finished_and_leaves_no_process(address, tmp_path):
-    cases = probes(tmp_path, quick="", slow="sleep", never="")
+    cases = make_probes(tmp_path, quick="", slow="sleep", never="")
 
     def press_ctrl_c():
         deadline = time.monotonic() + PATIENCE_S
@@ -139,11 +140,12 @@ def test_runs_on_dask_travel_into_the_store_and_equal_local_ones(dask, tmp_path,
 
     def run(*words):
         code = main(["run", *BUGGY.split(), "--runs", "3", "--seed", "1", "--json", *words])
-        runs = [Run(tmp_path / each["run"]) for each in json.loads(capsys.readouterr().out)["results"]]
-        for each in runs:
-            assert f"splitbrain replay {each.path.relative_to(tmp_path)}" in each.report_path.read_text()
-            assert (each.path / "nodes" / "n1" / "server.log").stat().st_size
-        return code, [(each.result(), digest_of(each.history_path)) for each in runs]
+        results = json.loads(capsys.readouterr().out)["results"]
+        runs = [Run(tmp_path / result["run"]) for result in results]
+        for stored in runs:
+            assert f"splitbrain replay {stored.path.relative_to(tmp_path)}" in stored.report_path.read_text()
+            assert (stored.path / "nodes" / "n1" / "server.log").stat().st_size
+        return code, [(stored.result(), digest_of(stored.history_path)) for stored in runs]
 
     code, runs = run("--executor", dask, "--store", "store")
     assert len(runs) == len(index.read(tmp_path / "store")) == 3
@@ -156,7 +158,7 @@ def test_a_hunt_on_dask_finds_and_keeps_what_one_process_does(dask, tmp_path, ca
         words += ["--seed", "1", "--rounds", "8", "--keep-going", "--no-shrink", "--json", "--store", str(tmp_path)]
         assert main(["hunt", *words]) == 1
         report = json.loads(capsys.readouterr().out)
-        kept = [digest_of(Run(tmp_path / each["run"]).history_path) for each in report["findings"]]
+        kept = [digest_of(Run(tmp_path / finding["run"]).history_path) for finding in report["findings"]]
         return kept, report["outcomes"], report["operations"], report["rows"]
 
     assert hunt("--executor", dask) == hunt("--jobs", "1")

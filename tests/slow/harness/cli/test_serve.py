@@ -46,13 +46,18 @@ def server(store: Path) -> Iterator[StoreServer]:
 
 
 def ask(server: StoreServer, path: str, body: object = None, **headers: str) -> tuple[http.client.HTTPResponse, str]:
+    """Send a GET, or a POST if there is a body, and follow redirects. Returns the response and its text."""
     connection = http.client.HTTPConnection("127.0.0.1", server.server_port, timeout=300)
     http_headers = {name.replace("_", "-"): value for name, value in headers.items()}
-    connection.request("GET" if body is None else "POST", path, body and msgspec.json.encode(body), http_headers)
+    method = "GET" if body is None else "POST"
+    content = msgspec.json.encode(body) if body else body
+    connection.request(method, path, content, http_headers)
     response = connection.getresponse()
     text = response.read().decode()
     connection.close()
-    return ask(server, response.headers["Location"]) if response.status == 303 else (response, text)
+    if response.status == http.client.SEE_OTHER:
+        return ask(server, response.headers["Location"])
+    return response, text
 
 
 def fetch(server: StoreServer, path: str, body: object = None, **headers: str) -> tuple[int, str]:
@@ -62,7 +67,9 @@ def fetch(server: StoreServer, path: str, body: object = None, **headers: str) -
 
 def test_it_shows_all_runs_and_marks_a_finding_for_its_own_page_only(server: StoreServer, store: Path) -> None:
     status, page = fetch(server, "/")
-    assert status == 200 and "1 finding needs a look" in page and "store<b>" not in page
+    assert status == 200
+    assert "1 finding needs a look" in page
+    assert "store<b>" not in page
     mark = {"id": re.findall(r'data-id="(\w+)"', page)[0], "reason": "until 2.0"}
     assert fetch(server, "/known", mark, X_Token="guessed")[0] == 403
     token = re.findall(r'data-token="([\w-]+)"', page)[0]
@@ -77,7 +84,8 @@ def test_it_serves_files_of_the_store_and_no_others(server: StoreServer) -> None
     assert fetch(server, "/s/1/nothing.html")[0] == 404
     for path in ("/../secret", "/%2e%2e/secret", "/s/1/link.html"):
         status, text = fetch(server, path)
-        assert status == 400 and text != "secret"
+        assert status == 400
+        assert text != "secret"
     assert fetch(server, "/", Host=f"elsewhere.example:{server.server_port}")[0] == 403
 
 
@@ -87,7 +95,8 @@ def test_the_page_of_a_run_cannot_read_the_token(server: StoreServer) -> None:
     policies = [response.headers["Content-Security-Policy"] for response in responses]
     assert all("frame-ancestors 'none'" in policy for policy in policies)
     assert "sandbox" not in policies[0]
-    assert "sandbox" in policies[1] and "allow-same-origin" not in policies[1]
+    assert "sandbox" in policies[1]
+    assert "allow-same-origin" not in policies[1]
 
 
 def test_findings_are_listed_and_marked_on_the_command_line(store: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -101,14 +110,15 @@ def test_findings_are_listed_and_marked_on_the_command_line(store: Path, capsys:
     main(["runs", "known", *files])
     assert capsys.readouterr().out.split()[:2] == [name, "known"]
     assert main(["runs", "index", *files]) == 0
-    assert (
-        "until" not in (page := (store / "index.html").read_text(encoding="utf-8")) and "Nothing needs a look" in page
-    )
+    page = (store / "index.html").read_text(encoding="utf-8")
+    assert "until" not in page
+    assert "Nothing needs a look" in page
 
 
 def test_malformed_requests_get_an_answer(server: StoreServer) -> None:
     token = re.findall(r'data-token="([\w-]+)"', fetch(server, "/")[1])[0]
-    assert fetch(server, "/%00")[0] == 400 and fetch(server, "/" + "x" * 300)[0] in (400, 404)
+    assert fetch(server, "/%00")[0] == 400
+    assert fetch(server, "/" + "x" * 300)[0] in (400, 404)
     assert fetch(server, "/known", b"", X_Token="é")[0] == 403
     for length in ("many", "-1", "99999"):
         assert fetch(server, "/known", b"", X_Token=token, Content_Length=length)[0] == 400
@@ -120,28 +130,30 @@ def test_a_misspelt_store_is_not_taken_for_a_clean_one(tmp_path: Path, capsys: p
 
 
 def test_nothing_is_answered_without_the_token_and_that_of_a_run_opens_only_this_run(server: StoreServer) -> None:
-    of_run = server.derive_token("run s/1")
-    assert ask(server, f"/{of_run}/s/1/report.html")[1] == "the run"
-    for prefix in ("", "/guessed", f"/{of_run}"):
+    run_token = server.derive_token("run s/1")
+    assert ask(server, f"/{run_token}/s/1/report.html")[1] == "the run"
+    for prefix in ("", "/guessed", f"/{run_token}"):
         for path in ("/", "/index.jsonl", "/compare?a=s/1&b=s/1", "/s/2/report.html"):
             assert ask(server, prefix + path)[0].status == 403
         assert ask(server, f"{prefix}/known", b"", X_Token=server.derive_token("mark"))[0].status == 403
     assert ask(server, "/s/1/report.html")[0].status == 403
-    assert ask(server, f"/{of_run}/s/1/../../index.jsonl")[0].status == 400
+    assert ask(server, f"/{run_token}/s/1/../../index.jsonl")[0].status == 400
 
 
 def test_a_comparison_follows_no_link(server: StoreServer, store: Path) -> None:
     (store.parent / "plan.json").write_text("{}")
     (store / "s" / "2").symlink_to(store.parent)
     status, text = fetch(server, "/compare?a=s/2&b=s/2")
-    assert status == 400 and "is a symbolic link" in text
+    assert status == 400
+    assert "is a symbolic link" in text
 
 
 def test_the_name_of_a_folder_becomes_no_script(server: StoreServer, store: Path) -> None:
     [run] = index.read(store)
     index.add(store, [msgspec.structs.replace(run, run="javascript:alert(1)/1")])
     page = fetch(server, "/")[1]
-    assert "javascript:" not in page and 'href="javascript%3Aalert%281%29/1/report.html"' in page
+    assert "javascript:" not in page
+    assert 'href="javascript%3Aalert%281%29/1/report.html"' in page
 
 
 def test_no_foreign_script_runs_under_the_main_token(server: StoreServer, store: Path) -> None:

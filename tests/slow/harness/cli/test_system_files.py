@@ -22,7 +22,10 @@ def test_workers_load_the_file_and_the_modules_beside_it(has_state: bool, tmp_pa
     (tmp_path / "mine").mkdir()
     shutil.copy(ROOT / "examples/my_store/my_store.py", tmp_path / "mine")
     (tmp_path / "mine/honest.py").write_text(HONEST)
-    state = tmp_path / "state" if has_state else tmp_path / "mine/honest.py/state"
+    if has_state:
+        state = tmp_path / "state"
+    else:
+        state = tmp_path / "mine/honest.py/state"  # below a file, so it cannot be created
     environment = {**os.environ, "XDG_STATE_HOME": str(state), "SPLITBRAIN_STORE": "store"}
 
     def splitbrain(*words: str) -> subprocess.CompletedProcess[str]:
@@ -33,4 +36,5 @@ def test_workers_load_the_file_and_the_modules_beside_it(has_state: bool, tmp_pa
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout)["outcomes"] == {"valid": 2}
     replayed = splitbrain("replay")
-    assert replayed.returncode == (0 if has_state else 254), replayed.stderr
+    expected_code = 0 if has_state else 254
+    assert replayed.returncode == expected_code, replayed.stderr

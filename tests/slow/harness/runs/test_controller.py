@@ -111,7 +111,8 @@ class FakeClient:
                 return op.fail("mismatch", [*op.value, self.values.get(op.key)])
             self.values[op.key] = op.value[1]
         await asyncio.sleep(0)
-        return op.ok(value=self.values.get(op.key) if op.f == "read" else op.value)
+        value = self.values.get(op.key) if op.f == "read" else op.value
+        return op.ok(value=value)
 
     async def close(self):
         self.closed = True
@@ -226,13 +227,13 @@ class InterruptingObserver(RecordingObserver):
 
     def __init__(self, phase, times):
         super().__init__()
-        self.at = phase
-        self.left = times
+        self.phase = phase
+        self.presses_left = times
 
     def on_event(self, op):
         super().on_event(op)
-        if self.phases[-1] == self.at and self.left:
-            self.left -= 1
+        if self.phases[-1] == self.phase and self.presses_left:
+            self.presses_left -= 1
             os.kill(os.getpid(), signal.SIGINT)
 
 
@@ -266,10 +267,13 @@ def test_the_signal_handlers_are_put_back(make_controller):
 
 
 def test_a_violation_ends_the_main_phase_and_the_later_phases_still_run(make_controller):
+    def find_violation(op):
+        if op.index == 9:
+            return "linearizability was broken by operation 7: a sentence."
+        return None
+
     controller = make_controller(time_limit_s=60.0)
-    controller.find_violation = lambda op: (
-        "linearizability was broken by operation 7: a sentence." if op.index == 9 else None
-    )
+    controller.find_violation = find_violation
     controller.execute()
     assert controller.environment.loop.time() < 10
     assert controller.observers[0].phases == PHASES
@@ -304,9 +308,8 @@ def test_a_cluster_that_answers_nothing_after_the_last_fault_was_not_tested(make
     controller.observers = [KillingObserver()]
     controller.execute()
     plan = controller.plan
-    result = judge_run(
-        read_history(controller.run.history_path), plan, [], Budget(10), "", servers=read_servers(controller.run)
-    )
+    history = read_history(controller.run.history_path)
+    result = judge_run(history, plan, [], Budget(10), "", servers=read_servers(controller.run))
     assert result.outcome == "untested"
     assert "final reads succeeded" in result.reason
 

@@ -1,5 +1,7 @@
 """Exact plans: a recorded run repeats exactly, and removing one element leaves the others unchanged."""
 
+from collections import namedtuple
+
 import msgspec
 import pytest
 
@@ -19,10 +21,11 @@ from splitbrain.harness.shrink.failure import locate_anomaly
 from splitbrain.harness.testing import run_plan
 
 SHORT = ("cuts and kills", "power cuts", "locks", "sessions", "leases, clocks")
+EventSummary = namedtuple("EventSummary", "time process type f key node error")
 
 
-def events_of(history):
-    return [(op.time, op.process, op.type, op.f, op.key, op.node, op.error) for op in history.events]
+def list_events(history):
+    return [EventSummary(op.time, op.process, op.type, op.f, op.key, op.node, op.error) for op in history.events]
 
 
 def short_plan(setting, seed):
@@ -32,26 +35,27 @@ def short_plan(setting, seed):
 @pytest.mark.parametrize("setting", SHORT)
 def test_a_run_repeats_from_its_exact_plan(setting):
     drawn = run_plan(short_plan(setting, 3))
-    assert drawn.exact is not None and drawn.exact.operations
+    assert drawn.exact is not None
+    assert drawn.exact.operations
     again = run_plan(msgspec.json.decode(drawn.exact.to_json(), type=Plan))
-    assert events_of(again.history) == events_of(drawn.history)
+    assert list_events(again.history) == list_events(drawn.history)
     third = run_plan(again.exact)
     assert (third.history_digest, third.digest) == (again.history_digest, again.digest)
 
 
 def test_a_run_with_readers_and_named_faults_heals_at_the_same_time_from_its_exact_plan():
     drawn = run_plan(msgspec.structs.replace(short_plan("cuts and kills", 3), concurrency=7, rate=20.0))
-    assert events_of(run_plan(drawn.exact).history) == events_of(drawn.history)
+    assert list_events(run_plan(drawn.exact).history) == list_events(drawn.history)
 
 
 def test_a_default_run_repeats_from_its_exact_plan_and_with_its_episodes_pinned():
     drawn = run_plan({"options": {"replication": "async"}, "nodes": 3, "rate": 60.0, "time_limit_s": 6.0, "seed": 1})
     assert len({fault.episode for fault in drawn.exact.faults}) > 2
     again = run_plan(msgspec.json.decode(drawn.exact.to_json(), type=Plan))
-    assert events_of(again.history) == events_of(drawn.history)
+    assert list_events(again.history) == list_events(drawn.history)
     pinned = run_plan(locate_anomaly(drawn.exact, drawn.history.events, drawn.anomalies()[0]).with_fixed_times())
-    main_phase = [event for event in events_of(drawn.history) if event[0] < 5.9e9 and event[3] != LEADER_SEEN]
-    assert events_of(pinned.history)[: len(main_phase)] == main_phase
+    main_phase = [event for event in list_events(drawn.history) if event.time < 5.9e9 and event.f != LEADER_SEEN]
+    assert list_events(pinned.history)[: len(main_phase)] == main_phase
 
 
 def test_removing_one_fault_leaves_the_others_unchanged():
@@ -59,19 +63,20 @@ def test_removing_one_fault_leaves_the_others_unchanged():
     assert len(exact.faults) > 3
     fewer = msgspec.structs.replace(exact, faults=exact.faults[1:])
     after = run_plan(fewer).exact
-    partitions = [(f.draw, f.hit) for f in exact.faults[1:] if f.kind == "partition"]
-    assert [(f.draw, f.hit) for f in after.faults if f.kind == "partition"] == partitions
+    partitions = [(fault.draw, fault.hit) for fault in exact.faults[1:] if fault.kind == "partition"]
+    assert [(fault.draw, fault.hit) for fault in after.faults if fault.kind == "partition"] == partitions
 
 
 def test_a_kill_at_a_sync_falls_between_an_append_and_its_sync():
     plan = short_plan("power cuts", 1)
     fault = PlannedFault(kind="power", after=Trigger("sync", "leader", count=3), target="there", duration_s=0.2)
     judged = run_plan(msgspec.structs.replace(plan, faults=(fault,), nemesis=("power",)))
-    (proof,) = judged.result.faults
-    lost = int(proof.evidence[0].rpartition(":")[2])
-    assert proof.proven and lost > 0
-    struck = [line for lines in judged.logs.values() for line in lines if line.endswith("power lost")]
-    assert len(struck) == 1
+    (window,) = judged.result.faults
+    lost = int(window.evidence[0].rpartition(":")[2])
+    assert window.proven
+    assert lost > 0
+    power_lines = [line for lines in judged.logs.values() for line in lines if line.endswith("power lost")]
+    assert len(power_lines) == 1
 
 
 def test_a_fault_after_an_election_hits_the_new_leader():
@@ -92,32 +97,34 @@ def test_a_fault_after_an_election_hits_the_new_leader():
 def logs_before(logs, time_s):
     """The log lines before `time_s`, without those about the fault itself."""
     fault_lines = ("killed", "power lost")
-    return {
-        node: [line for line in lines if float(line.split()[0]) < time_s and not line.endswith(fault_lines)]
-        for node, lines in logs.items()
-    }
+    earlier = {}
+    for node, lines in logs.items():
+        earlier[node] = [line for line in lines if float(line.split()[0]) < time_s and not line.endswith(fault_lines)]
+    return earlier
 
 
 def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
     faults = list_single_faults(find_boundaries(plan), ("kill", "power", "partition"), 0.2)
-    counted = run_plan(with_reference_fault(plan)).logs
+    reference_logs = run_plan(with_reference_fault(plan)).logs
     for fault in pick_evenly(faults, 12):
         judged = run_plan(with_overlapping_faults(plan, fault))
-        (proof,) = judged.result.faults
-        assert proof.proven and proof.kind == fault.kind, fault
-        struck_s = (judged.started_ns + proof.start_ns) / 1e9
-        assert logs_before(judged.logs, struck_s) == logs_before(counted, struck_s)
+        (window,) = judged.result.faults
+        assert window.proven, fault
+        assert window.kind == fault.kind, fault
+        struck_s = (judged.started_ns + window.start_ns) / 1e9
+        assert logs_before(judged.logs, struck_s) == logs_before(reference_logs, struck_s)
 
 
 def test_a_fault_at_the_end_of_the_main_phase_is_recorded_and_lifted():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
     last = list_single_faults(find_boundaries(plan), ("kill",), 0.2)[-1]
     judged = run_plan(with_overlapping_faults(plan, last))
-    (proof,) = judged.result.faults
-    assert proof.proven and all("now running" in lines[-1] for lines in judged.logs.values())
+    (window,) = judged.result.faults
+    assert window.proven
+    assert all("now running" in lines[-1] for lines in judged.logs.values())
     again = run_plan(judged.exact)
-    assert events_of(again.history) == events_of(judged.history)
+    assert list_events(again.history) == list_events(judged.history)
 
 
 def with_draws(plan, draws, memory=""):
@@ -129,23 +136,27 @@ def test_recorded_draws_give_the_same_run_under_any_seed(setting):
     exact = run_plan(short_plan(setting, 3)).exact
     plain = run_plan(exact)
     noted = run_plan(with_draws(exact, "noted"))
-    assert noted.digest == plain.digest and events_of(noted.history) == events_of(plain.history)
+    assert noted.digest == plain.digest
+    assert list_events(noted.history) == list_events(plain.history)
     other = msgspec.structs.replace(exact, seed=exact.seed + 1)
     again = run_plan(with_draws(other, "by-moment", format_memory(noted.memory)))
-    assert events_of(again.history) == events_of(plain.history) and again.digest == plain.digest
+    assert list_events(again.history) == list_events(plain.history)
+    assert again.digest == plain.digest
     assert format_memory(again.memory) == format_memory(noted.memory)
 
 
 def unchanged_share(exact):
     """The share of later operations with the same outcome and time after the middle one is removed."""
     whole = run_plan(exact)
-    gone = exact.operations[len(exact.operations) // 2]
-    fewer = run_plan(msgspec.structs.replace(exact, operations=[op for op in exact.operations if op is not gone]))
-    ends = [op for op in events_of(whole.history) if op[2] != "invoke"]
-    later = [op for op in ends if op[0] > gone.at_s * 1e9]
-    return len(set(map(repr, later)) & set(map(repr, events_of(fewer.history)))) / len(later)
+    removed = exact.operations[len(exact.operations) // 2]
+    fewer = run_plan(msgspec.structs.replace(exact, operations=[op for op in exact.operations if op is not removed]))
+    completions = [event for event in list_events(whole.history) if event.type != "invoke"]
+    later = [event for event in completions if event.time > removed.at_s * 1e9]
+    unchanged = set(map(repr, later)) & set(map(repr, list_events(fewer.history)))
+    return len(unchanged) / len(later)
 
 
 def test_removing_one_operation_keeps_the_draws_of_the_others():
     exact = run_plan(with_draws(short_plan("leader cut off", 3), "by-moment")).exact
-    assert unchanged_share(exact) > 0.9 > 0.2 > unchanged_share(with_draws(exact, "in-turn"))
+    assert unchanged_share(exact) > 0.9
+    assert unchanged_share(with_draws(exact, "in-turn")) < 0.2

@@ -35,8 +35,8 @@ def run(work: Coroutine[Any, Any, Any]) -> Any:
 
 def test_rules_replace_the_chain_as_a_whole() -> None:
     addresses = {"n1": ["10.0.0.1"], "n2": ["10.0.0.2"], "n3": ["10.0.0.3"]}
-    none = b"*filter\n:SPLITBRAIN - [0:0]\nCOMMIT\n*raw\n:SPLITBRAIN - [0:0]\nCOMMIT\n"
-    assert format_rules(LinkFaults(), "n1", addresses) == none
+    empty_chains = b"*filter\n:SPLITBRAIN - [0:0]\nCOMMIT\n*raw\n:SPLITBRAIN - [0:0]\nCOMMIT\n"
+    assert format_rules(LinkFaults(), "n1", addresses) == empty_chains
     faults = LinkFaults(
         cut=frozenset({("n3", "n1"), ("n2", "n1"), ("n1", "n2")}),
         reset=frozenset({("n2", "n1")}),
@@ -73,7 +73,9 @@ def test_a_fault_of_one_kind_leaves_those_of_others_in_force(nodes: MemoryNodes)
     assert nodes.queues["n2"] == {"10.0.0.3": {"hold": True}}
     run(net.heal())
     run(net.clog([]))
-    assert (nodes.queues["n2"], len(nodes.rules["n2"]), len(nodes.rules["n3"])) == ({}, 2, 1)
+    assert nodes.queues["n2"] == {}
+    assert len(nodes.rules["n2"]) == 2
+    assert len(nodes.rules["n3"]) == 1
     for lift in (net.resets([]), net.cut_port([], 7000)):
         run(lift)
     assert nodes.rules == {node: [] for node in NODES}
@@ -89,14 +91,14 @@ def test_packets_are_not_handed_to_a_queue_that_does_not_answer(nodes: MemoryNod
     assert nodes.rules["n2"] == []
 
 
-def test_pings_are_told_by_their_numbers() -> None:
-    said = "64 bytes from 10.0.0.2: icmp_seq={} ttl=64 time={} ms\n"
-    assert parse_round_trips(said.format(1, 0.05) + said.format(3, 20), 4) == [0.05, None, 20.0, None]
+def test_ping_replies_are_matched_by_their_numbers() -> None:
+    reply_line = "64 bytes from 10.0.0.2: icmp_seq={} ttl=64 time={} ms\n"
+    assert parse_round_trips(reply_line.format(1, 0.05) + reply_line.format(3, 20), 4) == [0.05, None, 20.0, None]
 
 
-def test_of_a_ping_that_is_answered_twice_the_first_answer_counts_and_both_are_told() -> None:
-    said = "64 bytes from 10.0.0.2: icmp_seq={} ttl=64 time={} ms{}\n"
-    output = said.format(2, 9, "") + said.format(1, 7, "") + said.format(1, 8, " (DUP!)")
+def test_the_first_reply_to_a_duplicated_ping_gives_its_time_and_both_are_listed() -> None:
+    reply_line = "64 bytes from 10.0.0.2: icmp_seq={} ttl=64 time={} ms{}\n"
+    output = reply_line.format(2, 9, "") + reply_line.format(1, 7, "") + reply_line.format(1, 8, " (DUP!)")
     assert parse_round_trips(output, 2) == [7.0, 9.0]
     assert parse_reply_numbers(output) == [2, 1, 1]
 
@@ -108,7 +110,7 @@ def test_exactly_the_last_cuts_are_in_force_whatever_was_before(rounds: list[set
     net = IptablesNet(nodes.control())
     for cuts in rounds:
         run(net.cut(cuts))
-    in_force = {(s, d) for s, d in LINKS if nodes.addresses[s] in nodes.dropped[d]}
+    in_force = {(source, target) for source, target in LINKS if nodes.addresses[source] in nodes.dropped[target]}
     assert in_force == rounds[-1]
     run(net.heal())
     assert nodes.dropped == {key: set() for key in NODES}
@@ -126,7 +128,12 @@ def test_no_two_probes_are_alike(nodes: MemoryNodes) -> None:
     control = nodes.control()
     sent: list[str] = []
     deliver = nodes.send_probe
-    nodes.send_probe = lambda source, probe, *rest: (sent.append(probe), deliver(source, probe, *rest))[1]
+
+    def record_and_deliver(source: str, probe: str, *rest: Any) -> Any:
+        sent.append(probe)
+        return deliver(source, probe, *rest)
+
+    nodes.send_probe = record_and_deliver
     for _ in range(3):
         assert run(IptablesNet(control).reaches("n1", "n2"))
     assert len(set(sent)) == 3
@@ -141,17 +148,17 @@ def test_healing_reaches_every_node_that_can_be_reached(nodes: MemoryNodes) -> N
     assert nodes.dropped == {"n1": {"10.0.0.2", "10.0.0.3"}, "n2": set(), "n3": set()}
 
 
-class Serving(System):
+class FakeSystem(System):
     async def start(self, node, cluster, options):
         return Start(["serve", node.name, "a b"])
 
 
-def processes_of(control: Control) -> NodeProcesses:
-    return NodeProcesses({name: SshNode(Serving(), {}, name, control, remote=None) for name in NODES})
+def make_processes(control: Control) -> NodeProcesses:
+    return NodeProcesses({name: SshNode(FakeSystem(), {}, name, control, remote=None) for name in NODES})
 
 
 def test_processes_start_each_node_with_its_own_command_once(nodes: MemoryNodes) -> None:
-    processes = processes_of(nodes.control())
+    processes = make_processes(nodes.control())
     for node in ("n1", "n1", "n2"):
         run(processes.start(node))
     assert nodes.started == [("n1", ["serve", "n1", "a b"]), ("n2", ["serve", "n2", "a b"])]
@@ -159,22 +166,22 @@ def test_processes_start_each_node_with_its_own_command_once(nodes: MemoryNodes)
 
 
 def test_processes_pause_resume_and_kill(nodes: MemoryNodes) -> None:
-    processes = processes_of(nodes.control())
+    processes = make_processes(nodes.control())
     run(processes.start("n1"))
-    seen = []
+    states = []
     for verb in ("pause", "resume", "kill", "resume", "pause"):
         run(getattr(processes, verb)("n1"))
-        seen.append(run(processes.state("n1")))
-    assert seen == ["paused", "running", "stopped", "stopped", "stopped"]
+        states.append(run(processes.state("n1")))
+    assert states == ["paused", "running", "stopped", "stopped", "stopped"]
 
 
-def test_a_state_that_is_none_is_an_error_and_no_evidence(nodes: MemoryNodes) -> None:
+def test_an_unknown_state_is_an_error_and_no_evidence(nodes: MemoryNodes) -> None:
     nodes.states["n1"] = "confused"
     with pytest.raises(InfrastructureError, match="n1: asked for its server's state, it said 'confused'"):
-        run(processes_of(nodes.control()).state("n1"))
+        run(make_processes(nodes.control()).state("n1"))
 
 
-def test_a_node_whose_container_ended_is_told_as_that(nodes: MemoryNodes) -> None:
+def test_a_node_whose_container_ended_is_reported_as_such(nodes: MemoryNodes) -> None:
     control = nodes.control()
     run(control.run("n2", ["rm", "-"]))
     nodes.dead["n2"] = "exit code 137, out of memory"
@@ -183,21 +190,21 @@ def test_a_node_whose_container_ended_is_told_as_that(nodes: MemoryNodes) -> Non
     assert str(caught.value) == "n2: its container does not run any more (exit code 137, out of memory)."
 
 
-def test_a_silent_node_whose_container_runs_is_told_as_silent(nodes: MemoryNodes) -> None:
+def test_a_silent_node_whose_container_runs_is_reported_as_silent(nodes: MemoryNodes) -> None:
     nodes.silent.add("n3")
     with pytest.raises(RemoteError, match=r"^n3: .*cannot connect"):
         run(nodes.control().run("n3", ["rm", "-"]))
 
 
-def test_what_may_be_done_twice_survives_a_lost_connection(nodes: MemoryNodes) -> None:
+def test_an_idempotent_command_survives_a_lost_connection(nodes: MemoryNodes) -> None:
     control = nodes.control()
     nodes.hiccups = {"n1", "n2"}
-    assert run(processes_of(control).state("n1")) == nodes.states["n1"]
+    assert run(make_processes(control).state("n1")) == nodes.states["n1"]
     assert run(IptablesNet(control).reaches("n1", "n2"))
     assert nodes.hiccups == set()
 
 
-def test_what_may_not_be_done_twice_is_not(nodes: MemoryNodes) -> None:
+def test_other_commands_are_not_repeated_after_a_lost_connection(nodes: MemoryNodes) -> None:
     nodes.hiccups = {"n1"}
     with pytest.raises(RemoteError, match="lost meanwhile"):
         run(nodes.control().run("n1", ["rm", "-"]))

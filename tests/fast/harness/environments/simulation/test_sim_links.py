@@ -46,7 +46,8 @@ def send_numbers(received, every_s=0.05, size=1, to="n2"):
                 received.append(error)
 
         if machine.name == "n2":
-            await (await asyncio.start_server(serve, *addresses["n2"])).serve_forever()
+            server = await asyncio.start_server(serve, *addresses["n2"])
+            await server.serve_forever()
         await asyncio.sleep(0.05)
         if machine.name == "n1":
             number = 0
@@ -70,9 +71,8 @@ def latencies(received):
 
 def test_the_fault_interface_has_these_capabilities():
     async def test(cluster, loop):
-        assert all(
-            isinstance(cluster.net, capability) for capability in (ShapesLinks, ClogsLinks, CutsPorts, ProbesPorts)
-        )
+        for capability in (ShapesLinks, ClogsLinks, CutsPorts, ProbesPorts):
+            assert isinstance(cluster.net, capability)
         return cluster.net.shapes()
 
     assert simulate(echo, test) == set(LinkShape.__struct_fields__)
@@ -147,8 +147,11 @@ def test_a_narrow_link_takes_time_for_each_byte():
 
     simulate(send_numbers(received, size=900), test)
     after = [(arrived, number) for sent, arrived, number in received if sent > 1.2]
-    seconds = after[-1][0] - after[0][0]
-    assert (after[-1][1] - after[0][1]) * 970 / seconds == pytest.approx(10_000, rel=0.1)
+    first_s, first_number = after[0]
+    last_s, last_number = after[-1]
+    message_bytes = 970  # roughly: the padding, the time, the number and the headers
+    bytes_per_s = (last_number - first_number) * message_bytes / (last_s - first_s)
+    assert bytes_per_s == pytest.approx(10_000, rel=0.1)
     assert latencies(received)[-1] > 2
 
 
@@ -158,19 +161,19 @@ def test_a_clog_holds_all_and_releases_it_in_a_burst():
     async def test(cluster, loop):
         await asyncio.sleep(1)
         await cluster.net.clog([FORWARD])
-        begun = loop.time()
+        clogged_s = loop.time()
         await asyncio.sleep(3)
-        during = [item for item in received if item[1] > begun + 0.03]
-        released = loop.time()
+        during = [number for _, arrived, number in received if arrived > clogged_s + 0.03]
+        released_s = loop.time()
         await cluster.net.clog([])
         await asyncio.sleep(1)
-        return during, begun, released
+        return during, clogged_s, released_s
 
-    during, begun, released = simulate(send_numbers(received), test)
+    during, clogged_s, released_s = simulate(send_numbers(received), test)
     assert during == []
-    burst = [arrived for sent, arrived, _ in received if begun + 0.03 < sent < released]
+    burst = [arrived for sent, arrived, _ in received if clogged_s + 0.03 < sent < released_s]
     assert len(burst) > 50
-    assert max(burst) - released < 0.01
+    assert max(burst) - released_s < 0.01
     assert [number for _, _, number in received] == list(range(len(received)))
     assert latencies(received)[-1] < 0.03
 
@@ -201,7 +204,7 @@ def test_a_reset_ends_the_sender_at_once_and_leaves_the_other_side_half_open():
 
     seen, tried = simulate(send_numbers(received), test)
     assert tried == ["refused", "silent", "open"]  # the answer of n1 is dropped
-    numbers = [item[2] for item in received]
+    numbers = [number for _, _, number in received]
     assert len(numbers) > seen
     assert numbers[seen] > seen  # data on the reset connection is lost
 
@@ -214,16 +217,16 @@ def test_one_port_can_be_cut_alone():
             await echo(machine, addresses)
 
     async def test(cluster, loop):
-        async def links():
+        async def probe_ports():
             return [await cluster.net.connects("n1", "n2", port) for port in (9000, 9001, 9002)]
 
-        seen = [await links()]
+        seen = [await probe_ports()]
         await cluster.net.cut_port([FORWARD], 9000)
-        seen.append(await links())
+        seen.append(await probe_ports())
         await cluster.net.cut_port([FORWARD], 9001, reset=True)
-        seen.append(await links())
+        seen.append(await probe_ports())
         await cluster.net.cut_port([], 0)
-        seen.append(await links())
+        seen.append(await probe_ports())
         return seen
 
     assert simulate(program, test) == [
@@ -263,9 +266,9 @@ def test_a_lossy_world_is_lossy_everywhere():
 
 def test_a_link_to_an_unknown_node_is_refused():
     async def test(cluster, loop):
-        for act in (cluster.net.clog([("n1", "n9")]), cluster.net.shape({("n1", "control"): LinkShape(loss=1)})):
+        for command in (cluster.net.clog([("n1", "n9")]), cluster.net.shape({("n1", "control"): LinkShape(loss=1)})):
             with pytest.raises(ValueError, match="is no node"):
-                await act
+                await command
 
     simulate(echo, test)
 
@@ -273,11 +276,11 @@ def test_a_link_to_an_unknown_node_is_refused():
 SLOW = LinkShape(delay_ms=300)
 
 
-def reach(cluster):
+def probe_links(cluster):
     return asyncio.gather(cluster.net.reaches(*FORWARD), cluster.net.reaches(*BACK), cluster.net.reaches("n1", "n3"))
 
 
-async def trips_ms(cluster, way=FORWARD):
+async def measure_median_trip_ms(cluster, way=FORWARD):
     return statistics.median([trip for trip in await cluster.net.round_trip_ms(*way, 9) if trip is not None])
 
 
@@ -285,12 +288,12 @@ def test_a_cut_is_lifted_while_its_links_are_shaped_and_the_shape_stays():
     async def test(cluster, loop):
         await cluster.net.cut([FORWARD, BACK])
         await cluster.net.shape({FORWARD: SLOW, BACK: LinkShape(loss=0.3)})
-        assert await reach(cluster) == [False, False, True]
+        assert await probe_links(cluster) == [False, False, True]
         await cluster.net.heal()
-        assert await reach(cluster) == [True, True, True]  # slow is not silent
-        assert await trips_ms(cluster) >= 300
+        assert await probe_links(cluster) == [True, True, True]  # slow is not silent
+        assert await measure_median_trip_ms(cluster) >= 300
         await cluster.net.shape({})
-        assert await trips_ms(cluster) < 50
+        assert await measure_median_trip_ms(cluster) < 50
         return [loop.network.link(*way).plain for way in (FORWARD, BACK)]
 
     assert simulate(echo, test) == [True, True]
@@ -301,10 +304,10 @@ def test_a_shape_is_lifted_while_its_links_are_cut_and_the_cut_stays():
         await cluster.net.shape({FORWARD: SLOW})
         await cluster.net.cut([FORWARD])
         await cluster.net.shape({})
-        assert await reach(cluster) == [False, True, True]
+        assert await probe_links(cluster) == [False, True, True]
         await cluster.net.heal()
-        assert await reach(cluster) == [True, True, True]
-        return await trips_ms(cluster)
+        assert await probe_links(cluster) == [True, True, True]
+        return await measure_median_trip_ms(cluster)
 
     assert simulate(echo, test) < 50
 
@@ -324,8 +327,10 @@ def test_a_connection_over_a_shaped_link_loses_nothing_to_a_cut_that_comes_and_g
 
     simulate(send_numbers(received), test)
     numbers = [number for _, _, number in received]
-    assert numbers == list(range(len(numbers))) and len(numbers) > 250
-    assert max(latencies(received)) > 1 and latencies(received)[-1] < 0.1
+    assert numbers == list(range(len(numbers)))
+    assert len(numbers) > 250
+    assert max(latencies(received)) > 1
+    assert latencies(received)[-1] < 0.1
 
 
 def test_a_cut_and_clogged_link_stays_blocked_until_both_are_lifted():
@@ -344,7 +349,7 @@ def test_a_cut_and_clogged_link_stays_blocked_until_both_are_lifted():
 
 
 def test_a_connection_to_a_machine_that_crashed_is_half_open_until_it_is_back_and_resets_it():
-    ends = []
+    answers = []
 
     async def program(machine, addresses):
         if machine.name != "n1":
@@ -355,24 +360,25 @@ def test_a_connection_to_a_machine_that_crashed_is_half_open_until_it_is_back_an
         try:
             for number in range(40):
                 writer.write(b"%d\n" % number)
-                ends.append((loop.now_ns() / 1e9, (await reader.readline()).decode().strip()))
+                answers.append((loop.now_ns() / 1e9, (await reader.readline()).decode().strip()))
                 await asyncio.sleep(0.1)
         except OSError as error:
-            ends.append((loop.now_ns() / 1e9, type(error).__name__))
+            answers.append((loop.now_ns() / 1e9, type(error).__name__))
         await asyncio.sleep(10**6)
 
     async def test(cluster, loop):
         await asyncio.sleep(0.5)
         await cluster.disks.power_off("n2")
-        off_at = loop.time()
+        off_s = loop.time()
         await asyncio.sleep(2)
-        before = len(ends)
+        before = len(answers)
         await cluster.processes.start("n2")
-        back = loop.time()
+        back_s = loop.time()
         await asyncio.sleep(5)
-        return off_at, back, before
+        return off_s, back_s, before
 
-    off_at, back, before = simulate(program, test)
-    assert before > 3 and all(at < off_at + 0.1 for at, _ in ends[:before])  # n1 notices nothing
-    assert [what for _, what in ends[before:]] == ["ConnectionResetError"]
-    assert back < ends[before][0] < back + 2.5  # at the next retransmission
+    off_s, back_s, before = simulate(program, test)
+    assert before > 3
+    assert all(at < off_s + 0.1 for at, _ in answers[:before])  # n1 notices nothing
+    assert [answer for _, answer in answers[before:]] == ["ConnectionResetError"]
+    assert back_s < answers[before][0] < back_s + 2.5  # at the next retransmission

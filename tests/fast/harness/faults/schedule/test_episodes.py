@@ -1,4 +1,4 @@
-"""Episodes: what is drawn, and how the script keeps the pace of a model cluster."""
+"""Episodes: what is drawn, and how the script keeps pace with a fake cluster."""
 
 from dataclasses import dataclass, field
 
@@ -20,7 +20,7 @@ from splitbrain.harness.plan.script import PlannedFault, Trigger
 from splitbrain.harness.randomness.streams import Streams
 
 TICK_NS = 100_000_000
-ALL_KINDS = sorted({kind for episode in EPISODES.values() for kind in episode.kinds})
+ALL_KINDS = sorted(set().union(*(episode.kinds for episode in EPISODES.values())))
 
 
 def draw(names, length_s=30.0):
@@ -28,7 +28,7 @@ def draw(names, length_s=30.0):
 
 
 @dataclass
-class Model:
+class FakeCluster:
     """A cluster that elects `election_s` after its leader is hit, and is down for `recovery_s` after each fault."""
 
     election_s: float
@@ -37,11 +37,12 @@ class Model:
     events: list[Op] = field(default_factory=list)
 
     def run(self, faults, length_s):
+        """Play the faults against this cluster, one tick at a time. Returns their windows."""
         script = EpisodeScript.of(faults, Patience(elects=self.elects), length_s)
         ctx = ThreadContext.start(1, Streams(0).stream("generator"), nemesis=True)
         generation = 0
-        elected_s = 0.0
-        serves_s = 0.0
+        elected_s = 0.0  # when the election will end; None while there is a leader
+        serves_s = 0.0  # when the cluster serves again
 
         def record(op):
             nonlocal script
@@ -59,10 +60,14 @@ class Model:
             if elected_s is None and now_s >= serves_s:
                 record(Op(process=0, f="write"))
                 record(Op(process=0, f="write").ok())
+
             step = script.op(ctx)
-            if step is None or not isinstance(step[0], Op) or step[0].time > now_ns:
+            if step is None:
                 continue
-            op, script = step
+            op, rest = step
+            if not isinstance(op, Op) or op.time > now_ns:
+                continue
+            script = rest
             record(op)
             if "missed" in op.value:
                 record(op.fail("no-target"))
@@ -73,11 +78,13 @@ class Model:
                 elected_s = now_s + self.election_s
             else:
                 serves_s = now_s + self.recovery_s
-                elected_s = elected_s and now_s  # the old leader is back
+                if elected_s:
+                    elected_s = now_s  # the old leader is back
         return fault_windows(self.events)
 
     def served_share(self, length_s):
-        return sum(op.f == "write" and op.type == "ok" for op in self.events) * TICK_NS / 1e9 / length_s
+        served_ticks = sum(op.f == "write" and op.type == "ok" for op in self.events)
+        return served_ticks * TICK_NS / 1e9 / length_s
 
 
 @pytest.mark.parametrize("name", EPISODES)
@@ -104,50 +111,52 @@ def test_a_store_without_a_disk_loses_only_a_leader_that_can_be_replaced():
 
 
 def test_a_fast_system_gets_thirty_faults_a_minute():
-    assert len(Model(election_s=0.3).run(draw(["cut-leader"], 60.0), 60.0)) >= 30
+    assert len(FakeCluster(election_s=0.3).run(draw(["cut-leader"], 60.0), 60.0)) >= 30
 
 
 def test_a_cut_outlasts_an_election_that_is_far_slower_than_expected():
-    model = Model(election_s=30.0)
-    windows = model.run(draw(["cut-leader"], 200.0), 200.0)
+    cluster = FakeCluster(election_s=30.0)
+    windows = cluster.run(draw(["cut-leader"], 200.0), 200.0)
     lengths_s = [(window.stop_ns - window.start_ns) / 1e9 for window in windows if window.stop_ns]
-    assert lengths_s[0] < 10 and 30 < lengths_s[-1] < 32
-    assert learn_profile(model.events).election_s == pytest.approx(30.0, abs=0.2)
+    assert lengths_s[0] < 10
+    assert 30 < lengths_s[-1] < 32
+    assert learn_profile(cluster.events).election_s == pytest.approx(30.0, abs=0.2)
 
 
 def test_faults_do_not_wait_ever_longer_for_a_system_that_never_elects():
-    windows = Model(election_s=1000.0, elects=False).run(draw(["cut-leader"], 60.0), 60.0)
+    windows = FakeCluster(election_s=1000.0, elects=False).run(draw(["cut-leader"], 60.0), 60.0)
     assert len(windows) >= 4
     assert all(window.stop_ns - window.start_ns < 7e9 for window in windows[:-1])
 
 
 def test_a_system_that_recovers_slowly_gets_time_to_serve():
-    model = Model(election_s=0.5, recovery_s=5.0)
-    model.run(draw(["cut-leader"], 60.0), 60.0)
-    assert model.served_share(60.0) > 0.4
-    assert learn_profile(model.events).recovery_s == pytest.approx(5.0, abs=0.2)
+    cluster = FakeCluster(election_s=0.5, recovery_s=5.0)
+    cluster.run(draw(["cut-leader"], 60.0), 60.0)
+    assert cluster.served_share(60.0) > 0.4
+    assert learn_profile(cluster.events).recovery_s == pytest.approx(5.0, abs=0.2)
 
 
 def test_a_kill_is_given_up_where_no_cut_replaces_the_leader():
-    model = Model(election_s=float("inf"))
+    cluster = FakeCluster(election_s=float("inf"))
     faults = draw(["cut-then-kill"])
-    windows = model.run(faults[:2], 30.0)
+    windows = cluster.run(faults[:2], 30.0)
     assert [window.kind for window in windows] == ["partition"]
-    assert [op.f for op in model.events if op.type == "fail"] == ["start-kill"]
+    assert [op.f for op in cluster.events if op.type == "fail"] == ["start-kill"]
 
 
 @pytest.mark.parametrize("length_s", [5.0, 5.5, 6.0, 6.5, 7.0, 7.5, 8.0])
 def test_the_end_of_a_run_does_not_restart_a_forgetful_leader_before_the_election(length_s):
-    windows = Model(election_s=0.5).run(draw(["cut-then-kill"]), length_s)
+    windows = FakeCluster(election_s=0.5).run(draw(["cut-then-kill"]), length_s)
     kills = [window for window in windows if window.kind == "kill"]
-    assert kills and all(window.start_ns / 1e9 + 0.5 < length_s for window in kills)
+    assert kills
+    assert all(window.start_ns / 1e9 + 0.5 < length_s for window in kills)
 
 
 def test_the_recorded_plan_keeps_what_the_run_waited_for():
-    model = Model(election_s=0.5)
+    cluster = FakeCluster(election_s=0.5)
     faults = draw(["cut-leader"])
-    started = len(model.run(faults, 5.0))
-    assert len(exact_plan(Plan(), faults, model.events, 0).faults) == started + 1
+    started = len(cluster.run(faults, 5.0))
+    assert len(exact_plan(Plan(), faults, cluster.events, 0).faults) == started + 1
     waiting = PlannedFault(kind="kill", after=Trigger("elected", count=99))
     assert exact_plan(Plan(), [waiting], [], 0).faults == (waiting,)
 
@@ -156,5 +165,5 @@ def test_a_fault_can_last_until_the_last_one_of_its_episode_has_begun():
     behind = PlannedFault(kind="pause", episode="e", until="last", duration_s=0.2)
     other = PlannedFault(kind="kill", episode="e", at_s=1.0, duration_s=0.1)
     last = PlannedFault(kind="partition", episode="e", cue="lifted", at_s=2.0, duration_s=1.0)
-    paused, _, cut = Model(election_s=0.3).run([behind, other, last], 10.0)
+    paused, _, cut = FakeCluster(election_s=0.3).run([behind, other, last], 10.0)
     assert paused.stop_ns - cut.start_ns == 2 * TICK_NS

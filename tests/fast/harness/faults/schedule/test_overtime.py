@@ -18,15 +18,21 @@ def invocations(slowness_s, kinds=("kill", "pause"), *, awaits_injection=False):
     work = any_(clients(stagger(1.0, repeat(Op(f="read")))), nemesis(FaultScript.of(FAULTS, overlap=False)))
 
     def complete(op):
-        return op.ok(), int(slowness_s * SECOND_NS) if op.process == NEMESIS else 0
+        latency_ns = int(slowness_s * SECOND_NS) if op.process == NEMESIS else 0
+        return op.ok(), latency_ns
 
     limited = WithOvertime(time_limit(10, work), frozenset(kinds), awaits_injection=awaits_injection)
     return [(op.time / 1e9, op.f) for op in simulate(limited, complete) if op.type == "invoke"]
 
 
+def last_invocation_s(events):
+    at_s, _ = events[-1]
+    return at_s
+
+
 def test_faults_that_keep_their_times_need_no_overtime():
     events = invocations(0.1)
-    assert events[-1][0] < 10
+    assert last_invocation_s(events) < 10
     assert [f for _, f in events if f != "read"] == ["start-kill", "stop-kill", "start-pause", "stop-pause"]
 
 
@@ -34,22 +40,23 @@ def test_clients_go_on_until_a_late_kind_of_fault_was_lifted():
     events = invocations(4.0)
     faults = [(at_s, f) for at_s, f in events if f != "read"]
     assert [f for _, f in faults] == ["start-kill", "stop-kill", "start-pause", "stop-pause"]
-    assert faults[2][0] > 10
-    during = [at_s for at_s, f in events if f == "read" and faults[2][0] < at_s < faults[3][0]]
+    _, _, (pause_s, _), (resume_s, _) = faults
+    assert pause_s > 10
+    during = [at_s for at_s, f in events if f == "read" and pause_s < at_s < resume_s]
     assert len(during) > 3, "clients went on"
 
 
 @pytest.mark.parametrize("kinds", [("kill", "pause"), ("kill", "pause", "clock")])
 def test_overtime_is_as_long_as_the_main_phase_at_most(kinds):
-    assert 19 < invocations(60.0, kinds)[-1][0] < 20
+    assert 19 < last_invocation_s(invocations(60.0, kinds)) < 20
 
 
 def test_clients_go_on_until_an_injection_has_ended():
     events = invocations(13.0, ("kill",), awaits_injection=True)
     assert [(at_s, f) for at_s, f in events if f != "read"] == [(1.0, "start-kill")]
-    assert 12 < events[-1][0] <= 14
-    assert invocations(13.0, ("kill",))[-1][0] < 10
+    assert 12 < last_invocation_s(events) <= 14
+    assert last_invocation_s(invocations(13.0, ("kill",))) < 10
 
 
 def test_without_faults_there_is_no_overtime():
-    assert invocations(5.0, ())[-1][0] < 10
+    assert last_invocation_s(invocations(5.0, ())) < 10

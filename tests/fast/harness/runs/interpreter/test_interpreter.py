@@ -33,16 +33,16 @@ READ = Op(f="read", key="k")
 class FakeClient:
     """Answers each operation with `await behave(op)`."""
 
-    def __init__(self, behave, log_to):
+    def __init__(self, behave, lifecycle):
         self.behave = behave
-        self.log_to = log_to
-        log_to.append("open")
+        self.lifecycle = lifecycle
+        lifecycle.append("open")
 
     async def invoke(self, op):
         return await self.behave(op)
 
     async def close(self):
-        self.log_to.append("close")
+        self.lifecycle.append("close")
 
 
 class Harness:
@@ -80,7 +80,7 @@ async def succeed(op):
     return op.ok()
 
 
-def drive(path, behave, *generators, **settings):
+def run_interpreter(path, behave, *generators, **settings):
     async def main():
         harness = Harness(path, behave, **settings)
         events = await asyncio.wait_for(harness.run(*generators), 20)
@@ -89,20 +89,20 @@ def drive(path, behave, *generators, **settings):
     return idle_time.run(main())
 
 
-def types(events, f=None):
+def count_types(events, f=None):
     return Counter(op.type for op in events if f in (None, op.f))
 
 
 def test_every_operation_begins_and_ends(tmp_path):
-    harness, events = drive(tmp_path, succeed, clients(limit(100, repeat(READ))))
-    assert types(events) == {"invoke": 100, "ok": 100}
+    harness, events = run_interpreter(tmp_path, succeed, clients(limit(100, repeat(READ))))
+    assert count_types(events) == {"invoke": 100, "ok": 100}
     assert [op.index for op in events] == list(range(200))
     assert [op.time for op in events] == sorted(op.time for op in events)
     assert harness.interpreter.problems == []
 
 
 def test_one_client_per_worker_closed_at_the_end(tmp_path):
-    harness, _ = drive(tmp_path, succeed, clients(limit(100, repeat(READ))))
+    harness, _ = run_interpreter(tmp_path, succeed, clients(limit(100, repeat(READ))))
     assert sorted(harness.opened) == [(0, 0), (1, 1), (2, 2)]
     assert Counter(harness.lifecycle) == {"open": 3, "close": 3}
 
@@ -111,7 +111,7 @@ def test_an_indeterminate_outcome_retires_the_process_and_its_client(tmp_path):
     async def answer_info(op):
         return op.info("who knows")
 
-    harness, events = drive(tmp_path, answer_info, clients(limit(4, repeat(READ))), concurrency=1)
+    harness, events = run_interpreter(tmp_path, answer_info, clients(limit(4, repeat(READ))), concurrency=1)
     assert [op.process for op in events if op.type == "invoke"] == [0, 1, 2, 3]
     assert harness.opened == [(0, 0), (0, 1), (0, 2), (0, 3)]
     assert Counter(harness.lifecycle) == {"open": 4, "close": 4}
@@ -121,7 +121,7 @@ def test_a_failure_keeps_the_process(tmp_path):
     async def refuse(op):
         return op.fail("not-leader")
 
-    _, events = drive(tmp_path, refuse, clients(limit(4, repeat(READ))), concurrency=1)
+    _, events = run_interpreter(tmp_path, refuse, clients(limit(4, repeat(READ))), concurrency=1)
     assert {op.process for op in events} == {0}
 
 
@@ -129,7 +129,7 @@ def test_an_exception_in_a_client_is_indeterminate_and_reported(tmp_path):
     async def broken(op):
         raise RuntimeError("oh <no>")
 
-    harness, events = drive(tmp_path, broken, clients(limit(3, repeat(READ))))
+    harness, events = run_interpreter(tmp_path, broken, clients(limit(3, repeat(READ))))
     assert [op.error for op in events if op.type == "info"] == ["RuntimeError: oh <no>"] * 3
     assert harness.interpreter.problems == ["read raised RuntimeError: oh <no>"]
 
@@ -138,8 +138,8 @@ def test_a_completion_of_another_operation_is_indeterminate(tmp_path):
     async def lie(op):
         return Op(process=op.process, type="ok", f="write")
 
-    harness, events = drive(tmp_path, lie, clients(limit(1, repeat(READ))))
-    assert types(events) == {"invoke": 1, "info": 1}
+    harness, events = run_interpreter(tmp_path, lie, clients(limit(1, repeat(READ))))
+    assert count_types(events) == {"invoke": 1, "info": 1}
     assert "the client completed read" in harness.interpreter.problems[0]
 
 
@@ -164,12 +164,14 @@ def test_a_client_that_never_answers_costs_its_deadline_not_the_run(tmp_path):
         await asyncio.sleep(0.001)
         return op.ok()
 
-    harness, events = drive(tmp_path, hang, clients(each_thread(limit(30, repeat(READ)))), op_timeout_s=0.2)
+    harness, events = run_interpreter(tmp_path, hang, clients(each_thread(limit(30, repeat(READ)))), op_timeout_s=0.2)
     assert events[-1].time / 1e9 < 3
     infos = [op for op in events if op.type == "info"]
     assert [(op.process, op.error) for op in infos] == [(0, "timeout")]
-    assert 0.2 <= (infos[0].time - next(op.time for op in events if op.process == 0)) / 1e9 < 1.5
-    assert types(events) == {"invoke": 90, "ok": 89, "info": 1}
+    invoked_ns = next(op.time for op in events if op.process == 0)
+    waited_s = (infos[0].time - invoked_ns) / 1e9
+    assert 0.2 <= waited_s < 1.5
+    assert count_types(events) == {"invoke": 90, "ok": 89, "info": 1}
     assert Counter(harness.lifecycle) == {"open": 4, "close": 4}
 
 
@@ -193,7 +195,7 @@ def test_a_client_that_ignores_its_cancellation_is_left_behind(tmp_path):
             await asyncio.sleep(0.1)
 
     harness, events = idle_time.run(main())
-    assert types(events) == {"invoke": 2, "info": 2}
+    assert count_types(events) == {"invoke": 2, "info": 2}
     assert harness.interpreter.problems == ["2 clients did not stop when they were cancelled"]
 
 
@@ -204,13 +206,13 @@ def test_an_answer_after_the_deadline_changes_nothing(tmp_path):
         except asyncio.CancelledError:
             return op.ok()
 
-    _, events = drive(tmp_path, late, clients(limit(1, repeat(READ))), op_timeout_s=0.05)
-    assert types(events) == {"invoke": 1, "info": 1}
+    _, events = run_interpreter(tmp_path, late, clients(limit(1, repeat(READ))), op_timeout_s=0.05)
+    assert count_types(events) == {"invoke": 1, "info": 1}
 
 
 def test_operations_that_do_not_overlap_are_not_recorded_as_if_they_did(tmp_path):
     """Completions are recorded before anything new begins."""
-    _, events = drive(tmp_path, succeed, clients(limit(200, repeat(READ))), concurrency=1)
+    _, events = run_interpreter(tmp_path, succeed, clients(limit(200, repeat(READ))), concurrency=1)
     assert [op.type for op in events] == ["invoke", "ok"] * 200
 
 
@@ -219,13 +221,13 @@ def test_operations_do_overlap(tmp_path):
         await asyncio.sleep(0.02)
         return op.ok()
 
-    _, events = drive(tmp_path, slow, clients(limit(100, repeat(READ))), concurrency=50)
+    _, events = run_interpreter(tmp_path, slow, clients(limit(100, repeat(READ))), concurrency=50)
     assert events[-1].time / 1e9 < 1.0
     assert [op.type for op in events[:50]] == ["invoke"] * 50
 
 
 def test_the_pace_of_the_generator_is_kept(tmp_path):
-    _, events = drive(tmp_path, succeed, clients(limit(100, stagger(0.005, repeat(READ)))))
+    _, events = run_interpreter(tmp_path, succeed, clients(limit(100, stagger(0.005, repeat(READ)))))
     assert 0.3 < events[-1].time / 1e9 < 1.2
 
 
@@ -233,9 +235,8 @@ def test_runs_go_on_where_the_last_one_ended(tmp_path):
     async def answer_info(op):
         return op.info("?")
 
-    _, events = drive(
-        tmp_path, answer_info, clients(limit(2, repeat(READ))), clients(limit(2, repeat(READ))), concurrency=1
-    )
+    two_reads = clients(limit(2, repeat(READ)))
+    _, events = run_interpreter(tmp_path, answer_info, two_reads, two_reads, concurrency=1)
     assert [op.process for op in events if op.type == "invoke"] == [0, 1, 2, 3]
     assert [op.time for op in events] == sorted(op.time for op in events)
 
@@ -251,7 +252,7 @@ def test_stop_starts_nothing_new_and_waits_for_operations_in_flight(tmp_path):
         asyncio.get_running_loop().call_later(0.05, stop.set)
         return await asyncio.wait_for(harness.run(clients(repeat(READ)), stop=stop), 5)
 
-    assert types(idle_time.run(main())) == {"invoke": 3, "ok": 3}
+    assert count_types(idle_time.run(main())) == {"invoke": 3, "ok": 3}
 
 
 def test_stop_drops_an_operation_that_was_taken_from_the_generator_for_a_later_moment(tmp_path):
@@ -302,7 +303,7 @@ class FakeNemesis:
 
 def test_faults_are_carried_out_by_the_nemesis_which_is_never_retired(tmp_path):
     faults = nemesis([Op(f="start-kill"), Op(f="stop-kill")])
-    _, events = drive(tmp_path, succeed, phases(faults, clients(READ)), nemesis_=FakeNemesis())
+    _, events = run_interpreter(tmp_path, succeed, phases(faults, clients(READ)), nemesis_=FakeNemesis())
     assert [(op.process, op.type, op.f) for op in events][:4] == [
         (NEMESIS, "invoke", "start-kill"),
         (NEMESIS, "ok", "start-kill"),
@@ -312,18 +313,18 @@ def test_faults_are_carried_out_by_the_nemesis_which_is_never_retired(tmp_path):
 
 
 def test_an_exception_in_the_nemesis_is_indeterminate(tmp_path):
-    _, events = drive(tmp_path, succeed, nemesis(Op(f="start-kill")), nemesis_=FakeNemesis(OSError("no ssh")))
+    _, events = run_interpreter(tmp_path, succeed, nemesis(Op(f="start-kill")), nemesis_=FakeNemesis(OSError("no ssh")))
     assert [(op.process, op.type, op.error) for op in events[1:]] == [(NEMESIS, "info", "OSError: no ssh")]
 
 
 def test_a_log_line_is_recorded_but_not_executed(tmp_path):
-    _, events = drive(tmp_path, succeed, [log("begin"), clients(READ)])
+    _, events = run_interpreter(tmp_path, succeed, [log("begin"), clients(READ)])
     assert (events[0].type, events[0].value) == ("info", "begin")
     assert len(pair(events)) == 1
 
 
 def test_an_operation_for_a_busy_process_is_refused(tmp_path):
-    class Wrong:
+    class WrongGenerator:
         def op(self, ctx):
             return Op(f="read", process=0, time=ctx.time_ns), self
 
@@ -331,11 +332,11 @@ def test_an_operation_for_a_busy_process_is_refused(tmp_path):
             return self
 
     with pytest.raises(SplitbrainError, match="for the process 0, which is not free"):
-        drive(tmp_path, succeed, Wrong())
+        run_interpreter(tmp_path, succeed, WrongGenerator())
 
 
 def test_a_stuck_generator_ends_the_run_with_an_error(tmp_path):
-    class Stuck:
+    class StuckGenerator:
         def op(self, ctx):
             return BUSY, self
 
@@ -343,18 +344,18 @@ def test_a_stuck_generator_ends_the_run_with_an_error(tmp_path):
             return self
 
     with pytest.raises(SplitbrainError, match="it is stuck"):
-        drive(tmp_path, succeed, on_threads(frozenset({0}), Stuck()))
+        run_interpreter(tmp_path, succeed, on_threads(frozenset({0}), StuckGenerator()))
 
 
 def test_a_full_disk_ends_the_run(tmp_path):
     async def main():
         harness = Harness(tmp_path, succeed)
 
-        def full():
+        def fail_to_flush():
             raise StoreError("history.jsonl: no space left.")
 
         flush = harness.recorder.flush
-        harness.recorder.flush = full
+        harness.recorder.flush = fail_to_flush
         try:
             await asyncio.wait_for(harness.interpreter.run(clients(stagger(0.01, repeat(READ)))), 10)
         finally:
