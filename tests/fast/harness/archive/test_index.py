@@ -58,7 +58,7 @@ def test_a_line_that_was_cut_off_is_restored_with_one_warning(tmp_path: Path, ca
 @pytest.mark.parametrize("kept", [[], [record(1)], [record(1), record(2, "valid")]])
 def test_a_night_notices_lines_that_are_gone_or_changed(kept: list[Record], tmp_path: Path, capsys) -> None:
     index.add(tmp_path, [record(1), record(2, "violation")])
-    (tmp_path / index.INDEX).write_bytes(b"".join(each.to_line() for each in kept))
+    (tmp_path / index.INDEX).write_bytes(b"".join(kept_record.to_line() for kept_record in kept))
     for warnings in (1, 0):
         assert index.read(tmp_path, verify=True) == [record(1), record(2, "violation")]
         assert capsys.readouterr().err.count("was rebuilt") == warnings
@@ -92,7 +92,8 @@ def test_marks_are_added_to_what_a_user_wrote_and_only_once(tmp_path: Path) -> N
     path.write_text("# ours\n", encoding="utf-8")
     mark = marks.KnownFinding(configuration='a "b" \x7f', fault="kill", anomaly="lost-write", reason="line\nbreak")
     marks.add_mark(path, mark)
-    assert marks.read_marks(path) == (mark,) and path.read_text(encoding="utf-8").startswith("# ours\n")
+    assert marks.read_marks(path) == (mark,)
+    assert path.read_text(encoding="utf-8").startswith("# ours\n")
     with pytest.raises(UsageError, match="marked as known already"):
         marks.add_mark(path, mark)
     path.write_text("[[known]]\nreason = 1\n", encoding="utf-8")

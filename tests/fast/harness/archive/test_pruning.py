@@ -22,7 +22,7 @@ def store(tmp_path: Path) -> Path:
 
 
 def days_kept(store: Path) -> list[int]:
-    """The days whose runs still have their plans."""
+    """The days whose runs still have their plans. The folder of a run begins with its date, YYYYMMDD."""
     return sorted(int(path.parent.name[6:8]) for path in store.glob("*/2*/plan.json"))
 
 
@@ -33,9 +33,8 @@ def test_the_oldest_runs_beyond_the_limit_are_removed(limit: str, left: list[int
     records = [make_run(store, day) for day in (1, 2, 3, 4)]
     sentences = list(prune(store, parse_limit(limit), ()))
     assert days_kept(store) == left
-    assert [sentence.split("/")[-1][6:8] for sentence in sentences] == [
-        f"{d:02}" for d in (1, 2, 3, 4) if d not in left
-    ]
+    reported_days = [int(sentence.split("/")[-1][6:8]) for sentence in sentences]
+    assert reported_days == [day for day in (1, 2, 3, 4) if day not in left]
     assert (store.parent / "precious/file").read_text() == "mine"
     after = index.read(store)
     assert [(record.run, record.findings) for record in after] == [(record.run, record.findings) for record in records]
@@ -80,7 +79,8 @@ def test_an_index_from_elsewhere_cannot_name_other_folders(store: Path) -> None:
     for name in (b"../20201001T020000-000001", b"store-register/../../20201001T020000-000001", b"../precious"):
         (store / index.INDEX).write_bytes(line.replace(b"store-register/20201001T020000-000001", name))
         assert list(prune(store, Retention(1, "days"), ())) == []
-    assert (victim / "file").exists() and (store.parent / "precious/file").exists()
+    assert (victim / "file").exists()
+    assert (store.parent / "precious/file").exists()
 
 
 @pytest.mark.parametrize("text", ["", "0", "-1", "30 days", "1.5GB", "GB", "5kb"])

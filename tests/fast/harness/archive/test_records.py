@@ -46,10 +46,8 @@ def test_plans_that_can_find_different_things_are_different_configurations() -> 
 
 def test_a_configuration_has_the_same_key_after_it_was_stored() -> None:
     configuration = configuration_of(Plan(target="all", options={"replication": "async"}, world={"delay": "lognormal"}))
-    assert (
-        msgspec.json.decode(msgspec.json.encode(configuration, order="deterministic"), type=RunConfiguration).key
-        == configuration.key
-    )
+    stored = msgspec.json.encode(configuration, order="deterministic")
+    assert msgspec.json.decode(stored, type=RunConfiguration).key == configuration.key
 
 
 def test_a_damaged_log_gives_no_versions_and_a_pipe_is_not_read(tmp_path: Path) -> None:
@@ -67,4 +65,5 @@ def test_commands_and_images_define_the_system_but_versions_addresses_and_passwo
         assert key(**usual | {name: other}) != key(**usual)
     for name, same in (("client", "ask db://app:two@10.0.0.2:81"), ("image", "registry:5000/db@sha256:1f")):
         assert key(**usual | {name: same}) == key(**usual)
-    assert key("redis", image="redis:6") == key("redis") != key("redis", image="valkey/valkey:8")
+    assert key("redis", image="redis:6") == key("redis")
+    assert key("redis", image="valkey/valkey:8") != key("redis")

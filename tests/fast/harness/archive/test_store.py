@@ -77,7 +77,8 @@ def test_no_link_in_a_run_directory_is_followed(tmp_path):
         with pytest.raises(UsageError, match="is a symbolic link, and no link in a run directory is followed"):
             run.file(name)
     assert {path.name: path.read_text() for path in outside.iterdir()} == {"victim": "precious"}
-    assert (run.path / "verdict.json").read_bytes() == b"{}" and not (run.path / "verdict.json").is_symlink()
+    assert (run.path / "verdict.json").read_bytes() == b"{}"
+    assert not (run.path / "verdict.json").is_symlink()
 
 
 def test_only_regular_files_are_opened(tmp_path):

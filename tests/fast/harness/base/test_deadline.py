@@ -14,7 +14,7 @@ from splitbrain.harness.base.deadline import (
 )
 
 
-class Clock:
+class FakeClock:
     def __init__(self):
         self.seconds = 0
 
@@ -24,7 +24,7 @@ class Clock:
 
 @pytest.fixture
 def clock(monkeypatch):
-    clock = Clock()
+    clock = FakeClock()
     monkeypatch.setattr(deadline, "now_ns", clock.now_ns)
     return clock
 

@@ -26,14 +26,16 @@ def case(name="a", seed=0, expect=Expect.HOLDS):
     return Case(name=name, plan=Plan(seed=seed), expect=expect)
 
 
-def ended(outcome, **fields):
+def make_result(outcome, **fields):
     return CaseResult(outcome=outcome, is_decided=outcome in ("valid", "violation"), **fields)
 
 
 def run_outcomes(runs, store):
     """Run a case for each (name, expectation, outcome)."""
-    campaign = Listed(case(name, seed, expect) for seed, (name, expect, _) in enumerate(runs))
-    return run_campaign(campaign, workers_here(lambda case, _: ended(runs[case.plan.seed][2])), store)
+    cases = [case(name, seed, expect) for seed, (name, expect, _) in enumerate(runs)]
+    outcomes = [outcome for _, _, outcome in runs]
+    workers = workers_here(lambda case, _store: make_result(outcomes[case.plan.seed]))
+    return run_campaign(Listed(cases), workers, store)
 
 
 @pytest.mark.parametrize(
@@ -70,17 +72,17 @@ def test_untested_runs_are_shown_and_do_not_tighten_the_bound(tmp_path):
 def test_a_slow_case_holds_up_no_other(is_in_order, tmp_path):
     last_has_begun = threading.Event()
 
-    def make(case, _store):
+    def make_case(case, _store):
         if case.plan.seed == 19:
             last_has_begun.set()
         if case.plan.seed == 0:
             assert last_has_begun.wait(PATIENCE_S)
-        return ended("valid")
+        return make_result("valid")
 
     campaign = Listed(case(seed=seed) for seed in range(20))
     campaign.is_in_order = is_in_order
     with ThreadPoolExecutor(2) as threads:
-        assert run_campaign(campaign, workers_here(make, threads, 2), tmp_path).finish() == 0
+        assert run_campaign(campaign, workers_here(make_case, threads, 2), tmp_path).finish() == 0
     seeds = [case.plan.seed for case, _ in campaign.results]
     assert sorted(seeds) == list(range(20))
     assert (seeds == sorted(seeds)) == is_in_order
@@ -88,33 +90,33 @@ def test_a_slow_case_holds_up_no_other(is_in_order, tmp_path):
 
 def test_cases_and_results_are_not_held_after_they_are_counted(tmp_path):
     alive = weakref.WeakValueDictionary()
-    most = 0
+    alive_max = 0
 
-    def make(case, _store):
-        nonlocal most
-        result = ended("valid")
+    def make_case(case, _store):
+        nonlocal alive_max
+        result = make_result("valid")
         alive[f"case {case.plan.seed}"] = case
         alive[f"result {case.plan.seed}"] = result
-        most = max(most, len(alive))
+        alive_max = max(alive_max, len(alive))
         return result
 
     campaign = Listed(case(seed=seed) for seed in range(500))
     campaign.add = lambda _case, _result: None
-    assert run_campaign(campaign, workers_here(make, count=4), tmp_path).total.runs == 500
-    assert most <= 12
+    assert run_campaign(campaign, workers_here(make_case, count=4), tmp_path).total.runs == 500
+    assert alive_max <= 12
 
 
 def test_a_case_that_the_executor_loses_is_tried_again_but_not_forever(tmp_path, capsys):
     attempts = {"once": 0, "always": 0}
 
-    def make(case, _store):
+    def make_case(case, _store):
         attempts[case.name] += 1
         if case.name == "always" or attempts[case.name] == 1:
             raise ConnectionError("the worker is gone")
-        return ended("valid")
+        return make_result("valid")
 
     campaign = Listed([case("once"), case("always")])
-    assert run_campaign(campaign, workers_here(make), tmp_path).finish() == 255
+    assert run_campaign(campaign, workers_here(make_case), tmp_path).finish() == 255
     assert attempts == {"once": 2, "always": ATTEMPTS}
     printed = capsys.readouterr().err
     assert printed.count("was lost, so it is made again") == ATTEMPTS
@@ -133,13 +135,13 @@ def test_ctrl_c_keeps_what_has_finished_and_a_violation_that_was_cut_short(
     monkeypatch.setattr(shutdown, "exit_code", 130)
     dismissed = []
 
-    def make(case, _store):
+    def make_case(case, _store):
         if case.plan.seed < 2:
-            return ended("valid")
+            return make_result("valid")
         signal.raise_signal(signal.SIGINT)
-        return ended(cut_short, is_interrupted=True)
+        return make_result(cut_short, is_interrupted=True)
 
-    workers = replace(workers_here(make), dismiss=lambda: dismissed.append(True))
+    workers = replace(workers_here(make_case), dismiss=lambda: dismissed.append(True))
     result = run_campaign(Listed(case(seed=seed) for seed in range(100)), workers, tmp_path)
     assert result.total.runs == counted
     assert dismissed
@@ -150,7 +152,7 @@ def test_ctrl_c_keeps_what_has_finished_and_a_violation_that_was_cut_short(
 
 def test_a_store_that_cannot_be_written_ends_the_campaign_with_a_sentence(tmp_path):
     (tmp_path / "file").touch()
-    workers = workers_here(lambda _case, _store: ended("valid", is_worth_keeping=True))
+    workers = workers_here(lambda _case, _store: make_result("valid", is_worth_keeping=True))
     result = run_campaign(Listed(case(seed=seed) for seed in range(100)), workers, tmp_path / "file")
     assert result.final_exit_code() == 255
     with pytest.raises(StoreError, match="cannot be made"):
@@ -162,7 +164,7 @@ def test_no_name_from_another_machine_leads_out_of_the_run_directory(run_id, tmp
     store = tmp_path / "deep" / "store"
     hostile = ["../x", "../../../x", str(tmp_path / "x"), "nodes/../../x", "", ".", "a//b", "a\0b", "a/" * 50 + "b"]
     files = dict.fromkeys([*hostile, "plan.json", "record.jsonl", "nodes/n1/server.log"], b"theirs")
-    result = ended("harness", is_worth_keeping=True, run_id=run_id, files=files, run=Run(tmp_path / "elsewhere"))
+    result = make_result("harness", is_worth_keeping=True, run_id=run_id, files=files, run=Run(tmp_path / "elsewhere"))
     campaign = Listed([case(seed=7)])
     run_campaign(campaign, replace(workers_here(lambda _case, _store: result), shares_store=False), store)
     run = campaign.by_name()["a"].run
@@ -175,7 +177,7 @@ def test_no_name_from_another_machine_leads_out_of_the_run_directory(run_id, tmp
 
 
 def test_a_worker_cannot_overwrite_a_run_by_repeating_its_name(tmp_path):
-    result = ended("harness", is_worth_keeping=True, run_id="20260101T000000-abcdef")
+    result = make_result("harness", is_worth_keeping=True, run_id="20260101T000000-abcdef")
     run_campaign(Listed([case(seed=1), case(seed=2)]), workers_here(lambda _case, _store: result), tmp_path)
     assert sorted(Run(tmp_path / record.run).plan().seed for record in index.read(tmp_path)) == [1, 2]
 
@@ -186,5 +188,5 @@ def test_a_campaign_without_a_line_of_progress_is_silent(line, tmp_path, monkeyp
     monkeypatch.setattr("splitbrain.harness.campaigns.runner.StatusLine.show", lambda _self, text: shown.append(text))
     campaign = Listed([case()])
     campaign.describe_progress = lambda _total: line
-    run_campaign(campaign, workers_here(lambda _case, _store: ended("valid")), tmp_path)
+    run_campaign(campaign, workers_here(lambda _case, _store: make_result("valid")), tmp_path)
     assert set(shown) == {line} - {""}

@@ -14,10 +14,9 @@ Output = pytest.CaptureFixture[str]
 def test_the_help_lists_thirteen_commands_in_three_groups(capsys: Output) -> None:
     assert main(["--help"]) == 0
     text = capsys.readouterr().out
-    groups = {
-        title: re.findall(r"^  (\w+)", rows, re.MULTILINE)
-        for title, rows in re.findall(r"^([a-z ]+):\n((?:  .*\n)+)", text, re.MULTILINE)
-    }
+    groups = {}
+    for title, rows in re.findall(r"^([a-z ]+):\n((?:  .*\n)+)", text, re.MULTILINE):
+        groups[title] = re.findall(r"^  (\w+)", rows, re.MULTILINE)
     assert groups == {
         "test": ["run", "hunt", "nightly", "check"],
         "understand": ["show", "replay", "shrink", "runs"],

@@ -28,7 +28,11 @@ class Parts:
     workload: Any
 
     def load(self, group: str, name: str) -> Any:
-        return {"systems": self.system, "workloads": self.workload}.get(group) or registry.load(group, name)
+        if group == "systems":
+            return self.system
+        if group == "workloads":
+            return self.workload
+        return registry.load(group, name)
 
 
 @pytest.fixture
@@ -38,21 +42,19 @@ def parse_plan(monkeypatch: pytest.MonkeyPatch) -> Any:
     system.options = (*system.options, Option("port", 7, "a number"))
     parts = Parts(system, replace(WORKLOAD, options=(*WORKLOAD.options, Option("read", 0.5, "share of reads"))))
 
-    class Registry:
+    class FakeRegistry:
         load = staticmethod(parts.load)
         names = staticmethod(registry.names)
 
-    monkeypatch.setattr(resolve, "registry", Registry)
+    monkeypatch.setattr(resolve, "registry", FakeRegistry)
     return lambda words: plan_arguments.parse(["--system", "etcd", *shlex.split(words)])[1].plan
 
 
 def test_each_owner_gets_its_own_value(parse_plan: Any) -> None:
     plan = parse_plan("--read 0.25 --etcd-read serializable --port 9 --docker-port peer")
     assert plan.options["read"] == 0.25
-    assert {name: own_options(plan.options, "etcd")[name] for name in ("read", "port")} == {
-        "read": "serializable",
-        "port": 9,
-    }
+    assert own_options(plan.options, "etcd")["read"] == "serializable"
+    assert own_options(plan.options, "etcd")["port"] == 9
     assert own_options(plan.options, "docker")["port"] == "peer"
 
 

@@ -43,10 +43,13 @@ def test_a_part_of_a_time_may_be_zero() -> None:
 def test_an_invalid_duration_is_refused_with_an_example(text: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", f"--time-limit={text}"]) == 254
     complaint = capsys.readouterr().err
-    assert "--time-limit" in complaint and "5m" in complaint and complaint.count("\n") == 1
+    assert "--time-limit" in complaint
+    assert "5m" in complaint
+    assert complaint.count("\n") == 1
 
 
 def test_options_in_milliseconds_take_units_too(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--heartbeat-ms", "1s", "--wait-ms", "40", "--dry"]) == 0
     plan = capsys.readouterr().out
-    assert '"heartbeat_ms": 1000' in plan and '"wait_ms": 40' in plan
+    assert '"heartbeat_ms": 1000' in plan
+    assert '"wait_ms": 40' in plan

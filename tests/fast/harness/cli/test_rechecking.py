@@ -25,7 +25,8 @@ def test_a_refuted_certificate_is_a_bug_and_no_violation():
 
 def test_a_confirmed_violation_survives_the_refutation_of_another():
     result = recheck(verdict_of("one", "two"), FakeChecker("one", lambda: "no."), FakeChecker("two", confirms))
-    assert (result.outcome, [verdict.answer for verdict in result.verdicts]) == ("violation", ["unknown", "invalid"])
+    assert result.outcome == "violation"
+    assert [verdict.answer for verdict in result.verdicts] == ["unknown", "invalid"]
 
 
 def test_the_terminal_says_how_much_was_rechecked(capsys):
@@ -37,9 +38,12 @@ def test_the_terminal_says_how_much_was_rechecked(capsys):
 @pytest.mark.parametrize(("extent", "checked"), [("none", 0), ("quick", 1), ("all", 1)])
 def test_the_command_rechecks_as_much_as_it_is_asked_to(tmp_path, monkeypatch, capsys, extent, checked):
     calls = []
-    monkeypatch.setattr(
-        "splitbrain.checkers.linearizability.Linearizability.verify", lambda *_: calls.append(1) or [confirms]
-    )
+
+    def verify(*_):
+        calls.append(1)
+        return [confirms]
+
+    monkeypatch.setattr("splitbrain.checkers.linearizability.Linearizability.verify", verify)
     path = tmp_path / "history.jsonl"
     path.write_text(
         '{"process":0,"type":"invoke","f":"write","value":1}\n{"process":0,"type":"ok","f":"write","value":1}\n'
@@ -74,17 +78,17 @@ def test_a_file_that_takes_too_long_to_read_is_inconclusive(tmp_path, monkeypatc
 @pytest.mark.parametrize(("value", "answer"), [(1, "unknown"), (7, "invalid")])
 def test_a_stream_is_judged_as_far_as_the_budget_goes(monkeypatch, value, answer):
     """A violation in the part that was read counts. Without one, the answer is unknown."""
-    write = Op(0, None, 0, "invoke", "write", None, 1)
-    read = Op(2, None, 0, "invoke", "read", None, None)
+    write = Op(process=0, type="invoke", f="write", value=1)
+    read = Op(process=0, type="invoke", f="read")
     events = [write, write.ok(1), read, read.ok(value)]
     events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
 
-    class Blocks(list[list[Op]]):
+    class FakeEventStream(list[list[Op]]):
         header = Header(1, "register")
         truncated = ""
 
     monkeypatch.setattr(
-        "splitbrain.checkers.streaming.files.EventStream", lambda path, changes: Blocks([events, events])
+        "splitbrain.checkers.streaming.files.EventStream", lambda path, changes: FakeEventStream([events, events])
     )
     ticks = iter([0, 0, 10**12])
     [verdict] = check_stream(Path("history.jsonl"), budget=Budget(1.0, now_ns=lambda: next(ticks))).verdicts

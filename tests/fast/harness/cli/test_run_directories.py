@@ -59,7 +59,7 @@ def test_inputs_are_not_read_through_a_link(
 
 def test_a_run_that_cannot_be_written_to_is_still_judged(run: Run, capsys: pytest.CaptureFixture[str]) -> None:
     (run.path / "verdict.json").unlink()
-    (run.path / "verdict.json").mkdir()  # to root, no mode of a file is an obstacle
+    (run.path / "verdict.json").mkdir()  # a read-only file would not stop root
     capsys.readouterr()
     assert main(["check", str(run.path)]) == 1
     output = capsys.readouterr()

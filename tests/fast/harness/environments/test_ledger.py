@@ -107,7 +107,8 @@ def test_only_resources_with_our_prefix_are_removed(
     (tmp_path / "splitbrain-file").touch()
     plant_ledger(ledgers, LedgerEntry(kind, name.format(tmp_path)))
     assert list(remove_leftovers(everything=True)) == []
-    assert (tmp_path / "precious").is_dir() and (tmp_path / "splitbrain-file").exists()
+    assert (tmp_path / "precious").is_dir()
+    assert (tmp_path / "splitbrain-file").exists()
 
 
 def test_a_torn_ledger_is_discarded(ledgers: Path) -> None:
@@ -153,7 +154,7 @@ def test_ledgers_are_in_one_place_and_a_test_never_sees_those_of_others(
     monkeypatch.setenv("HOME", str(tmp_path))
     home = Path(pwd.getpwuid(os.geteuid()).pw_dir)
     assert ledger._list_candidate_folders() == [home / ".local" / "state" / "splitbrain", fallback]
-    monkeypatch.setattr("pwd.getpwuid", {}.__getitem__)
+    monkeypatch.setattr("pwd.getpwuid", {}.__getitem__)  # raises KeyError, as for an unknown user
     assert ledger._list_candidate_folders() == [fallback]
 
 
@@ -181,7 +182,8 @@ def test_two_cleanups_at_once_do_not_disturb_a_run_that_begins(monkeypatch: pyte
     monkeypatch.setattr(ledger.fcntl, "flock", flock)
     with Ledger() as entries:
         entries.make_folder()
-        assert len(list(ledgers.iterdir())) == 1 and not seen[0].exists()
+        assert len(list(ledgers.iterdir())) == 1
+        assert not seen[0].exists()
 
 
 def test_mounts_are_found_behind_a_link_and_with_a_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -200,7 +202,8 @@ def test_mounts_are_found_behind_a_link_and_with_a_space(tmp_path: Path, monkeyp
 def test_a_folder_that_stays_does_not_stop_the_cleanup(
     tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    stuck, second, third = folders = [tmp_path / f"splitbrain-{name}" for name in ("stuck", "second", "third")]
+    folders = [tmp_path / f"splitbrain-{name}" for name in ("stuck", "second", "third")]
+    stuck, second, third = folders
     for folder in folders:
         folder.mkdir()
     kept = plant_ledger(
@@ -208,8 +211,13 @@ def test_a_folder_that_stays_does_not_stop_the_cleanup(
     )
     plant_ledger(ledgers, LedgerEntry("folder", str(third)), name="b-00.jsonl")
     monkeypatch.setattr("splitbrain.harness.environments.ledger.RETRIES_S", (0.0,))
+
+    def remove_unless_stuck(folder: Path, **_settings: object) -> None:
+        if folder != stuck:
+            folder.rmdir()
+
     with monkeypatch.context() as patch, pytest.raises(InfrastructureError, match="stuck could not be removed"):
-        patch.setattr("shutil.rmtree", lambda folder, **_settings: folder == stuck or folder.rmdir())
+        patch.setattr("shutil.rmtree", remove_unless_stuck)
         list(remove_leftovers())
     assert [folder for folder in folders if folder.exists()] == [stuck]
     assert list(ledgers.iterdir()) == [kept]

@@ -17,7 +17,7 @@ NODES = ("n1", "n2", "n3")
 PEER_PORT = 2380
 
 
-class TwoPorts:
+class TwoPortSystem:
     """Accepts clients on one port, and sends to its peers on another."""
 
     name = "two-ports"
@@ -51,7 +51,7 @@ def inject_and_lift(kind: str, after_s: float = 3.0, meanwhile: str = "") -> dic
         return None
 
     async def main() -> Op:
-        async with environment.cluster(TwoPorts(), NODES, {}, "run") as cluster:
+        async with environment.cluster(TwoPortSystem(), NODES, {}, "run") as cluster:
             await asyncio.sleep(0.5)
             plan = Plan(nemesis=(kind,), nodes=3, target="n1", partition="isolate", on="sim")
             nemesis = SingleFaults(plan, cluster, no_leader)

@@ -27,28 +27,28 @@ def build_cluster(nodes):
     return cluster
 
 
-async def nobody_knows():
+async def unknown_situation():
     return Situation(None, is_known=False)
 
 
 def follow(*phases, writer=None):
     """The leaders that are announced while, phase by phase, these pairs talk for 1.5 s."""
     nodes = MemoryNodes(NODES)
-    leaders = Leaders(build_cluster(nodes), nobody_knows)
-    seen = []
+    leaders = Leaders(build_cluster(nodes), unknown_situation)
+    announced = []
 
     async def talk():
-        async with leaders.follow(lambda op: seen.append((op.value["node"], op.value["known_by"]))):
+        async with leaders.follow(lambda op: announced.append((op.value["node"], op.value["known_by"]))):
             for pairs in phases:
                 for _ in range(15):
-                    for one, other in pairs:
-                        nodes.passed[nodes.addresses[one], other] += 10
-                        nodes.passed[nodes.addresses[other], one] += 10
+                    for sender, receiver in pairs:
+                        nodes.passed[nodes.addresses[sender], receiver] += 10
+                        nodes.passed[nodes.addresses[receiver], sender] += 10
                     leaders.on_event(Op(process=0, f="write", node=writer).ok())
                     await asyncio.sleep(0.1)
 
     idle_time.run(talk())
-    return seen
+    return announced
 
 
 def test_the_node_that_talks_to_everybody_leads():
@@ -80,7 +80,7 @@ def test_much_traffic_of_a_pair_corrects_a_guess_if_it_is_clear(sent, expected):
 def cut_in_turn(nodes, count, length_s):
     """Cut off "the leader" several times. Returns the windows, and the longest time that an injection took."""
     faults = [PlannedFault(kind="partition", target="leader")] * count
-    nemesis = FaultNemesis(Plan(nodes=3), faults, build_cluster(nodes), nobody_knows)
+    nemesis = FaultNemesis(Plan(nodes=3), faults, build_cluster(nodes), unknown_situation)
     events = []
     times_ns = []
 
@@ -114,4 +114,6 @@ def test_a_probe_that_passes_the_rules_refutes_the_cut():
     nodes = MemoryNodes(NODES)
     nodes.send_probe = lambda source, probe, address: nodes.heard[f"n{address[-1]}"].add(probe)
     windows, _ = cut_in_turn(nodes, 2, 0.2)
-    assert all(window.refutation.startswith("Probes passed the cut") and not window.had_effect for window in windows)
+    for window in windows:
+        assert window.refutation.startswith("Probes passed the cut")
+        assert not window.had_effect

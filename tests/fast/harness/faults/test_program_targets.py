@@ -1,4 +1,4 @@
-"""Targets that name a program, as `leader:helper` does: which are refused, and how a report tells of them."""
+"""Targets that name a program, as `leader:helper` does: which are refused, and how a report describes them."""
 
 from __future__ import annotations
 

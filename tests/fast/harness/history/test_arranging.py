@@ -20,6 +20,14 @@ def read(tmp_path, *events):
     return [(op.process, op.type, op.f, op.key, op.value) for op in history.events]
 
 
+def list_processes(rows):
+    return [process for process, *_ in rows]
+
+
+def list_keys_and_values(rows):
+    return [(key, value) for *_, key, value in rows]
+
+
 def event(process, type_, f="read", value=None, **more):
     return {"process": process, "type": type_, "f": f, "value": value, **more}
 
@@ -36,12 +44,12 @@ def numbered(events, numbers, name="index"):
 
 def test_the_index_gives_the_order_where_it_contradicts_the_lines(tmp_path):
     rows = read(tmp_path, *numbered([*READ, *WRITE], [20, 30, 0, 10]))
-    assert [process for process, *_ in rows] == [0, 0, 1, 1]
+    assert list_processes(rows) == [0, 0, 1, 1]
 
 
 def test_events_of_one_index_stay_in_the_order_of_the_lines(tmp_path):
     rows = read(tmp_path, *numbered([*READ, *WRITE], [7, 7, 0, 0]))
-    assert [process for process, *_ in rows] == [0, 0, 1, 1]
+    assert list_processes(rows) == [0, 0, 1, 1]
 
 
 def test_an_index_that_only_some_have_must_agree_with_the_order(tmp_path):
@@ -50,19 +58,20 @@ def test_an_index_that_only_some_have_must_agree_with_the_order(tmp_path):
     with pytest.raises(HistoryError, match="line 2: the event has no index, while those of others give another order"):
         read(tmp_path, rest[-1], *READ, first)
     late = numbered([*WRITE, *READ], [10, 100, 20, 30], "time")
-    assert [process for process, *_ in read(tmp_path, *late[:-1], {**late[-1], "index": 0})] == [0, 1, 1, 0]
+    rows = read(tmp_path, *late[:-1], {**late[-1], "index": 0})
+    assert list_processes(rows) == [0, 1, 1, 0]
 
 
 def test_the_time_gives_the_order_where_there_is_no_index_and_the_lines_contradict_it(tmp_path):
-    rows = read(tmp_path, *numbered([*WRITE, *READ], [10, 100, 20, 30], "time"))
-    assert [process for process, *_ in rows] == [0, 1, 1, 0]
-    rows = read(tmp_path, *numbered(numbered([*WRITE, *READ], [10, 100, 20, 30], "time"), range(4)))
-    assert [process for process, *_ in rows] == [0, 0, 1, 1]
+    timed = numbered([*WRITE, *READ], [10, 100, 20, 30], "time")
+    assert list_processes(read(tmp_path, *timed)) == [0, 1, 1, 0]
+    indexed = numbered(timed, range(4))
+    assert list_processes(read(tmp_path, *indexed)) == [0, 0, 1, 1]
 
 
 def test_a_time_that_not_every_event_has_decides_nothing(tmp_path):
     rows = read(tmp_path, *numbered([*WRITE, *READ], [10, 100, None, 30], "time"))
-    assert [process for process, *_ in rows] == [0, 0, 1, 1]
+    assert list_processes(rows) == [0, 0, 1, 1]
 
 
 def test_operations_with_equal_timestamps_overlap(tmp_path):
@@ -75,9 +84,9 @@ def test_operations_with_equal_timestamps_overlap(tmp_path):
 
 def test_pairs_are_keys_and_values_if_a_read_asks_for_one(tmp_path):
     writes = [event(0, "invoke", "write", [1, 5]), event(0, "ok", "write", [1, 5])]
-    assert [row[3:] for row in read(tmp_path, *writes)] == [(None, [1, 5])] * 2
+    assert list_keys_and_values(read(tmp_path, *writes)) == [(None, [1, 5])] * 2
     reads = [event(0, "invoke", value=[2, None]), event(0, "fail", value="timeout")]
-    assert [row[3:] for row in read(tmp_path, *writes, *reads)] == [(1, 5), (1, 5), (2, None), (2, "timeout")]
+    assert list_keys_and_values(read(tmp_path, *writes, *reads)) == [(1, 5), (1, 5), (2, None), (2, "timeout")]
 
 
 @pytest.mark.parametrize("odd", [event(1, "invoke", "write", 7), event(1, "invoke")])
@@ -93,7 +102,7 @@ def test_an_answer_about_another_key_is_refused(tmp_path):
 
 def test_an_event_that_names_its_key_has_its_value_as_it_is(tmp_path):
     rows = read(tmp_path, event(0, "invoke", "write", [1, 5], key="k"), event(1, "invoke", value=[2, None]))
-    assert [fields[3:] for fields in rows] == [("k", [1, 5]), (2, None)]
+    assert list_keys_and_values(rows) == [("k", [1, 5]), (2, None)]
 
 
 # ── completions alone ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -130,16 +139,16 @@ def test_in_any_other_file_a_completion_without_an_invocation_is_refused(tmp_pat
 
 def test_each_operation_gets_a_process_of_its_own(tmp_path):
     rows = read(tmp_path, event(0, "invoke"), *WRITE, event(0, "ok", value=1))
-    assert [process for process, *_ in rows] == [0, 1, 1, 0]
+    assert list_processes(rows) == [0, 1, 1, 0]
 
 
 def test_values_tell_operations_of_one_function_apart():
     events = [
-        WrittenEvent(process=0, type=kind, f="write", value=value) for kind, value in (("invoke", 1), ("invoke", 2))
+        WrittenEvent(process=0, type="invoke", f="write", value=1),
+        WrittenEvent(process=0, type="invoke", f="write", value=2),
+        WrittenEvent(process=0, type="ok", f="write", value=2),
     ]
-    assert [
-        op.process for op in separate_overlaps([*events, WrittenEvent(process=0, type="ok", f="write", value=2)])
-    ] == [0, 1, 1]
+    assert [op.process for op in separate_overlaps(events)] == [0, 1, 1]
 
 
 def test_transactions_are_paired_regardless_of_their_read_results():

@@ -21,12 +21,12 @@ from splitbrain.harness.history.op import NEMESIS, Op
 def hit(number: int, **fields: Any) -> list[Op]:
     value = {"fault": f"kill-{number}", "kind": "kill", "nodes": ["n1", "n2", "n3"], "proven": True, **fields}
     return [
-        Op(2 * number, 0, NEMESIS, "invoke", "start-kill"),
-        Op(2 * number + 1, 0, NEMESIS, "ok", "start-kill", value=value),
+        Op(index=2 * number, time=0, process=NEMESIS, type="invoke", f="start-kill"),
+        Op(index=2 * number + 1, time=0, process=NEMESIS, type="ok", f="start-kill", value=value),
     ]
 
 
-def test_a_deposed_leader_is_an_old_leader_whether_it_knows_it_or_not() -> None:
+def test_a_replaced_leader_is_an_old_leader_whether_it_knows_it_or_not() -> None:
     situation = Situation("n2", claimants=frozenset({"n1"}))
     assert [situation.role(node, led_before="n3") for node in ("n1", "n2", "n3", "n4")] == [
         "old-leader",
@@ -61,6 +61,6 @@ def test_a_fault_counts_once_for_each_role_and_only_with_proof() -> None:
     counts = count_hits(fault_windows(events))
     assert counts == {("kill", "leader", "steady"): 1, ("kill", "follower", "steady"): 2}
     missing = [circumstance for circumstance in list_circumstances(["kill"]) if circumstance not in counts]
-    assert len(missing) == len(ROLES) * len(PHASES) - 1 - 2
+    assert len(missing) == len(ROLES) * len(PHASES) - 1 - 2  # one combination is impossible, and two were hit
     assert ("kill", "leader", "electing") not in list_circumstances(["kill"])
     assert ("kill", "old-leader", "electing") in missing

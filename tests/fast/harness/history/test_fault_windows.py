@@ -9,12 +9,12 @@ def fault_value(fault, proven=True, evidence="seen", **more):
 
 
 def events(*rows):
-    """(f, type[, value[, error]]), one per microsecond."""
-    ops = []
-    for f, type_, *rest in rows:
-        value, error = (*rest, None, None)[:2]
-        ops.append(Op(len(ops), len(ops) * 1000, NEMESIS, type_, f, None, value, error=error))
-    return ops
+    """Events of the nemesis, one per microsecond. A row is (f, type), perhaps with a value and then an error."""
+
+    def make_event(index, f, type_, value=None, error=None):
+        return Op(index=index, time=index * 1000, process=NEMESIS, type=type_, f=f, value=value, error=error)
+
+    return [make_event(index, *row) for index, row in enumerate(rows)]
 
 
 START_AND_STOP = (
@@ -27,22 +27,32 @@ START_AND_STOP = (
 
 def test_a_window_runs_from_invoked_injection_to_completed_lifting():
     (window,) = fault_windows(events(*START_AND_STOP))
-    assert (window.id, window.kind, window.nodes, window.detail) == ("partition-1", "partition", ("n1",), "n1 | n2")
-    assert (window.start_index, window.stop_index, window.start_ns, window.stop_ns) == (0, 3, 0, 3000)
+    assert window.id == "partition-1"
+    assert window.kind == "partition"
+    assert window.nodes == ("n1",)
+    assert window.detail == "n1 | n2"
+    assert window.start_index == 0
+    assert window.stop_index == 3
+    assert window.start_ns == 0
+    assert window.stop_ns == 3000
     assert (window.injected_proven, window.lifted_proven) == (True, True)
     assert window.evidence == ("seen", "passes")
 
 
 def test_a_fault_that_was_never_lifted_stays_open():
     (window,) = fault_windows(events(*START_AND_STOP[:3]))
-    assert (window.stop_ns, window.stop_index, window.lifted_proven) == (None, None, False)
+    assert window.stop_ns is None
+    assert window.stop_index is None
+    assert window.lifted_proven is False
     assert window.overlaps(100, 200)
     assert not window.overlaps(-5, -1)
 
 
 def test_an_injection_whose_end_is_unknown_counts_as_in_force_and_unproven():
     (window,) = fault_windows(events(START_AND_STOP[0]))
-    assert (window.start_index, window.stop_index, window.injected_proven) == (0, None, False)
+    assert window.start_index == 0
+    assert window.stop_index is None
+    assert window.injected_proven is False
     (window,) = fault_windows(events(START_AND_STOP[0], ("start-partition", "info", None, "timeout")))
     assert (window.injected_proven, window.evidence) == (False, ("start-partition: timeout",))
 
@@ -65,11 +75,11 @@ def test_a_lifting_that_found_nothing_to_lift_closes_the_window_without_proof():
     assert (window.stop_index, window.lifted_proven) == (3, False)
 
 
-def test_a_lifting_in_doubt_leaves_the_window_open_for_the_next_attempt():
-    doubt = ("stop-partition", "info", None, "timeout")
-    (window,) = fault_windows(events(*START_AND_STOP[:3], doubt))
+def test_an_indeterminate_lifting_leaves_the_window_open_for_the_next_attempt():
+    indeterminate = ("stop-partition", "info", None, "timeout")
+    (window,) = fault_windows(events(*START_AND_STOP[:3], indeterminate))
     assert window.stop_index is None
-    (window,) = fault_windows(events(*START_AND_STOP[:3], doubt, *START_AND_STOP[2:]))
+    (window,) = fault_windows(events(*START_AND_STOP[:3], indeterminate, *START_AND_STOP[2:]))
     assert (window.stop_index, window.lifted_proven) == (5, True)
 
 
@@ -96,7 +106,7 @@ def test_a_lifting_without_a_fault_is_ignored():
 
 
 def test_client_events_are_no_faults():
-    assert fault_windows([Op(0, 0, 3, "invoke", "start-up")]) == []
+    assert fault_windows([Op(index=0, time=0, process=3, type="invoke", f="start-up")]) == []
 
 
 def test_a_lifting_that_did_not_happen_leaves_the_fault_in_force():

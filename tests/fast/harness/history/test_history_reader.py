@@ -9,11 +9,11 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.reader import read_history
 
 HEADER = b'{"splitbrain":1,"model":"register","workload":"session"}\n'
-READ = Op(0, 5, 0, "invoke", "read", "k")
-DONE = Op(1, 9, 0, "ok", "read", "k", 3, "n1", None, (1, 7))
+READ = Op(index=0, time=5, process=0, type="invoke", f="read", key="k")
+DONE = Op(index=1, time=9, process=0, type="ok", f="read", key="k", value=3, node="n1", version=(1, 7))
 
 
-def line(op):
+def encode_line(op):
     return msgspec.json.encode(op) + b"\n"
 
 
@@ -33,34 +33,35 @@ def error_for(tmp_path, content, name="history.jsonl"):
 
 
 def test_our_history_comes_back_as_it_was_written(tmp_path):
-    history = read_history(write_file(tmp_path, HEADER + line(READ) + line(DONE)))
+    history = read_history(write_file(tmp_path, HEADER + encode_line(READ) + encode_line(DONE)))
     assert history.header == Header(1, "register", workload="session")
     assert list(history.events) == [READ, DONE]
     assert history.truncated == ""
 
 
 def test_a_run_directory_stands_for_its_history(tmp_path):
-    write_file(tmp_path, HEADER + line(READ) + line(DONE))
+    write_file(tmp_path, HEADER + encode_line(READ) + encode_line(DONE))
     assert len(read_history(tmp_path).events) == 2
 
 
 def test_a_history_without_header_is_foreign(tmp_path):
-    assert read_history(write_file(tmp_path, line(READ) + line(DONE))).header.splitbrain == 0
+    assert read_history(write_file(tmp_path, encode_line(READ) + encode_line(DONE))).header.splitbrain == 0
 
 
 def test_a_cut_off_history_is_read_up_to_its_last_whole_line(tmp_path):
-    history = read_history(write_file(tmp_path, HEADER + line(READ) + line(DONE)[:-9]))
+    history = read_history(write_file(tmp_path, HEADER + encode_line(READ) + encode_line(DONE)[:-9]))
     assert list(history.events) == [READ]
     assert history.truncated == "history.jsonl was cut off inside line 3; events kept: the 1 before it."
 
 
 def test_a_last_line_without_newline_is_whole_if_it_is_json(tmp_path):
-    history = read_history(write_file(tmp_path, HEADER + line(READ) + line(DONE).rstrip()))
-    assert (len(history.events), history.truncated) == (2, "")
+    history = read_history(write_file(tmp_path, HEADER + encode_line(READ) + encode_line(DONE).rstrip()))
+    assert len(history.events) == 2
+    assert history.truncated == ""
 
 
 def test_a_broken_line_in_the_middle_refuses_the_file(tmp_path):
-    message = error_for(tmp_path, HEADER + line(READ)[:-9] + b"\n" + line(DONE))
+    message = error_for(tmp_path, HEADER + encode_line(READ)[:-9] + b"\n" + encode_line(DONE))
     assert message.startswith("history.jsonl, line 2: this is not JSON")
 
 
@@ -79,12 +80,12 @@ def test_a_broken_line_in_the_middle_refuses_the_file(tmp_path):
             HEADER + b'{"time":"x","process":0}\n',
             'line 2: the time must be a number of nanoseconds that fits in 64 bits, not "x".',
         ),
-        (HEADER + line(READ) + line(DONE) * 2, "line 4: process 0 completes read that it never invoked."),
+        (HEADER + encode_line(READ) + encode_line(DONE) * 2, "line 4: process 0 completes read that it never invoked."),
         (
-            HEADER + line(READ) * 2 + line(DONE),
+            HEADER + encode_line(READ) * 2 + encode_line(DONE),
             "line 3: process 0 invokes read while its read of line 2 is still running.",
         ),
-        (HEADER + b"\n\n" + line(READ) + b"\n" + line(DONE) * 2, "line 7: process 0 completes read"),
+        (HEADER + b"\n\n" + encode_line(READ) + b"\n" + encode_line(DONE) * 2, "line 7: process 0 completes read"),
         (HEADER + b'{"type":"invoke"}\n', "line 2: the event names neither its process nor what was done; only the"),
         (b'{"splitbrain":"one"}\n', 'line 1: the splitbrain must be 1, the version of the format, not "one".'),
     ],
@@ -99,19 +100,20 @@ def test_a_missing_file_is_named(tmp_path):
 
 
 def test_invalid_utf_8_is_reported(tmp_path):
-    assert "line 2: this is not JSON (a byte that is not UTF-8)" in error_for(
-        tmp_path, HEADER + b'{"f":"\xff","process":1}\n' + line(READ)
-    )
+    content = HEADER + b'{"f":"\xff","process":1}\n' + encode_line(READ)
+    assert "line 2: this is not JSON (a byte that is not UTF-8)" in error_for(tmp_path, content)
 
 
 def test_a_json_array_is_a_history_with_or_without_header(tmp_path):
-    ops = line(READ).strip() + b",\n" + line(DONE).strip()
+    ops = encode_line(READ).strip() + b",\n" + encode_line(DONE).strip()
     for content in (b"[" + ops + b"]", b"[" + HEADER.strip() + b"," + ops + b"]"):
         assert list(read_history(write_file(tmp_path, content)).events) == [READ, DONE]
 
 
 def test_a_json_array_that_is_cut_off_is_refused_with_its_line(tmp_path):
-    assert "line 2: this is not a whole JSON array" in error_for(tmp_path, b"[" + line(READ) + b",{", "history.json")
+    assert "line 2: this is not a whole JSON array" in error_for(
+        tmp_path, b"[" + encode_line(READ) + b",{", "history.json"
+    )
 
 
 def test_an_element_that_is_no_operation_is_named_by_its_line(tmp_path):
@@ -128,8 +130,8 @@ def test_foreign_indices_are_replaced_and_odd_errors_are_kept_as_text(tmp_path):
 
 
 def test_fault_events_need_no_invocation(tmp_path):
-    fault = Op(0, 1, NEMESIS, "info", "start-partition")
-    assert list(read_history(write_file(tmp_path, HEADER + line(fault))).events) == [fault]
+    fault = Op(index=0, time=1, process=NEMESIS, type="info", f="start-partition")
+    assert list(read_history(write_file(tmp_path, HEADER + encode_line(fault))).events) == [fault]
 
 
 def test_jepsens_history_is_read(tmp_path):
@@ -183,6 +185,7 @@ def test_completions_without_a_process_have_no_order(tmp_path, name):
         b'{"process":null,"type":"ok","f":"txn","value":[["w","x",1]]}\n{"type":"ok","f":"txn","value":[["r","x",1]]}\n'
     )
     edn = b'{:process nil :type :ok :f :txn :value [[:w "x" 1]]} {:type :ok :f :txn :value [[:r "x" 1]]}'
-    history = read_history(write_file(tmp_path, jsonl if name.endswith("l") else edn, name))
+    content = edn if name == "history.edn" else jsonl
+    history = read_history(write_file(tmp_path, content, name))
     assert [(op.process, op.type) for op in history.events] == [(0, "invoke"), (1, "invoke"), (0, "ok"), (1, "ok")]
     assert (history.header.order, history.header.level) == ("session", "serializable")

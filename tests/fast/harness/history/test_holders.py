@@ -30,9 +30,9 @@ def test_the_node_of_a_holder_is_the_one_that_answered_or_else_its_home() -> Non
 def test_only_a_successful_acquire_holds_the_lock() -> None:
     pending = Op(process=0, f="acquire", key="k", node="n1")
     refused = Op(process=0, type="fail", f="acquire", key="k", node="n1")
-    doubtful = Op(process=0, type="info", f="acquire", key="k", node="n1")
+    indeterminate = Op(process=0, type="info", f="acquire", key="k", node="n1")
     nemesis = Op(process=NEMESIS, type="ok", f="acquire", key="k", node="n1")
-    assert holder_after(pending, refused, doubtful, nemesis) is None
+    assert holder_after(pending, refused, indeterminate, nemesis) is None
 
 
 def test_a_lock_is_held_until_its_release_succeeds_or_may_have() -> None:

@@ -13,7 +13,7 @@ from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.recorder import FLUSH_NS, Recorder
 
 
-class Clock:
+class FakeClock:
     def __init__(self):
         self.ns = 1_000
 
@@ -23,7 +23,7 @@ class Clock:
 
 @pytest.fixture
 def clock():
-    return Clock()
+    return FakeClock()
 
 
 @pytest.fixture
@@ -33,12 +33,12 @@ def recorder(tmp_path, clock):
     opened.close()
 
 
-def lines(recorder):
+def read_lines(recorder):
     return recorder._path.read_bytes().splitlines()
 
 
 def test_the_header_is_there_at_once(recorder):
-    assert json.loads(lines(recorder)[0]) == {"splitbrain": 1, "model": "register"}
+    assert json.loads(read_lines(recorder)[0]) == {"splitbrain": 1, "model": "register"}
 
 
 def test_events_get_an_index_and_a_time(recorder, clock):
@@ -59,13 +59,13 @@ def test_recorded_events_can_be_read_back(recorder, clock):
 
 def test_a_line_is_on_disk_soon_even_if_it_is_the_last(recorder, clock):
     recorder.record(Op(process=0, f="read"))
-    assert len(lines(recorder)) == 1
+    assert len(read_lines(recorder)) == 1
     clock.ns += FLUSH_NS
     recorder.record(Op(process=0, type="ok", f="read"))
-    assert len(lines(recorder)) == 3
+    assert len(read_lines(recorder)) == 3
     recorder.record(Op(process=0, f="read"))
     recorder.flush()
-    assert len(lines(recorder)) == 4
+    assert len(read_lines(recorder)) == 4
 
 
 def test_a_value_changed_afterwards_is_recorded_as_it_was(recorder):
@@ -73,7 +73,7 @@ def test_a_value_changed_afterwards_is_recorded_as_it_was(recorder):
     recorder.record(Op(process=0, f="append", value=value))
     value.append(2)
     recorder.close()
-    assert json.loads(lines(recorder)[1])["value"] == [1]
+    assert json.loads(read_lines(recorder)[1])["value"] == [1]
 
 
 def test_a_result_that_cannot_be_encoded_is_recorded_as_info(recorder):
@@ -82,15 +82,15 @@ def test_a_result_that_cannot_be_encoded_is_recorded_as_info(recorder):
     assert recorded.type == "info"
     assert recorded.error.startswith("unwritable-value: ")
     recorder.close()
-    assert json.loads(lines(recorder)[2])["value"] == "<class 'object'>"
+    assert json.loads(read_lines(recorder)[2])["value"] == "<class 'object'>"
 
 
 def test_listeners_hear_every_event_as_recorded(recorder):
-    heard = []
-    recorder.listeners.append(heard.append)
+    notified = []
+    recorder.listeners.append(notified.append)
     recorder.record(Op(process=0, f="read"))
-    assert heard == recorder.events
-    assert heard[0].index == 0
+    assert notified == recorder.events
+    assert notified[0].index == 0
 
 
 def test_a_history_is_never_written_over(recorder, tmp_path, clock):
@@ -99,7 +99,7 @@ def test_a_history_is_never_written_over(recorder, tmp_path, clock):
 
 
 def test_a_full_disk_is_one_sentence(recorder):
-    class Full:
+    class FileOnFullDisk:
         def write(self, data):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
@@ -110,15 +110,15 @@ def test_a_full_disk_is_one_sentence(recorder):
             recorder_file.close()
 
     recorder_file = recorder._file
-    recorder._file = Full()
+    recorder._file = FileOnFullDisk()
     recorder.record(Op(process=0, f="read"))
     with pytest.raises(StoreError, match=r"history\.jsonl: .*No space left on device\. What was written is readable"):
         recorder.flush()
-    assert len(lines(recorder)) == 1
+    assert len(read_lines(recorder)) == 1
 
 
 def test_closing_twice_is_harmless(recorder):
     recorder.record(Op(process=0, f="read"))
     recorder.close()
     recorder.close()
-    assert len(lines(recorder)) == 2
+    assert len(read_lines(recorder)) == 2

@@ -11,11 +11,11 @@ from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.writer import format_edn, write_edn, write_jsonl
 
 EVENTS = (
-    Op(0, 5, 0, "invoke", "read", "k"),
-    Op(1, 9, 0, "ok", "read", "k", 3, "n1", None, (1, 7)),
-    Op(2, None, 1, "invoke", "cas", 'a "quoted"\nkey', [1, None]),
-    Op(3, 12, NEMESIS, "info", "start-partition", None, {"nodes": ["n1"], "proven": True}),
-    Op(4, 13, 1, "info", "cas", 'a "quoted"\nkey', [1, None], None, None, None, "timeout"),
+    Op(index=0, time=5, process=0, type="invoke", f="read", key="k"),
+    Op(index=1, time=9, process=0, type="ok", f="read", key="k", value=3, node="n1", version=(1, 7)),
+    Op(index=2, process=1, type="invoke", f="cas", key='a "quoted"\nkey', value=[1, None]),
+    Op(index=3, time=12, process=NEMESIS, type="info", f="start-partition", value={"nodes": ["n1"], "proven": True}),
+    Op(index=4, time=13, process=1, type="info", f="cas", key='a "quoted"\nkey', value=[1, None], error="timeout"),
 )
 HISTORY = History(Header(1, "cas-register", initial=0), EVENTS)
 
@@ -29,7 +29,8 @@ def round_trip(tmp_path, write, name, history=HISTORY):
 
 def test_json_lines_come_back_whole(tmp_path):
     loaded = round_trip(tmp_path, write_jsonl, "history.jsonl")
-    assert (loaded.header, tuple(loaded.events)) == (HISTORY.header, EVENTS)
+    assert loaded.header == HISTORY.header
+    assert tuple(loaded.events) == EVENTS
 
 
 def test_edn_comes_back_whole_but_for_the_header(tmp_path):
@@ -37,8 +38,12 @@ def test_edn_comes_back_whole_but_for_the_header(tmp_path):
 
 
 def test_keys_of_a_history_of_writes_come_back(tmp_path):
-    rows = [("invoke", "a", 1), ("ok", "a", 1), ("invoke", "b", [1, 2]), ("ok", "b", [1, 2])]
-    events = tuple(Op(n, None, 0, kind, "write", key, value) for n, (kind, key, value) in enumerate(rows))
+    events = (
+        Op(index=0, process=0, type="invoke", f="write", key="a", value=1),
+        Op(index=1, process=0, type="ok", f="write", key="a", value=1),
+        Op(index=2, process=0, type="invoke", f="write", key="b", value=[1, 2]),
+        Op(index=3, process=0, type="ok", f="write", key="b", value=[1, 2]),
+    )
     assert tuple(round_trip(tmp_path, write_edn, "history.edn", History(Header(1), events)).events) == events
 
 
@@ -55,9 +60,9 @@ def test_steps_of_transactions_begin_with_keywords():
 
 def test_transactions_come_back_as_they_were(tmp_path):
     steps = [["append", 4, 1], ["r", 5, [1.5, True]]]
-    history = History(
-        Header(1), (Op(0, None, 0, "invoke", "txn", None, steps), Op(1, None, 0, "ok", "txn", None, steps))
-    )
+    invocation = Op(index=0, process=0, type="invoke", f="txn", value=steps)
+    completion = Op(index=1, process=0, type="ok", f="txn", value=steps)
+    history = History(Header(1), (invocation, completion))
     assert tuple(round_trip(tmp_path, write_edn, "history.edn", history).events) == history.events
 
 

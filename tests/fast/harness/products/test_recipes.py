@@ -31,10 +31,10 @@ def test_a_program_may_come_from_another_module_of_any_major_version(
 @pytest.fixture
 def micromamba(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Stand in for micromamba, and collect its arguments."""
-    heard: list[str] = []
+    arguments: list[str] = []
 
     def create(words: Sequence[str], folder: Path, **_: str) -> None:
-        heard.extend(words)
+        arguments.extend(words)
         library = folder / "prefix" / "lib"
         library.mkdir(parents=True)
         (library / "libx.so.1").touch(0o700)
@@ -43,7 +43,7 @@ def micromamba(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
     monkeypatch.setattr(programs, "find_program", lambda program: program)
     monkeypatch.setattr(recipes, "_run", create)
-    return heard
+    return arguments
 
 
 def fetch_from_conda(folder: Path, pattern: str, architecture: str = "amd64") -> None:
@@ -80,5 +80,5 @@ def test_without_micromamba_one_sentence_says_how_to_get_it(tmp_path: Path, monk
 
 
 def test_conda_adds_to_another_recipe() -> None:
-    below = apt("etcd-server")
-    assert conda("server=1.2", "bin/server", on=below).dockerfile.startswith(below.dockerfile)
+    base = apt("etcd-server")
+    assert conda("server=1.2", "bin/server", on=base).dockerfile.startswith(base.dockerfile)

@@ -19,7 +19,7 @@ def test_the_default_cuts_off_and_kills_the_leader_and_sets_its_clock():
 
 def test_only_a_system_that_promises_durability_loses_all_nodes():
     aims = list_aims({"promises": ("linearizability",)})
-    assert {aim for aim in aims if aim[0] in ("kill", "power")} == {("kill", "leader")}
+    assert {(kind, target) for kind, target in aims if kind in ("kill", "power")} == {("kill", "leader")}
 
 
 def test_a_system_that_does_not_sync_keeps_its_power():

@@ -22,14 +22,15 @@ SHORT = {"nodes": 3, "nemesis": [], "rate": 100, "time_limit_s": 0.5, "quiet_s":
 
 def test_fields_that_are_not_set_get_the_defaults_of_the_system_wherever_the_plan_comes_from(tmp_path, capsys):
     plan = resolve({"system": "etcd-watch", "seed": 1}).plan
-    assert (plan.on, plan.nodes, plan.workload) == ("docker", 3, "watch")
+    assert plan.on == "docker"
+    assert plan.nodes == 3
+    assert plan.workload == "watch"
     assert resolve(plan).plan == plan
 
     file = tmp_path / "plan.toml"
     file.write_text('system = "etcd-watch"\nseed = 1\n')
-    assert (
-        plan_arguments.parse([str(file)])[1].plan == plan_arguments.parse(["etcd-watch", "--seed", "1"])[1].plan == plan
-    )
+    assert plan_arguments.parse([str(file)])[1].plan == plan
+    assert plan_arguments.parse(["etcd-watch", "--seed", "1"])[1].plan == plan
 
 
 def test_a_field_that_is_set_to_the_usual_default_stays_so():
@@ -99,7 +100,7 @@ def test_a_failed_clean_up_is_reported_after_the_failure_before_it():
     assert finished.result.reason == "No node leads. The containers could not be removed."
 
 
-class Recording(Observer):
+class RecordingObserver(Observer):
     def __init__(self):
         self.seen = []
 
@@ -111,21 +112,22 @@ class Recording(Observer):
 
 
 def test_observers_follow_a_run_without_changing_it(tmp_path):
-    observers = [Recording(), Recording()]
+    observers = [RecordingObserver(), RecordingObserver()]
     finished = execute(resolve(SHORT), tmp_path, observers)
     assert observers[0].seen[:4] == ["provision", "set up", ("n1", "n2", "n3"), "main"]
-    assert observers[0].seen[-1] == "judge" and observers[1].seen == observers[0].seen
+    assert observers[0].seen[-1] == "judge"
+    assert observers[1].seen == observers[0].seen
     assert finished.digest == run_plan(SHORT).digest
 
 
 def test_ctrl_c_reaches_the_caller_with_the_judged_run(tmp_path):
-    class Impatient(Observer):
+    class InterruptingObserver(Observer):
         def on_event(self, op):
             if op.index == 40:
                 os.kill(os.getpid(), signal.SIGINT)
 
     with pytest.raises(RunInterrupted) as caught:
-        execute(resolve(SHORT), tmp_path, [Impatient()])
+        execute(resolve(SHORT), tmp_path, [InterruptingObserver()])
     with pytest.raises(AssertionError, match=r"^interrupted: "):
         caught.value.finished.assert_valid()
     assert type(pickle.loads(pickle.dumps(caught.value))) is KeyboardInterrupt
@@ -137,7 +139,8 @@ def test_after_sigterm_the_history_ends_with_its_mark_even_if_a_product_swallows
 ):
     async def recover(*_):
         os.kill(os.getpid(), signal.SIGTERM)
-        with suppress(asyncio.CancelledError) if is_swallowed else nullcontext():
+        swallowing = suppress(asyncio.CancelledError) if is_swallowed else nullcontext()
+        with swallowing:
             await asyncio.sleep(1)
 
     monkeypatch.setattr(Controller, "_recover", recover)

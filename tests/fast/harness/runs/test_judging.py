@@ -27,7 +27,8 @@ def test_a_node_without_a_log_is_named(run):
         (run.path / "nodes" / node).mkdir(parents=True, exist_ok=True)
         (run.path / "nodes" / node / file).write_text("hello\n")
     checkers, unread = judge.find_log_checkers(run, Plan(nodes=4), System(), EMPTY)
-    assert (len(checkers), unread) == (1, ["n2", "n3", "n4"])
+    assert len(checkers) == 1
+    assert unread == ["n2", "n3", "n4"]
 
 
 def test_a_run_whose_logs_were_not_collected_has_no_checker_for_them(run):
@@ -48,7 +49,8 @@ def test_the_system_of_a_run_says_which_log_lines_mean_a_crash(run, system, line
     (run.path / "nodes" / "n1" / "server.log").write_text(
         "Traceback (most recent call last):\nterminated by signal 6\npanic: runtime error: etcd is away\n"
     )
-    [checker], _ = judge.find_log_checkers(run, Plan(), type("Logging", (System,), system)(), EMPTY)
+    system_class = type("Logging", (System,), system)
+    [checker], _ = judge.find_log_checkers(run, Plan(), system_class(), EMPTY)
     verdict = checker.check(History(Header(), ()), Budget(10))
     assert [anomaly.certificate["line"] for anomaly in verdict.anomalies] == lines
 
@@ -69,7 +71,8 @@ def test_a_plan_chooses_other_checkers_than_its_workload():
     test = resolve(Plan(workload="session"))
     defaults = test.checkers
     left_out = judge.find_unchecked(test)
-    assert ([checker.info.name for checker in defaults[:2]], left_out) == (["sessions", "durability"], [])
+    assert [checker.info.name for checker in defaults[:2]] == ["sessions", "durability"]
+    assert left_out == []
     plan = Plan(workload="session", checkers=("durability", "writes-follow-reads"))
     test = resolve(plan)
     chosen = test.checkers
@@ -100,7 +103,8 @@ def test_a_failure_of_the_infrastructure_does_not_undo_a_violation(run, failure,
     keep.write_result(run, result)
     assert result.outcome == outcome
     if failure is not None and outcome == "violation":
-        assert result.headline.endswith(" Then the run failed.") and result.reason == "n1 is gone."
+        assert result.headline.endswith(" Then the run failed.")
+        assert result.reason == "n1 is gone."
     assert judge.read_failure(run) == failure, "judged again, it is the same"
 
 
@@ -108,7 +112,9 @@ def test_a_failure_of_the_infrastructure_is_no_verdict_where_nothing_was_violate
     run.history_path.write_text(STALE.replace("null", "1"))
     failure = Failure("infrastructure", "n1 is gone.")
     result = judge.judge(resolve_stored(run), run.path, failure=failure)
-    assert (result.outcome, result.exit_code, result.reason) == ("infrastructure", 255, "n1 is gone.")
+    assert result.outcome == "infrastructure"
+    assert result.exit_code == 255
+    assert result.reason == "n1 is gone."
 
 
 @pytest.mark.parametrize(
@@ -136,12 +142,12 @@ def test_the_story_uses_the_option_of_the_system_if_the_workload_has_one_of_the_
     defaults = {option.name: option.default for option in registry.load("systems", "leader-follower").options}
     plan = Plan(options={**defaults, "read": 0.5, "leader-follower-read": "follower"})
     run = create_run(tmp_path, plan)
-    events = [
-        {"process": process, "type": kind, "f": f, "key": "k", "value": value}
-        for process, f, value in ((0, "write", 1), (0, "write", 2), (1, "read", 1), (1, "read", 2))
-        for kind in ("invoke", "ok")
-    ]
+    events = []
+    for process, f, value in ((0, "write", 1), (0, "write", 2), (1, "read", 1), (1, "read", 2)):
+        for kind in ("invoke", "ok"):
+            events.append({"process": process, "type": kind, "f": f, "key": "k", "value": value})
     run.history_path.write_text("\n".join([STALE.splitlines()[0], *map(json.dumps, events)]) + "\n")
     result = judge.judge(resolve_stored(run), run.path)
     why = stories.story_of(run, result).why
-    assert why is not None and why.option == "--read follower"
+    assert why is not None
+    assert why.option == "--read follower"

@@ -29,7 +29,8 @@ class NodeWithFiles:
             return f"{len(self._contents[arguments[-1]])}\n"
         if arguments[1] == SEND_PIECE:
             path, size, number = arguments[-3:]
-            piece = self._contents[path][int(number) * int(size) :][: int(size)]
+            start = int(number) * int(size)
+            piece = self._contents[path][start : start + int(size)]
             return base64.encodebytes(piece).decode()[: self.output_max]
         return "\n".join(self._contents)
 

@@ -12,20 +12,20 @@ from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import require_available, resolve
 
 
-def plan_of(*argv):
+def parse_plan(*argv):
     return plan_arguments.parse(argv)[1].plan
 
 
-def parts_of(*argv):
+def parse_test(*argv):
     return plan_arguments.parse(argv)[1]
 
 
 @pytest.mark.parametrize("argv", [[], ["--seed", "3"], ["--on", "docker"], ["--time-limit", "300"], ["--json"]])
 def test_only_the_nemesis_changes_the_default_faults(argv):
-    assert plan_of(*argv).nemesis[:4] == ("partition", "kill", "pause", "clock")
-    assert plan_of(*argv, "--target", "one").nemesis == ("partition", "kill")
-    assert plan_of(*argv, "--nemesis", "none").nemesis == ()
-    assert plan_of(*argv, "--nemesis", "pause").nemesis == ("pause",)
+    assert parse_plan(*argv).nemesis[:4] == ("partition", "kill", "pause", "clock")
+    assert parse_plan(*argv, "--target", "one").nemesis == ("partition", "kill")
+    assert parse_plan(*argv, "--nemesis", "none").nemesis == ()
+    assert parse_plan(*argv, "--nemesis", "pause").nemesis == ("pause",)
 
 
 @pytest.mark.parametrize(
@@ -41,49 +41,53 @@ def test_only_the_nemesis_changes_the_default_faults(argv):
 def test_a_plan_file_changes_the_default_faults_only_where_it_names_faults(tmp_path, toml, nemesis):
     file = tmp_path / "plan.toml"
     file.write_text(toml)
-    assert plan_of(str(file)).nemesis == nemesis
+    assert parse_plan(str(file)).nemesis == nemesis
 
 
 def test_a_plan_file_can_be_anywhere_among_the_arguments(tmp_path):
     file = tmp_path / "plan.toml"
     file.write_text("nemesis = ['clock']\nrate = 7.0")
     words = ["--nodes", "3", "--seed", "1"]
-    assert plan_of(*words, str(file)) == plan_of(str(file), *words) == plan_of(*words[:2], str(file), *words[2:])
-    assert plan_of(*words, str(file)).rate == 7.0
+    assert (
+        parse_plan(*words, str(file)) == parse_plan(str(file), *words) == parse_plan(*words[:2], str(file), *words[2:])
+    )
+    assert parse_plan(*words, str(file)).rate == 7.0
 
 
 def test_a_plan_file_of_another_name_is_refused_not_ignored(tmp_path):
     with pytest.raises(UsageError, match=r"plan\.yaml: the name of a plan file ends in \.toml or \.json"):
-        plan_of(str(tmp_path / "plan.yaml"), "--seed", "1")
+        parse_plan(str(tmp_path / "plan.yaml"), "--seed", "1")
 
 
 def test_a_seed_is_drawn_when_none_is_given_and_kept_when_one_is(monkeypatch):
     monkeypatch.delenv("SPLITBRAIN_SEED", raising=False)
-    assert plan_of("--rate", "10").seed > 0
-    assert plan_of("--seed", "0").seed == 0
+    assert parse_plan("--rate", "10").seed > 0
+    assert parse_plan("--seed", "0").seed == 0
     monkeypatch.setenv("SPLITBRAIN_SEED", "41")
-    assert plan_of("--rate", "10").seed == 41
-    assert plan_of("--seed", "7").seed == 7
+    assert parse_plan("--rate", "10").seed == 41
+    assert parse_plan("--seed", "7").seed == 7
 
 
 def test_a_seed_variable_that_is_not_a_number_is_refused(monkeypatch):
     monkeypatch.setenv("SPLITBRAIN_SEED", "many")
     with pytest.raises(UsageError, match="SPLITBRAIN_SEED must be a whole number, not 'many'"):
-        plan_of()
+        parse_plan()
 
 
 def test_flags_override_the_plan_file(tmp_path):
     file = tmp_path / "plan.toml"
     file.write_text('nodes = 3\nrate = 50.0\nworkload = "session"\n[options]\nreplication = "async"\n')
-    plan = plan_of(str(file), "--nodes", "7", "--seed", "1")
-    assert (plan.nodes, plan.rate, plan.workload) == (7, 50.0, "session")
+    plan = parse_plan(str(file), "--nodes", "7", "--seed", "1")
+    assert plan.nodes == 7
+    assert plan.rate == 50.0
+    assert plan.workload == "session"
     assert plan.options["replication"] == "async"
     assert plan.options["election"] == "raft"
 
 
 def test_every_switch_of_system_and_workload_is_in_the_plan():
-    parts = parts_of("--seed", "1")
-    assert set(parts.plan.options) == {option.name for option in [*parts.system.options, *parts.workload.options]}
+    test = parse_test("--seed", "1")
+    assert set(test.plan.options) == {option.name for option in [*test.system.options, *test.workload.options]}
 
 
 @pytest.mark.parametrize(
@@ -103,7 +107,7 @@ def test_a_plan_file_with_a_mistake_is_refused_in_one_sentence(tmp_path, toml, c
     file = tmp_path / "plan.toml"
     file.write_text(toml)
     with pytest.raises(PlanError, match=complaint) as caught:
-        plan_of(str(file))
+        parse_plan(str(file))
     assert "\n" not in str(caught.value)
 
 
@@ -134,7 +138,7 @@ def test_a_plan_file_with_a_mistake_is_refused_in_one_sentence(tmp_path, toml, c
 )
 def test_wrong_arguments_are_refused_in_one_sentence(argv, complaint):
     with pytest.raises(UsageError, match=complaint) as caught:
-        plan_of(*argv)
+        parse_plan(*argv)
     assert "\n" not in str(caught.value)
 
 
@@ -143,51 +147,51 @@ def test_the_printed_command_gives_the_same_plan_again():
         "--seed 9 --nodes 3 --rate 12.5 --time-limit 7 --nemesis partition,pause --target leader --combine "
         "--partition isolate --replication async --fencing false --keys 2 --interval 0.5"
     )
-    parts = parts_of(*argv)
-    command = repeat_command(parts.plan)
+    test = parse_test(*argv)
+    command = repeat_command(test.plan)
     words = shlex.split(command)
     assert words[:2] == ["splitbrain", "run"]
-    assert plan_of(*words[2:]) == parts.plan
+    assert parse_plan(*words[2:]) == test.plan
 
 
 def test_the_command_of_a_run_without_faults_has_none_either():
-    parts = parts_of("--seed", "9", "--nemesis", "none")
-    command = repeat_command(parts.plan)
+    test = parse_test("--seed", "9", "--nemesis", "none")
+    command = repeat_command(test.plan)
     assert command == "splitbrain run --on sim --seed 9 --nemesis none"
 
 
 def test_the_printed_command_spells_out_only_what_differs():
-    parts = parts_of("--seed", "9")
-    command = repeat_command(parts.plan)
+    test = parse_test("--seed", "9")
+    command = repeat_command(test.plan)
     assert command == "splitbrain run --on sim --seed 9"
 
 
 def test_a_plan_survives_its_own_json(tmp_path):
-    parts = parts_of("--seed", "3", "--nemesis", "kill")
+    test = parse_test("--seed", "3", "--nemesis", "kill")
     file = tmp_path / "plan.json"
-    file.write_bytes(parts.plan.to_json())
-    assert plan_of(str(file)) == parts.plan
-    assert parts.plan.digest() == plan_of(str(file)).digest()
-    assert parts.plan.digest() != Plan().digest()
+    file.write_bytes(test.plan.to_json())
+    assert parse_plan(str(file)) == test.plan
+    assert test.plan.digest() == parse_plan(str(file)).digest()
+    assert test.plan.digest() != Plan().digest()
 
 
 def test_the_number_of_nodes_defaults_to_the_number_of_machines():
     three = ("--on", "ssh", "--machines", "a,b,root@c:2222", "--seed", "1")
-    assert plan_of(*three).nodes == 3
-    assert plan_of(*three, "--nodes", "2").nodes == 2
-    argv = shlex.split(repeat_command(plan_of(*three, "--nodes", "5")))
+    assert parse_plan(*three).nodes == 3
+    assert parse_plan(*three, "--nodes", "2").nodes == 2
+    argv = shlex.split(repeat_command(parse_plan(*three, "--nodes", "5")))
     assert argv[argv.index("--nodes") + 1] == "5"
 
 
 def test_an_invalid_machine_is_refused():
     with pytest.raises(UsageError, match=r"'root@;reboot' is not a valid machine; use \[USER@\]HOST\[:PORT\]"):
-        plan_of("--on", "ssh", "--machines", "root@;reboot", "--seed", "1")
+        parse_plan("--on", "ssh", "--machines", "root@;reboot", "--seed", "1")
 
 
 def test_a_fault_that_an_environment_cannot_make_here_is_refused_with_the_reason(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.os.geteuid", lambda: 1000)
     with pytest.raises(PlanError) as caught:
-        parts_of("--on", "local", "--seed", "1")
+        parse_test("--on", "local", "--seed", "1")
     assert str(caught.value) == (
         "The local environment cannot inject partition: only root can make network namespaces; run as root."
         " This works here: --on sim, or --nemesis kill."
@@ -215,19 +219,19 @@ def test_advice_names_what_works_for_this_system_on_this_machine(on, monkeypatch
 
 
 def test_there_is_no_advice_where_nothing_works():
-    nowhere = System()
-    nowhere.operations = RealOnlySystem.operations
+    unrunnable = System()
+    unrunnable.operations = RealOnlySystem.operations
     with pytest.raises(PlanError, match=r"cannot run in the simulation\.$"):
-        resolve({"on": "sim"}, system=nowhere)
+        resolve({"on": "sim"}, system=unrunnable)
 
 
 def test_thresholds_come_from_the_plan_and_flags_override_them(tmp_path):
     file = tmp_path / "plan.toml"
     file.write_text("seed = 1\n[thresholds]\nrecovery_s_max = 5\nsuccess_share_min = 0.5\n")
-    plan = plan_of(str(file), "--recovery-max", "7.5", "--unavailable-max", "4")
+    plan = parse_plan(str(file), "--recovery-max", "7.5", "--unavailable-max", "4")
     assert plan.thresholds == Thresholds(recovery_s_max=7.5, unavailable_s_max=4.0, success_share_min=0.5)
     words = repeat_command(plan)
-    assert plan_of(*shlex.split(words)[2:]).thresholds == plan.thresholds
+    assert parse_plan(*shlex.split(words)[2:]).thresholds == plan.thresholds
 
 
 @pytest.mark.parametrize(
@@ -243,10 +247,10 @@ def test_an_invalid_threshold_is_refused(tmp_path, toml, complaint):
     file = tmp_path / "plan.toml"
     file.write_text(f"[thresholds]\n{toml}\n")
     with pytest.raises(PlanError) as error:
-        plan_of(str(file))
+        parse_plan(str(file))
     assert complaint in str(error.value)
 
 
 def test_the_printed_command_keeps_an_option_whose_default_depends_on_the_client():
-    plan = plan_of("--server", "serve", "--client", "ask", "--cas", "true", "--nemesis", "kill")
-    assert plan_of(*shlex.split(repeat_command(plan))[2:]) == plan
+    plan = parse_plan("--server", "serve", "--client", "ask", "--cas", "true", "--nemesis", "kill")
+    assert parse_plan(*shlex.split(repeat_command(plan))[2:]) == plan

@@ -26,9 +26,11 @@ def test_there_are_five_scenarios():
 def test_an_example_scenario_meets_its_expectations(path, tmp_path, capsys):
     assert main(["run", str(path), "--store", str(tmp_path), "--json"]) == 0
     (report,) = json.loads(capsys.readouterr().out)
-    assert report["as_told"] and report["surprises"] == []
+    assert report["as_told"]
+    assert report["surprises"] == []
     assert len(report["steps"]) >= 10
-    assert open_run(report["run"] and Path(report["run"])).result().outcome in ("violation", "valid")
+    assert report["run"]
+    assert open_run(Path(report["run"])).result().outcome in ("violation", "valid")
 
 
 def run_edited(tmp_path, capsys, old, new):
@@ -42,7 +44,9 @@ def run_edited(tmp_path, capsys, old, new):
 
 def test_a_wrong_expectation_is_reported_with_its_line(tmp_path, capsys):
     code, report = run_edited(tmp_path, capsys, "-> 1 ", "-> 2 ")
-    assert code == 1 and "came out as 1" in report["surprises"][0] and "line 10" in report["surprises"][0]
+    assert code == 1
+    assert "came out as 1" in report["surprises"][0]
+    assert "line 10" in report["surprises"][0]
 
 
 def test_without_the_bug_the_scenario_fails(tmp_path, capsys):
@@ -90,7 +94,9 @@ expect nothing broken
 
 def test_a_scenario_in_which_nothing_succeeds_proves_nothing(tmp_path, capsys):
     code, printed = play(tmp_path, capsys, DEAD_CLUSTER)
-    assert code == 2 and "✓" not in printed and "No write succeeded" in printed
+    assert code == 2
+    assert "✓" not in printed
+    assert "No write succeeded" in printed
     assert open_run(tmp_path / "store" / "latest").result().outcome == "untested"
 
 
@@ -139,4 +145,5 @@ def test_a_client_goes_on_after_an_unknown_outcome(tmp_path, capsys):
 )
 def test_a_step_that_cannot_be_played_is_refused_with_its_line(tmp_path, capsys, steps, complaint):
     code, printed = play(tmp_path, capsys, f"Wrong\n{steps}\nexpect nothing broken\n")
-    assert code == 254 and complaint in printed
+    assert code == 254
+    assert complaint in printed

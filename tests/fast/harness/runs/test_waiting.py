@@ -31,6 +31,7 @@ def test_the_key_prints_every_operation_with_the_place_where_its_client_waits():
     first, waits, unknown = lines
     assert first == "2 under way"
     assert waits.startswith("  p4 read k 2.0 s  wait at locks.py:")
-    assert "< reading at test_waiting.py:" in waits and "< invoke at test_waiting.py:" in waits
+    assert "< reading at test_waiting.py:" in waits
+    assert "< invoke at test_waiting.py:" in waits
     assert unknown == "  p5 write k 1.0 s"
     assert signal.getsignal(signal.SIGQUIT) == before

@@ -38,10 +38,10 @@ def boundaries(monkeypatch):
     now_ns = [0]
     cluster = FakeCluster()
     monkeypatch.setattr("splitbrain.harness.campaigns.hunt.boundaries.now_ns", lambda: now_ns[0])
-    counter = BoundaryCollector()
-    counter.on_cluster(cluster)
+    collector = BoundaryCollector()
+    collector.on_cluster(cluster)
     cluster.emit("n1", "append", "wal")
-    counter.on_phase("main")
+    collector.on_phase("main")
     for at_ns, node, event, text in (
         (1, "n1", "append", "wal"),
         (1, "n1", "append done", "wal"),
@@ -56,9 +56,9 @@ def boundaries(monkeypatch):
     ):
         now_ns[0] = at_ns
         cluster.emit(node, event, text)
-    counter.on_phase("heal")
+    collector.on_phase("heal")
     cluster.emit("n2", "append", "wal")
-    return counter.list_boundaries()
+    return collector.list_boundaries()
 
 
 def test_disk_calls_and_messages_of_the_main_phase_are_boundaries(boundaries):
@@ -104,27 +104,27 @@ def test_links_between_nodes_are_cut_both_ways_before_and_after_each_message(bou
 def test_pairs_are_drawn_each_once_and_in_order(boundaries):
     faults = list_single_faults(boundaries, KINDS, 0.1)
     all_pairs = list(combinations(range(len(faults)), 2))
-    everything = [
-        (faults.index(first), faults.index(second))
-        for first, second in sample_pairs(faults, 1000, Streams(1).stream("p"))
-    ]
+    drawn = sample_pairs(faults, 1000, Streams(1).stream("p"))
+    everything = [(faults.index(first), faults.index(second)) for first, second in drawn]
     assert sorted(everything) == all_pairs
     sample = sample_pairs(faults, 7, Streams(1).stream("p"))
-    assert len(set(map(repr, sample))) == 7 and sample == sample_pairs(faults, 7, Streams(1).stream("p"))
-    assert sample != sample_pairs(faults, 7, Streams(2).stream("p")) and describe_faults(sample[0]) == "pair"
-    assert sample_pairs(faults[:1], 5, Streams(1).stream("p")) == sample_pairs(faults, 0, Streams(1).stream("p")) == []
+    assert len(set(map(repr, sample))) == 7
+    assert sample == sample_pairs(faults, 7, Streams(1).stream("p"))
+    assert sample != sample_pairs(faults, 7, Streams(2).stream("p"))
+    assert describe_faults(sample[0]) == "pair"
+    assert sample_pairs(faults[:1], 5, Streams(1).stream("p")) == []
+    assert sample_pairs(faults, 0, Streams(1).stream("p")) == []
 
 
 def test_a_subset_of_the_faults_is_spread_evenly(boundaries):
     faults = list_single_faults(boundaries, KINDS, 0.1)
-    assert pick_evenly(faults, 100) == faults and pick_evenly([], 3) == []
+    assert pick_evenly(faults, 100) == faults
+    assert pick_evenly([], 3) == []
     assert pick_evenly(faults, 2) == [faults[0], faults[len(faults) // 2]]
 
 
 def test_the_counting_run_has_a_trigger_that_never_fires():
     (fault,) = with_reference_fault(Plan(nemesis=("partition",))).faults
     assert fault.after.count == 1_000_000_000
-    assert (
-        with_overlapping_faults(Plan(), fault).combine is False
-        and with_overlapping_faults(Plan(), fault, fault).combine is True
-    )
+    assert with_overlapping_faults(Plan(), fault).combine is False
+    assert with_overlapping_faults(Plan(), fault, fault).combine is True

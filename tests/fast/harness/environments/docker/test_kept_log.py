@@ -17,9 +17,9 @@ from splitbrain.harness.products import Start, System
 
 def node_whose_servers_wrote(*logs: list[bytes]) -> node.DockerNode:
     """A node on an engine that has the log of one server after another."""
-    left = list(logs)
+    remaining_logs = list(logs)
     api = SimpleNamespace(
-        logs=lambda *_, **__: left.pop(0), remove_container=lambda *_, **__: None, start=lambda _: None
+        logs=lambda *_, **__: remaining_logs.pop(0), remove_container=lambda *_, **__: None, start=lambda _: None
     )
     threads = SimpleNamespace(run=None)
     product = System()
@@ -27,19 +27,19 @@ def node_whose_servers_wrote(*logs: list[bytes]) -> node.DockerNode:
         client=SimpleNamespace(api=api), threads=threads, control=None, run_id="", product=product, options={}, image=""
     )
     test.data = "/data"
-    made: Any = SimpleNamespace(node="n1", address="10.0.0.1")
-    return node.DockerNode(test, made, None, Endpoint(host=made.address, ports={}, ssh_port=22))
+    container: Any = SimpleNamespace(node="n1", address="10.0.0.1")
+    return node.DockerNode(test, container, None, Endpoint(host=container.address, ports={}, ssh_port=22))
 
 
 def test_the_log_of_the_last_server_is_kept_however_much_earlier_ones_wrote(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node, "KeptLog", lambda: KeptLog(max_bytes=80))
-    with closing(node_whose_servers_wrote([b"chatter\n"] * 100, [b"panic: out of range\n"])) as written:
+    with closing(node_whose_servers_wrote([b"chatter\n"] * 100, [b"panic: out of range\n"])) as docker_node:
         monkeypatch.setattr(node, "make_product_container", lambda *_: "container")
         for _ in range(2):
-            written._replace_container("server", Start(["serve"]))
-        written.write_logs(tmp_path)
+            docker_node._replace_container("server", Start(["serve"]))
+        docker_node.write_logs(tmp_path)
     lines = (tmp_path / "server.log").read_bytes().splitlines(keepends=True)
     assert (lines[0], lines[-1]) == (DROPPED, b"panic: out of range\n")
     assert set(lines[1:-1]) == {b"chatter\n"}

@@ -1,4 +1,4 @@
-"""What tc is told of links; test_docker_netem.py tells it to a kernel."""
+"""The tc commands that shape links with netem. test_docker_netem.py tries them on a kernel."""
 
 from __future__ import annotations
 
@@ -24,15 +24,13 @@ from tests.support.memory_nodes import MemoryNodes
         (LinkShape(rate_kbit=64), "rate 64kbit"),
     ],
 )
-def test_a_shape_is_told_in_the_words_of_netem(shape: LinkShape, words: str) -> None:
+def test_a_shape_becomes_arguments_of_netem(shape: LinkShape, words: str) -> None:
     assert " ".join(netem.format_arguments(shape)) == f"limit 10000 {words}"
 
 
-def test_each_peer_has_a_class_of_its_own_and_everything_else_is_as_ever() -> None:
-    told = (
-        netem.format_batch({"10.0.0.3": LinkShape(loss=0.5), "10.0.0.2": LinkShape(delay_ms=7)}).decode().splitlines()
-    )
-    assert told == [
+def test_each_peer_has_a_class_of_its_own_and_other_traffic_is_not_shaped() -> None:
+    batch = netem.format_batch({"10.0.0.3": LinkShape(loss=0.5), "10.0.0.2": LinkShape(delay_ms=7)})
+    assert batch.decode().splitlines() == [
         "qdisc add dev eth0 root handle 1: htb default 1",
         "class add dev eth0 parent 1: classid 1:1 htb rate 10gbit",
         "class add dev eth0 parent 1: classid 1:2 htb rate 10gbit",
@@ -45,23 +43,26 @@ def test_each_peer_has_a_class_of_its_own_and_everything_else_is_as_ever() -> No
     assert netem.format_batch({}) == b""
 
 
-def test_only_senders_are_told_and_those_before_are_set_right(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_senders_are_configured_and_earlier_senders_are_reset(monkeypatch: pytest.MonkeyPatch) -> None:
     control = MemoryNodes(("n1", "n2", "n3")).control()
-    told: list[tuple[str, str, bytes]] = []
+    commands: list[tuple[str, str, bytes]] = []
 
-    async def heard(node: str, words: Any, *, stdin: bytes = b"", **_: Any) -> Any:
-        told.append((node, " ".join(words), stdin))
+    async def record_command(node: str, words: Any, *, stdin: bytes = b"", **_: Any) -> Any:
+        commands.append((node, " ".join(words), stdin))
         return CompletedCommand(0, "", "")
 
-    monkeypatch.setattr(control, "run", heard)
-    monkeypatch.setattr(control, "check", heard)
+    monkeypatch.setattr(control, "run", record_command)
+    monkeypatch.setattr(control, "check", record_command)
     net = IptablesNet(control, by_netem=True)
     asyncio.run(net.shape({("n1", "n2"): LinkShape(loss=0.5), ("n1", "n3"): LinkShape()}))
-    assert [(node, words) for node, words, _ in told] == [("n1", "tc qdisc del dev eth0 root"), ("n1", "tc -batch -")]
-    assert told[1][2] == netem.format_batch({"10.0.0.2": LinkShape(loss=0.5)})
-    told.clear()
+    assert [(node, words) for node, words, _ in commands] == [
+        ("n1", "tc qdisc del dev eth0 root"),
+        ("n1", "tc -batch -"),
+    ]
+    assert commands[1][2] == netem.format_batch({"10.0.0.2": LinkShape(loss=0.5)})
+    commands.clear()
     asyncio.run(net.shape({("n3", "n1"): LinkShape(delay_ms=9)}))
-    assert [(node, stdin) for node, words, stdin in told if words == "tc -batch -"] == [
+    assert [(node, stdin) for node, words, stdin in commands if words == "tc -batch -"] == [
         ("n1", b""),
         ("n3", netem.format_batch({"10.0.0.1": LinkShape(delay_ms=9)})),
     ]
@@ -69,9 +70,8 @@ def test_only_senders_are_told_and_those_before_are_set_right(monkeypatch: pytes
 
 def test_netem_is_refused_where_the_kernel_lacks_it_and_the_queue_is_not(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(availability, "why_no_netem", lambda: "this kernel has no netem; use another")
-    assert (
-        availability.find_option_problem({"links": "netem"}) == "--links netem: this kernel has no netem; use another"
-    )
+    problem = availability.find_option_problem({"links": "netem"})
+    assert problem == "--links netem: this kernel has no netem; use another"
     assert availability.find_option_problem({"links": "queue"}) is None
     monkeypatch.setattr(availability, "why_no_netem", lambda: None)
     assert availability.find_option_problem({"links": "netem"}) is None

@@ -15,7 +15,7 @@ FAST_AND_SLOW = World(drift_ppm=100_000)
 """10 %: unrealistic, but easy to measure."""
 
 
-def sleeping(notes, seconds=10.0, rounds=3):
+def sleeping_program(notes, seconds=10.0, rounds=3):
     """Sleeps by its own clock, and notes what that clock and virtual time showed."""
 
     async def program(machine, addresses):
@@ -33,14 +33,16 @@ def sleeping(notes, seconds=10.0, rounds=3):
 async def measure_drift(cluster, loop):
     began = loop.time()
     await asyncio.sleep(60)
-    assert (loop.time() - began, loop.time()) == (pytest.approx(60), loop.now_ns() / 1e9)
+    assert loop.time() - began == pytest.approx(60)
+    assert loop.time() == loop.now_ns() / 1e9
     return {node: await cluster.clocks.monotonic_offset_ns(node) / loop.now_ns() for node in cluster.nodes}
 
 
 def test_a_node_sleeps_by_its_own_clock():
     notes = []
-    drifts = simulate(sleeping(notes), measure_drift, world=FAST_AND_SLOW)
-    assert len(notes) == 9 and len(set(drifts.values())) == 3
+    drifts = simulate(sleeping_program(notes), measure_drift, world=FAST_AND_SLOW)
+    assert len(notes) == 9
+    assert len(set(drifts.values())) == 3
     assert all(0.001 < abs(drift) <= 0.1 for drift in drifts.values())
     for node, own_s, virtual_s in notes:
         assert own_s == pytest.approx(10, abs=1e-6)
@@ -49,13 +51,14 @@ def test_a_node_sleeps_by_its_own_clock():
 
 def test_without_drift_all_clocks_show_virtual_time():
     notes = []
-    assert set(simulate(sleeping(notes), measure_drift, world=NO_DRIFT).values()) == {0}
+    assert set(simulate(sleeping_program(notes), measure_drift, world=NO_DRIFT).values()) == {0}
     assert all(own_s == pytest.approx(virtual_s, abs=1e-9) for _, own_s, virtual_s in notes)
 
 
 def test_clocks_drift_a_little_in_an_ordinary_world():
-    drifts = simulate(sleeping([]), measure_drift)
-    assert all(0 < abs(drift) <= 51e-6 for drift in drifts.values()) and len(set(drifts.values())) == 3
+    drifts = simulate(sleeping_program([]), measure_drift)
+    assert all(0 < abs(drift) <= 51e-6 for drift in drifts.values())
+    assert len(set(drifts.values())) == 3
 
 
 def test_timeouts_and_every_way_to_ask_for_the_time_go_by_the_same_clock():
@@ -74,28 +77,30 @@ def test_timeouts_and_every_way_to_ask_for_the_time_go_by_the_same_clock():
         await asyncio.sleep(10**6)
 
     simulate(program, measure_drift, world=FAST_AND_SLOW)
-    assert [(name, spread < 1e-6) for name, spread in sorted(spreads)] == [("n1", True), ("n2", True), ("n3", True)]
+    assert sorted(name for name, _ in spreads) == ["n1", "n2", "n3"]
+    assert all(spread < 1e-6 for _, spread in spreads)
 
 
-def test_a_deadline_is_over_when_its_timer_rings_whatever_the_drift():
-    late = []
+def test_a_deadline_is_over_when_its_timer_fires_whatever_the_drift():
+    lateness_s = []
 
     async def program(machine, addresses):
         loop = asyncio.get_running_loop()
         rng = random.Random(machine.name)
         for _ in range(200):
             due = loop.time() + rng.choice((1e-9, 1e-6, 0.1, 3.7)) * rng.random()
-            rung = loop.create_future()
-            loop.call_at(due, rung.set_result, None)
-            await rung
-            late.append(loop.time() - due)
+            fired = loop.create_future()
+            loop.call_at(due, fired.set_result, None)
+            await fired
+            lateness_s.append(loop.time() - due)
         await asyncio.sleep(10**6)
 
-    async def long(cluster, loop):
+    async def wait_long(cluster, loop):
         await asyncio.sleep(1000)
 
-    simulate(program, long, world=FAST_AND_SLOW)
-    assert len(late) == 600 and all(0 <= delay_s < 1e-6 for delay_s in late)
+    simulate(program, wait_long, world=FAST_AND_SLOW)
+    assert len(lateness_s) == 600
+    assert all(0 <= delay_s < 1e-6 for delay_s in lateness_s)
 
 
 def test_virtual_ns_is_the_first_moment_at_which_a_clock_shows_a_time():

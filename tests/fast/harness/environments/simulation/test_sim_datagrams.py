@@ -34,7 +34,7 @@ async def bind(port=0, **more):
     return await loop.create_datagram_endpoint(Receiver, local_addr=("127.0.0.1", port), **more)
 
 
-def counting(seen, count=400, every_s=0.0005):
+def counting_program(seen, count=400, every_s=0.0005):
     """n1 sends numbered datagrams to n2, who notes them."""
 
     async def program(machine, addresses):
@@ -54,11 +54,11 @@ def counting(seen, count=400, every_s=0.0005):
     return program
 
 
-def numbers(seen):
+def received_numbers(seen):
     return [int(data) for data, _ in seen["protocol"].received]
 
 
-def sent_under(shape, **more):
+def send_with_shape(shape, **more):
     seen = {}
 
     async def test(cluster, loop):
@@ -66,13 +66,14 @@ def sent_under(shape, **more):
             await cluster.net.shape({("n1", "n2"): shape})
         await asyncio.sleep(5)
 
-    simulate(counting(seen, **more), test, nodes=("n1", "n2"))
-    return numbers(seen)
+    simulate(counting_program(seen, **more), test, nodes=("n1", "n2"))
+    return received_numbers(seen)
 
 
 def test_datagrams_go_there_and_back():
     async def main(loop):
-        (sender, first), (_, second) = await bind(5), await bind(6)
+        sender, first = await bind(5)
+        _, second = await bind(6)
         await asyncio.sleep(0)
         sender.sendto(b"hello", ("localhost", 6))
         await asyncio.sleep(1)
@@ -81,9 +82,12 @@ def test_datagrams_go_there_and_back():
         await asyncio.sleep(1)
         sender.close()
         await asyncio.sleep(1)
-        return first.received, first.lost, sender.is_closing(), sender.get_extra_info("sockname")
+        assert first.received == [(b"olleh", ("control", 6))]
+        assert first.lost == [None]
+        assert sender.is_closing()
+        assert sender.get_extra_info("sockname") == ("control", 5)
 
-    assert run(main)[0] == ([(b"olleh", ("control", 6))], [None], True, ("control", 5))
+    run(main)
 
 
 def test_a_port_is_taken_until_it_is_closed():
@@ -118,20 +122,20 @@ def test_a_connected_socket_gets_errors_and_receives_only_from_its_peer():
 
 
 def test_datagrams_overtake_each_other_and_none_is_lost_in_an_ordinary_world():
-    received = sent_under(None)
+    received = send_with_shape(None)
     assert sorted(received) == list(range(400))
     assert received != sorted(received)
 
 
 def test_loss_duplication_and_reordering_follow_the_link_shape():
-    lost = 400 - len(set(sent_under(LinkShape(loss=0.25))))
+    lost = 400 - len(set(send_with_shape(LinkShape(loss=0.25))))
     assert 60 < lost < 140
-    doubled = sent_under(LinkShape(duplicate=0.25))
+    doubled = send_with_shape(LinkShape(duplicate=0.25))
     assert 60 < len(doubled) - 400 < 140
     assert set(doubled) == set(range(400))
-    overtaken = sent_under(LinkShape(reorder=0.25), every_s=0.005)
+    overtaken = send_with_shape(LinkShape(reorder=0.25), every_s=0.005)
     assert sorted(overtaken) == list(range(400))
-    plain = sent_under(None, every_s=0.005)
+    plain = send_with_shape(None, every_s=0.005)
     assert sum(a > b for a, b in itertools.pairwise(overtaken)) > 40
     assert sum(a > b for a, b in itertools.pairwise(plain)) < 10
 
@@ -146,8 +150,8 @@ def test_a_cut_drops_datagrams_silently():
         await cluster.net.heal()
         await asyncio.sleep(5)
 
-    simulate(counting(seen), test, nodes=("n1", "n2"))
-    missing = set(range(400)) - set(numbers(seen))
+    simulate(counting_program(seen), test, nodes=("n1", "n2"))
+    missing = set(range(400)) - set(received_numbers(seen))
     assert 60 < len(missing) <= 110
     assert seen["protocol"].errors == []
 
@@ -159,12 +163,12 @@ def test_a_paused_process_buffers_256_datagrams_and_drops_the_rest():
         await asyncio.sleep(0.1)
         await cluster.processes.pause("n2")
         await asyncio.sleep(5)
-        assert numbers(seen) == []
+        assert received_numbers(seen) == []
         await cluster.processes.resume("n2")
         await asyncio.sleep(1)
 
-    simulate(counting(seen), test, nodes=("n1", "n2"))
-    assert len(numbers(seen)) == 256
+    simulate(counting_program(seen), test, nodes=("n1", "n2"))
+    assert len(received_numbers(seen)) == 256
 
 
 def test_a_killed_process_frees_its_port():
@@ -176,8 +180,8 @@ def test_a_killed_process_frees_its_port():
         await asyncio.sleep(5)
         return await cluster.processes.state("n2")
 
-    assert simulate(counting(seen), test, nodes=("n1", "n2")) == "running"
-    assert sorted(numbers(seen)) == list(range(400))
+    assert simulate(counting_program(seen), test, nodes=("n1", "n2")) == "running"
+    assert sorted(received_numbers(seen)) == list(range(400))
 
 
 def test_a_protocol_that_fails_on_a_datagram_gets_the_next():

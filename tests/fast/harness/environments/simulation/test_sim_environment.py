@@ -23,8 +23,10 @@ def test_the_environment_lists_its_capabilities():
     environment = SimEnvironment(1)
     assert environment.name == "sim"
     assert environment.faults == {"net", "processes", "disks", "clocks", "crash-points", *CAPABILITIES}
-    assert (environment.now_ns(), environment.digest()) == (0, "")
-    assert (environment.refused({}), set(environment.lacking({}))) == (None, {"memory"})
+    assert environment.now_ns() == 0
+    assert environment.digest() == ""
+    assert environment.refused({}) is None
+    assert set(environment.lacking({})) == {"memory"}
 
 
 def test_a_new_loop_begins_anew():

@@ -44,31 +44,49 @@ def in_a_node(act, world=None, seed=1, nodes=("n1",)):
     return answers
 
 
+def read_clocks():
+    return {
+        "time": time.time(),
+        "time_ns": time.time_ns(),
+        "monotonic": time.monotonic(),
+        "monotonic_ns": time.monotonic_ns(),
+        "perf_counter": time.perf_counter(),
+    }
+
+
+def draw_random_values():
+    return {
+        "random": random.random(),
+        "randint": random.randint(1, 10**9),
+        "choice": random.choice(range(1000)),
+        "sample": random.sample(range(99), 5),
+        "Random": random.Random().random(),
+        "urandom": os.urandom(8),
+        "uuid4": uuid.uuid4(),
+        "token_hex": secrets.token_hex(4),
+        "SystemRandom": random.SystemRandom().random(),
+    }
+
+
 def stdlib_values(seed=1):
     """The times and random values that the standard library returns on two nodes."""
-    return in_a_node(
-        lambda: (
-            time.time(), time.time_ns(), time.monotonic(), time.monotonic_ns(), time.perf_counter(),
-            random.random(), random.randint(1, 10**9), random.choice(range(1000)), random.sample(range(99), 5),
-            random.Random().random(), os.urandom(8), uuid.uuid4(), secrets.token_hex(4),
-            random.SystemRandom().random(),
-        ),
-        World(entropy="seeded"), seed, ("n1", "n2"),
-    )  # fmt: skip
+    return in_a_node(lambda: read_clocks() | draw_random_values(), World(entropy="seeded"), seed, ("n1", "n2"))
 
 
 def test_servers_get_virtual_time():
-    first = stdlib_values()[0]
-    assert first[0] == pytest.approx(EPOCH_NS / 1e9 + 50, abs=0.1)
-    assert first[1] == pytest.approx(EPOCH_NS + 50 * 10**9, abs=10**8)
-    assert first[2] == pytest.approx(50, abs=0.1)
-    assert first[3] == pytest.approx(50 * 10**9, abs=10**8)
-    assert first[4] == first[2]
+    values = stdlib_values()[0]
+    assert values["time"] == pytest.approx(EPOCH_NS / 1e9 + 50, abs=0.1)
+    assert values["time_ns"] == pytest.approx(EPOCH_NS + 50 * 10**9, abs=10**8)
+    assert values["monotonic"] == pytest.approx(50, abs=0.1)
+    assert values["monotonic_ns"] == pytest.approx(50 * 10**9, abs=10**8)
+    assert values["perf_counter"] == values["monotonic"]
 
 
 def test_random_values_depend_on_the_seed_and_the_node():
     assert stdlib_values() == stdlib_values()
-    assert all(ours != theirs for ours, theirs in zip(stdlib_values()[0][8:], stdlib_values()[1][8:], strict=True))
+    first_node, second_node = stdlib_values()
+    for source in ("sample", "Random", "urandom", "uuid4", "token_hex", "SystemRandom"):
+        assert first_node[source] != second_node[source], source
     assert stdlib_values() != stdlib_values(seed=2)
 
 
@@ -109,7 +127,8 @@ def test_a_refused_call_ends_the_run_and_names_the_line_even_if_the_server_swall
     with pytest.raises(RefusedCallError) as caught:
         after += in_a_node(act)
     assert str(caught.value).startswith(f"{call} is refused in a simulated run (test_sim_guard.py:"), caught.value
-    assert (after, list(tmp_path.iterdir())) == ([], [])
+    assert after == []
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_servers_that_spin_end_the_run_and_are_named_even_if_they_swallow_errors(monkeypatch):

@@ -41,8 +41,13 @@ def test_timers_fire_by_deadline_and_then_in_creation_order():
 def test_ready_callbacks_run_first_in_first_out_before_the_clock_moves():
     async def main(loop):
         fired = []
+
+        def first():
+            fired.append("first")
+            loop.call_soon(fired.append, "nested")
+
         loop.call_later(1e-9, fired.append, "timer")
-        loop.call_soon(lambda: (fired.append("first"), loop.call_soon(fired.append, "nested")))
+        loop.call_soon(first)
         loop.call_soon(fired.append, "second")
         await asyncio.sleep(1)
         return fired
@@ -64,11 +69,11 @@ def test_a_deadline_is_over_when_its_timer_rings(deadline):
 def test_sleeping_until_a_deadline_in_a_loop_ends():
     async def main(loop):
         deadline = loop.time() + 0.1 + 0.2
-        naps = 0
+        sleep_count = 0
         while loop.time() < deadline:
             await asyncio.sleep(deadline - loop.time())
-            naps += 1
-        return naps
+            sleep_count += 1
+        return sleep_count
 
     assert run(main)[0] <= 2
 
@@ -124,7 +129,7 @@ def order_of_cancellations(number):
     """The order in which a TaskGroup cancels and `wait` returns. On asyncio's loop, it depends on addresses."""
 
     async def main(loop):
-        rubbish = [object() for _ in range(number * 37)]
+        rubbish = [object() for _ in range(number * 37)]  # moves later objects to other addresses
         cancelled = []
 
         async def sleeper(name):
@@ -150,7 +155,7 @@ def order_of_cancellations(number):
         settled, _ = await asyncio.wait(futures)
         gathered, _ = await asyncio.wait([asyncio.gather(asyncio.sleep(0, n), asyncio.sleep(1)) for n in range(20)])
         del rubbish
-        return cancelled, [each.result() for each in [*done, *settled, *gathered]]
+        return cancelled, [future.result() for future in [*done, *settled, *gathered]]
 
     result, loop = run(main)
     return result, loop.trace.digest()
@@ -159,7 +164,8 @@ def order_of_cancellations(number):
 def test_sets_of_tasks_are_walked_in_the_same_order_in_every_run():
     first = order_of_cancellations(0)
     assert all(order_of_cancellations(number) == first for number in range(1, 12))
-    assert sorted(first[0][0]) == list(range(8))
+    (cancelled, _), _ = first
+    assert sorted(cancelled) == list(range(8))
 
 
 def test_task_names_are_numbered_anew_on_every_loop():
@@ -407,7 +413,8 @@ def test_garbage_collection_and_clocks_are_as_they_were_afterwards():
     rng = os.urandom
     run(lambda loop: asyncio.sleep(1))
     assert gc.isenabled()
-    assert (time.time, os.urandom) == (clock, rng)
+    assert time.time == clock
+    assert os.urandom == rng
 
 
 def test_an_infinite_sleep_or_timeout_never_fires():

@@ -39,7 +39,7 @@ async def run_with_cut(environment, program, seconds):
         await asyncio.sleep(seconds)
 
 
-async def storing(machine, addresses):
+async def storing_program(machine, addresses):
     machine.disk.append("log", b"12345")
     machine.disk.sync("log")
     machine.log("hello")
@@ -47,12 +47,12 @@ async def storing(machine, addresses):
 
 
 def test_a_recording_lists_events_in_order():
-    events = play(SimEnvironment(1, record=True), storing).recording().events
+    events = play(SimEnvironment(1, record=True), storing_program).recording().events
     assert all(before.time_ns <= after.time_ns for before, after in itertools.pairwise(events))
     assert {event.kind for event in events} == {
         "task", "timer", "send", "deliver", "disk", "process", "log", "clock", "net", "client",
     }  # fmt: skip
-    rows = {event[1:6] for event in events}
+    rows = {event[1:6] for event in events}  # node, kind, what, peer and size
     assert ("n1", "disk", "append log", "", 5) in rows
     assert ("n1", "deliver", "data", "control", 6) in rows
     assert ("control", "send", "data", "n1", 6) in rows
@@ -64,11 +64,15 @@ def test_a_recording_lists_events_in_order():
 
 
 def test_a_delivery_has_the_number_of_its_send_and_a_preview_of_the_data():
-    events = play(SimEnvironment(1, record=True), storing).recording().events
+    events = play(SimEnvironment(1, record=True), storing_program).recording().events
     sent = {event.message: event for event in events if event.kind == "send"}
     arrived = [event for event in events if event.kind == "deliver"]
-    assert arrived and all(sent[event.message][2:4] == ("send", event.what) for event in arrived)
-    assert all((sent[event.message].node, event.node) == (event.peer, sent[event.message].peer) for event in arrived)
+    assert arrived
+    for delivery in arrived:
+        send = sent[delivery.message]
+        assert send.what == delivery.what
+        assert send.node == delivery.peer
+        assert send.peer == delivery.node
     assert {event.content for event in arrived if event.what == "data"} == {"hello·"}
 
 
@@ -129,7 +133,8 @@ def test_a_recording_is_bounded_and_says_what_it_left_out():
     recording = Recording(limit=2)
     for number in range(5):
         recording.add(number, "n1", "log", "x")
-    assert (len(recording.events), recording.left_out) == (2, 3)
+    assert len(recording.events) == 2
+    assert recording.left_out == 3
 
 
 # ── comparing two runs ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -148,7 +153,7 @@ def test_equal_runs_have_no_difference():
     assert play_twice() == (None, True)
 
 
-def leaking(source):
+def leaking_program(source):
     """A program whose behaviour depends on state outside the simulation."""
 
     async def program(machine, addresses):
@@ -162,7 +167,7 @@ def leaking(source):
 
 def test_the_first_difference_is_found_and_described():
     source = itertools.chain([3, 3, 3, 5], itertools.repeat(3))
-    difference, _ = play_twice(leaking(source))
+    difference, _ = play_twice(leaking_program(source))
     assert difference is not None
     assert difference.index > 10
     assert difference.first != difference.second
@@ -192,9 +197,7 @@ def test_a_run_that_ends_early_differs_where_it_ends():
         short.add(number, "n1", "log", f"line {number}")
     difference = compare(long, short)
     assert difference is not None
-    assert (difference.index, difference.first, difference.second) == (
-        3,
-        RecordedEvent(3, "n1", "log", "line 3", "", 0),
-        None,
-    )
+    assert difference.index == 3
+    assert difference.first == RecordedEvent(3, "n1", "log", "line 3", "", 0)
+    assert difference.second is None
     assert "second run  the end" in str(difference)

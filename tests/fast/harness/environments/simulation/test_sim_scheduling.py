@@ -34,35 +34,38 @@ async def race(loop):
     return steps
 
 
-def orders(scheduler, seeds=range(40)):
+def list_orders(scheduler, seeds=range(40)):
     return [tuple(run(race, scheduler, seed)[0]) for seed in seeds]
 
 
 def test_fifo_is_the_same_for_every_seed():
-    assert len(set(orders("fifo"))) == 1
+    assert len(set(list_orders("fifo"))) == 1
 
 
 @pytest.mark.parametrize("scheduler", ["random", "pct"])
 def test_other_schedulers_depend_on_the_seed_and_only_on_it(scheduler):
-    assert orders(scheduler) == orders(scheduler)
-    assert len(set(orders(scheduler))) > 10
+    assert list_orders(scheduler) == list_orders(scheduler)
+    assert len(set(list_orders(scheduler))) > 10
 
 
 @pytest.mark.parametrize("scheduler", ["random", "pct"])
 def test_the_steps_of_one_task_stay_in_order(scheduler):
-    for order in orders(scheduler):
+    for order in list_orders(scheduler):
         for name in "abc":
-            assert [step for who, step in order if who == name] == [0, 1, 2, 3]
+            assert [step for task_name, step in order if task_name == name] == [0, 1, 2, 3]
+
+
+def count_switches(order):
+    names = [name for name, _ in order]
+    return sum(before != after for before, after in itertools.pairwise(names))
 
 
 def test_pct_switches_tasks_only_when_priorities_change():
     """At depth 1, priorities never change, so each task runs to its end."""
     for seed in range(20):
         order, _ = run(race, "pct", seed, depth=1)
-        names = [name for name, _ in order]
-        assert sum(ours != theirs for ours, theirs in itertools.pairwise(names)) == 2
-    switches = [sum(a[0] != b[0] for a, b in itertools.pairwise(order)) for order in orders("pct")]
-    assert max(switches) > 2
+        assert count_switches(order) == 2
+    assert max(map(count_switches, list_orders("pct"))) > 2
 
 
 def hit_rate(depth, seeds=400, steps=24):

@@ -57,7 +57,9 @@ def test_options_set_the_machines_and_the_login(tmp_path):
     }
     assert [machine.host for machine in list_machines(options)] == ["db1", "db2", "db3"]
     access = build_ssh_settings(options | {"ssh_key": "/k1,/k2"})
-    assert (access.jump, access.sudo, access.strict) == (SshMachine("bastion", 2222), True, True)
+    assert access.jump == SshMachine("bastion", 2222)
+    assert access.sudo is True
+    assert access.strict is True
     assert access.keys == (Path("/k1"), Path("/k2"))
 
 

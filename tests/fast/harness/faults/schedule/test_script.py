@@ -13,9 +13,9 @@ from splitbrain.harness.randomness.streams import Streams
 
 
 def invocations(generator, concurrency=2):
-    return [
-        (op.time / 1e9, op.process, op.f) for op in quick(generator, concurrency=concurrency) if op.type == "invoke"
-    ]
+    """The (seconds, process, f) of each invocation."""
+    history = quick(generator, concurrency=concurrency)
+    return [(op.time / 1e9, op.process, op.f) for op in history if op.type == "invoke"]
 
 
 def test_operations_begin_at_their_times_by_their_workers():
@@ -37,13 +37,16 @@ def test_a_fault_without_duration_is_left_to_the_final_heal():
     assert invocations(nemesis(script)) == [(1.0, NEMESIS, "start-kill")]
 
 
-TWO = [PlannedFault(kind="kill", at_s=1.0, duration_s=1.0), PlannedFault(kind="pause", at_s=1.2, duration_s=0.1)]
+OVERLAPPING_FAULTS = [
+    PlannedFault(kind="kill", at_s=1.0, duration_s=1.0),
+    PlannedFault(kind="pause", at_s=1.2, duration_s=0.1),
+]
 
 
 def test_a_fault_waits_for_the_one_before_unless_they_may_overlap():
-    alone = [f for _, _, f in invocations(nemesis(FaultScript.of(TWO, overlap=False)))]
+    alone = [f for _, _, f in invocations(nemesis(FaultScript.of(OVERLAPPING_FAULTS, overlap=False)))]
     assert alone == ["start-kill", "stop-kill", "start-pause", "stop-pause"]
-    together = [f for _, _, f in invocations(nemesis(FaultScript.of(TWO, overlap=True)))]
+    together = [f for _, _, f in invocations(nemesis(FaultScript.of(OVERLAPPING_FAULTS, overlap=True)))]
     assert together == ["start-kill", "start-pause", "stop-pause", "stop-kill"]
 
 
@@ -103,7 +106,7 @@ def test_a_refused_fault_operation_is_retried(verb, error):
 
 
 def test_kinds_that_may_overlap_keep_their_own_time():
-    kills = [f.at_s for f in draw_faults(Plan(nemesis=("kill",), combine=True), Streams(3))]
+    kills = [fault.at_s for fault in draw_faults(Plan(nemesis=("kill",), combine=True), Streams(3))]
     both = draw_faults(Plan(nemesis=("kill", "pause"), combine=True), Streams(3))
     assert [fault.at_s for fault in both if fault.kind == "kill"] == kills
 
@@ -134,7 +137,7 @@ def test_an_overdue_start_waits_for_a_stop_that_is_due():
 KILLS = [PlannedFault(kind="kill", at_s=at_s, duration_s=1.0) for at_s in (1.0, 3.0, 5.0)]
 
 
-def test_a_slow_fault_does_not_eat_the_pause_after_it():
+def test_a_slow_fault_does_not_shorten_the_pause_after_it():
     starts = play(FaultScript.of(KILLS, overlap=False, keeps_pauses=True), {"start-kill": 4.0})[::2]
     assert starts == [(1.0, "start-kill"), (7.0, "start-kill"), (13.0, "start-kill")]
 

@@ -56,7 +56,8 @@ def test_an_election_changes_which_node_counts_as_leader():
     cluster.listener("n1", "sync", "wal")
     assert not announced
     cluster.listener("n2", "sync", "wal")
-    assert announced and cluster.struck == [("n2", False)]
+    assert announced
+    assert cluster.struck == [("n2", False)]
 
 
 def test_only_kills_and_power_strike_within_an_event_of_the_disk():
@@ -64,7 +65,8 @@ def test_only_kills_and_power_strike_within_an_event_of_the_disk():
     late = PlannedFault(kind="power", after=Trigger("sync", delay_s=0.1))
     _, cluster, announced = start_watch(pause, late)
     cluster.listener("n1", "sync", "wal")
-    assert len(announced) == 2 and cluster.struck == []
+    assert len(announced) == 2
+    assert cluster.struck == []
 
 
 def test_without_node_events_a_polled_leader_change_counts_as_an_election():
@@ -93,8 +95,10 @@ def test_kills_and_exact_cuts_take_effect_directly_at_a_message():
     watch, cluster, announced = start_watch(kill, cut)
     for event in ("send", "sent", "send"):
         cluster.listener("n1", event, "n2")
-    assert cluster.severed == [(("n1", "n2"), ("n2", "n1"))] and cluster.struck == [("n1", False)]
-    assert watch.struck == [(1, "n1"), (0, "n1")] and len(announced) == 2
+    assert cluster.severed == [(("n1", "n2"), ("n2", "n1"))]
+    assert cluster.struck == [("n1", False)]
+    assert watch.struck == [(1, "n1"), (0, "n1")]
+    assert len(announced) == 2
 
 
 def test_cuts_of_roles_and_shapes_are_left_to_the_nemesis():
@@ -102,7 +106,8 @@ def test_cuts_of_roles_and_shapes_are_left_to_the_nemesis():
     shape = PlannedFault(kind="partition", after=Trigger("send"), partition="isolate", target="there")
     watch, cluster, announced = start_watch(roles, shape)
     cluster.listener("n1", "send", "n2")
-    assert len(announced) == 2 and cluster.severed == watch.struck == []
+    assert len(announced) == 2
+    assert cluster.severed == watch.struck == []
 
 
 def test_no_trigger_fires_after_the_main_phase():

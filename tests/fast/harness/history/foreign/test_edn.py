@@ -72,7 +72,8 @@ def test_nesting_depth_is_limited():
 )
 def test_a_number_is_kept_exactly_or_as_it_is_written(text, value):
     (parsed,) = read_edn(text).values
-    assert (type(parsed), parsed) == (type(value), value)
+    assert type(parsed) is type(value)
+    assert parsed == value
 
 
 def test_a_number_longer_than_python_takes_is_refused():
@@ -96,19 +97,15 @@ def test_a_syntax_error_has_its_offset(text, offset):
 
 @pytest.mark.parametrize("form", ["%s\n%s\n", "[%s\n %s]"])
 def test_maps_whose_keys_are_strings_are_operations_too(form, tmp_path):
-    first = '{"type" :invoke, "f" :write, "value" 1, "process" 0}'
-    for second in ('{"process" 0, "type" :ok, "f" :write, "value" 1}', "{:process 0, :type :ok, :f :write, :value 1}"):
-        for lines in (
-            (first, second),
-            (first.replace('"type" :invoke, ', "").replace("}", ' "type" :invoke}'), second),
-        ):
-            file = tmp_path / "history"
-            file.write_text(form % lines)
-            events = read_history(file).events
-            assert [(op.type, op.f, op.value, op.process) for op in events] == [
-                ("invoke", "write", 1, 0),
-                ("ok", "write", 1, 0),
-            ]
+    type_first = '{"type" :invoke, "f" :write, "value" 1, "process" 0}'
+    type_last = '{"f" :write, "value" 1, "process" 0 "type" :invoke}'
+    completions = ('{"process" 0, "type" :ok, "f" :write, "value" 1}', "{:process 0, :type :ok, :f :write, :value 1}")
+    file = tmp_path / "history"
+    for completion in completions:
+        for invocation in (type_first, type_last):
+            file.write_text(form % (invocation, completion))
+            rows = [(op.type, op.f, op.value, op.process) for op in read_history(file).events]
+            assert rows == [("invoke", "write", 1, 0), ("ok", "write", 1, 0)]
 
 
 @pytest.mark.parametrize("colon", [":", " :", ": ", " : "])

@@ -15,11 +15,12 @@ def operation(process, f, argument, result=None, *, at_s=0, outcome="ok", more="
 
 
 def as_edn(events):
-    return "".join(
-        f"{{:index {index}, :time {at_s * 10**9 + index}, :type :{kind}, :process {process}, :f :{f}, :value {value}"
-        f" {more}}}\n"
-        for index, (at_s, process, kind, f, value, more) in enumerate(events)
-    )
+    lines = []
+    for index, (at_s, process, kind, f, value, more) in enumerate(events):
+        time_ns = at_s * 10**9 + index
+        fields = f":index {index}, :time {time_ns}, :type :{kind}, :process {process}, :f :{f}, :value {value} {more}"
+        lines.append("{" + fields + "}\n")
+    return "".join(lines)
 
 
 def as_table(events):
@@ -27,10 +28,11 @@ def as_table(events):
 
 
 def as_log(events):
-    return "".join(
-        f"2024-03-01 10:00:{event[0]:02},000{{GMT}}\tINFO\t[jepsen worker 0] jepsen.util: {as_table([event])}"
-        for event in events
-    )
+    lines = []
+    for event in events:
+        at_s = event[0]
+        lines.append(f"2024-03-01 10:00:{at_s:02},000{{GMT}}\tINFO\t[jepsen worker 0] jepsen.util: {as_table([event])}")
+    return "".join(lines)
 
 
 FORMS = {"history.edn": as_edn, "history.txt": as_table, "jepsen.log": as_log}
@@ -45,7 +47,9 @@ def check(tmp_path, capsys):
             (tmp_path / name).write_text(text)
         code = main(["check", str(tmp_path), "--json", *options])
         printed = capsys.readouterr()
-        return code, printed.err + printed.out if code == 254 else json.loads(printed.out)
+        if code == 254:  # refused
+            return code, printed.err + printed.out
+        return code, json.loads(printed.out)
 
     return run
 
@@ -67,7 +71,8 @@ def test_a_run_that_was_cut_off_is_not_blamed_for_a_read_that_lags(name, check):
 
 def test_a_pause_in_which_an_operation_runs_is_no_time_to_converge(check):
     slow = [(0, 2, "invoke", "read", "nil", ""), (10, 2, "info", "read", "nil", "")]
-    assert check({"history.edn": as_edn([*BROADCASTS, *slow, *operation(1, "read", "nil", "[]", at_s=10)])})[0] == 2
+    events = [*BROADCASTS, *slow, *operation(1, "read", "nil", "[]", at_s=10)]
+    assert check({"history.edn": as_edn(events)})[0] == 2
 
 
 LAGGING_SET = as_edn(
@@ -129,7 +134,8 @@ def test_an_option_wins_over_the_folder_and_both_verdicts_are_shown(check):
     ],
 )
 def test_the_verdict_of_a_folder_is_the_outermost_one(results, note, check):
-    assert note in check({"history.edn": STALE, "results.edn": results})[1]["notes"][0]
+    _, result = check({"history.edn": STALE, "results.edn": results})
+    assert note in result["notes"][0]
 
 
 def test_fields_that_a_jepsen_client_added_are_not_taken_for_ours(check):
@@ -303,9 +309,8 @@ def test_the_history_file_of_a_folder_is_judged_as_the_folder_is(tmp_path, check
 
 def test_set_full_loses_an_element_that_only_a_read_had_shown(check):
     events = [*operation(0, "add", "1", outcome="info"), *read(1, "#{1}", 1), *read(1, "#{}", 2)]
-    assert (
-        check({"history.edn": as_edn(events), "results.edn": "{:valid? false :stable-count 0 :lost-count 1}"})[0] == 1
-    )
+    results = "{:valid? false :stable-count 0 :lost-count 1}"
+    assert check({"history.edn": as_edn(events), "results.edn": results})[0] == 1
 
 
 def test_an_unordered_queue_that_was_not_drained_is_not_accused(check):

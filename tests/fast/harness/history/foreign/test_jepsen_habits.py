@@ -24,7 +24,11 @@ def as_edn(events):
 
 
 def as_table(events, prefix=""):
-    return "".join(prefix + "{}\t:{}\t:{}\t{}\n".format(*event.split(maxsplit=3)) for event in events.split(";"))
+    lines = []
+    for event in events.split(";"):
+        process, kind, f, value = event.split(maxsplit=3)
+        lines.append(f"{prefix}{process}\t:{kind}\t:{f}\t{value}\n")
+    return "".join(lines)
 
 
 @pytest.fixture
@@ -96,7 +100,9 @@ def test_the_story_of_a_register_that_starts_at_zero_blames_the_right_read(check
 @pytest.mark.parametrize(("last", "code"), [("[2 5]", 0), ("[1 4]", 1)])
 def test_versions_are_not_taken_for_values(form, last, code, check):
     operations = [("write", "[nil 4]", "[1 4]"), ("cas", "[nil [4 5]]", "[2 [4 5]]"), ("read", "[nil nil]", last)]
-    events = [f"0 invoke {f} {form.format(asked)}; 0 ok {f} {form.format(got)}" for f, asked, got in operations]
+    events = []
+    for f, argument, result in operations:
+        events.append(f"0 invoke {f} {form.format(argument)}; 0 ok {f} {form.format(result)}")
     assert check({"history.edn": as_edn(";".join(events))})[0] == code
 
 
@@ -131,7 +137,8 @@ def test_the_actions_of_the_nemesis_become_faults(actions, faults, tmp_path):
 
 
 def test_the_story_has_the_fault_and_the_lines_of_the_file(check):
-    _, text = check({"history.edn": "\n" + as_edn(f"{nemesis(('start', ISOLATED))}; {STALE}")})
+    partition = nemesis(("start", ISOLATED))
+    _, text = check({"history.edn": "\n" + as_edn(f"{partition}; {STALE}")})
     assert "The network cuts n1 off from the other two." in text
     assert "step 2 is in lines 6 and 7; step 3 is in lines 8 and 9" in text
 

@@ -46,11 +46,9 @@ def test_faults_keep_their_process(tmp_path):
 
 
 def test_a_value_that_is_no_edn_is_refused_with_its_line(tmp_path):
+    broken_log = LOG.replace(":invoke\t:write\t1", ":invoke\t:write\t)")
     with pytest.raises(HistoryError, match=r"etcd\.log, line 2: its value is not EDN"):
-        read(
-            tmp_path,
-            LOG.replace(":write\t1\nINFO  jepsen.util - 1\t:invoke", ":write\t)\nINFO  jepsen.util - 1\t:invoke", 1),
-        )
+        read(tmp_path, broken_log)
 
 
 def test_a_completion_that_fits_nothing_that_runs_is_refused(tmp_path):
@@ -61,7 +59,9 @@ def test_a_completion_that_fits_nothing_that_runs_is_refused(tmp_path):
 
 def test_a_remark_behind_a_value_is_no_error(tmp_path):
     (event,) = read(tmp_path, "INFO  jepsen.util - 6 \t:invoke :write \t38 \t:hint 0\n").events
-    assert (event.f, event.value, event.error) == ("write", 38, None)
+    assert event.f == "write"
+    assert event.value == 38
+    assert event.error is None
 
 
 PREFIXES = [

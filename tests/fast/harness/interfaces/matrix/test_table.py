@@ -14,13 +14,14 @@ from splitbrain.harness.interfaces.matrix import (
 from tests.support.made_promises import JUDGED, NOTHING, MadePromises
 
 HOLDS = Promise(True, "it holds")
-MAY = Promise(False, "it may break")
+MAY_BREAK = Promise(False, "it may break")
 (CELL,) = list_named_cells(MadePromises(), JUDGED)  # linearizability holds, durability may break
 
 
-def run(outcome="valid", seed=1, **answers):
+def make_report(outcome="valid", seed=1, **answers):
     names = {"linearizability": "valid", "durability": "valid"} | answers
     broken = {name: f"{name} was broken by seed {seed}" for name, answer in names.items() if answer == "invalid"}
+    is_decided = outcome in ("valid", "violation")
     return RunReport(
         seed=seed,
         outcome=outcome,
@@ -29,7 +30,7 @@ def run(outcome="valid", seed=1, **answers):
         sentences=broken,
         repeat=f"again {seed}",
         figures=NOTHING,
-        reason="" if outcome in ("valid", "violation") else "because",
+        reason="" if is_decided else "because",
     )
 
 
@@ -40,7 +41,7 @@ def states(*runs):
     }
 
 
-def table(*runs):
+def make_table(*runs):
     guarantees = ("linearizability", "durability")
     return MatrixTable(
         system="made", on="sim", command="", guarantees=guarantees, rows=(build_row(CELL, runs),), runs=len(runs)
@@ -53,9 +54,9 @@ def table(*runs):
         (HOLDS, 0, 3, "held"),
         (HOLDS, 1, 3, "broken"),
         (HOLDS, 0, 0, "untested"),
-        (MAY, 0, 3, "not-seen"),
-        (MAY, 3, 3, "seen"),
-        (MAY, 0, 0, "untested"),
+        (MAY_BREAK, 0, 3, "not-seen"),
+        (MAY_BREAK, 3, 3, "seen"),
+        (MAY_BREAK, 0, 0, "untested"),
     ],
 )
 def test_the_state_of_a_promise(promise, broken, decided, state) -> None:
@@ -63,47 +64,51 @@ def test_the_state_of_a_promise(promise, broken, decided, state) -> None:
 
 
 def test_runs_are_counted_for_each_guarantee() -> None:
-    observed = states(run(), run("violation", durability="invalid"), run("violation", durability="invalid"))
+    observed = states(
+        make_report(), make_report("violation", durability="invalid"), make_report("violation", durability="invalid")
+    )
     assert observed == {"linearizability": ("held", 0, 3), "durability": ("seen", 2, 3)}
 
 
 def test_a_broken_promise_shows_the_run_that_broke_it() -> None:
-    row = build_row(CELL, [run(), run("violation", seed=7, linearizability="invalid")])
+    row = build_row(CELL, [make_report(), make_report("violation", seed=7, linearizability="invalid")])
     first = row.observations[0]
     assert (first.state, first.repeat) == ("broken", "again 7")
     assert first.sentence == "linearizability was broken by seed 7"
 
 
 def test_a_run_that_tested_nothing_says_nothing_for_a_promise() -> None:
-    assert states(run("untested"), run("infrastructure"))["linearizability"] == ("untested", 0, 0)
-    assert states(run("untested"), run())["linearizability"] == ("held", 0, 1)
+    assert states(make_report("untested"), make_report("infrastructure"))["linearizability"] == ("untested", 0, 0)
+    assert states(make_report("untested"), make_report())["linearizability"] == ("held", 0, 1)
 
 
 def test_an_undecided_guarantee_does_not_count() -> None:
-    assert states(run("inconclusive", linearizability="unknown"))["linearizability"] == ("untested", 0, 0)
-    assert states(run("inconclusive", linearizability="unknown"))["durability"] == ("not-seen", 0, 1)
+    assert states(make_report("inconclusive", linearizability="unknown"))["linearizability"] == ("untested", 0, 0)
+    assert states(make_report("inconclusive", linearizability="unknown"))["durability"] == ("not-seen", 0, 1)
 
 
 def test_equal_problems_are_listed_once() -> None:
-    assert build_row(CELL, [run("untested"), run("untested", seed=2), run()]).troubles == ("untested: because",)
+    assert build_row(CELL, [make_report("untested"), make_report("untested", seed=2), make_report()]).troubles == (
+        "untested: because",
+    )
 
 
 @pytest.mark.parametrize(
     ("runs", "code"),
     [
-        ([run(), run("violation", durability="invalid")], 0),
-        ([run(), run("violation", linearizability="invalid")], 1),
-        ([run("infrastructure"), run("violation", linearizability="invalid")], 1),
-        ([run("infrastructure"), run()], 255),
-        ([run("untested")], 2),
-        ([run("inconclusive", durability="unknown")], 0),
+        ([make_report(), make_report("violation", durability="invalid")], 0),
+        ([make_report(), make_report("violation", linearizability="invalid")], 1),
+        ([make_report("infrastructure"), make_report("violation", linearizability="invalid")], 1),
+        ([make_report("infrastructure"), make_report()], 255),
+        ([make_report("untested")], 2),
+        ([make_report("inconclusive", durability="unknown")], 0),
     ],
 )
 def test_the_exit_code(runs, code) -> None:
-    assert table(*runs).exit_code == code
+    assert make_table(*runs).exit_code == code
 
 
 def test_the_table_round_trips_through_json() -> None:
-    original = table(run(), run("violation", durability="invalid"))
+    original = make_table(make_report(), make_report("violation", durability="invalid"))
     assert msgspec.json.decode(msgspec.json.encode(original), type=MatrixTable) == original
     assert original.counts() == {"held": 1, "broken": 0, "seen": 1, "not-seen": 0, "untested": 0}

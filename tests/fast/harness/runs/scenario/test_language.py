@@ -28,18 +28,24 @@ def steps(text):
 )
 def test_a_step_is_parsed(line, kind, words):
     (step,) = steps(line)
-    assert (step.kind, step.words, step.line) == (kind, words, 2)
+    assert step.kind == kind
+    assert step.words == words
+    assert step.line == 2
 
 
 def test_a_step_may_wait_for_something_and_go_on_meanwhile():
     first, second = steps("when A has acknowledged, cut A from all\nmeanwhile write x=2 by bob on A -> unknown")
-    assert first.when == ("A", "has acknowledged") and first.kind == "cut"
-    assert second.meanwhile and second.expected == "unknown"
+    assert first.when == ("A", "has acknowledged")
+    assert first.kind == "cut"
+    assert second.meanwhile
+    assert second.expected == "unknown"
 
 
 def test_settings_and_switches_stand_before_the_steps():
     scenario = parse(f"T\nnodes 5\nseed 9\ntimeout 500 ms\nwith read lease, lease-ms 40\nelect{END}")
-    assert (scenario.nodes, scenario.seed, scenario.timeout_s) == (5, 9, 0.5)
+    assert scenario.nodes == 5
+    assert scenario.seed == 9
+    assert scenario.timeout_s == 0.5
     assert scenario.options == {"read": "lease", "lease_ms": "40"}
     assert convert_options(scenario.options, {"read": "leader", "lease_ms": 250}, "f") == {
         "read": "lease",
