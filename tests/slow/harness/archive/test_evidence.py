@@ -83,7 +83,8 @@ def test_no_piece_of_evidence_can_be_removed_or_damaged_unnoticed(capsys):
     folders = sorted(Path("jobs").glob("*/*/2*/"))
     assert len(folders) == 7 + 3, "seven runs and three receipts"
     for folder in folders:
-        named = str(folder.parent.parent if folder.parent.name == "receipts" else folder)
+        is_receipt = folder.parent.name == "receipts"
+        named = str(folder.parent.parent) if is_receipt else str(folder)
         for path in sorted(folder.iterdir()):
             if path.name in EVIDENCE:
                 for name, damage in DAMAGES.items():
@@ -99,13 +100,15 @@ def test_no_piece_of_evidence_can_be_removed_or_damaged_unnoticed(capsys):
 def test_every_form_names_a_missing_shard_and_the_late_shard_completes_the_night(capsys):
     run_shard(1)
     code, printed = summarize(capsys, "jobs/1", "--annotate", "github")
-    assert code == 2 and printed.startswith("Incomplete night: shard 2/2 is missing")
+    assert code == 2
+    assert printed.startswith("Incomplete night: shard 2/2 is missing")
     assert "::error title=splitbrain (missing)::shard 2/2" in printed
     for suffix in ("html", "md", "xml"):
         assert "2 is missing" in Path(f"store/nights/latest.{suffix}").read_text()
     run_shard(2)
     code, printed = summarize(capsys, "jobs/1", "jobs/2")
-    assert code == 0 and "4 runs of 2 combinations" in printed
+    assert code == 0
+    assert "4 runs of 2 combinations" in printed
 
 
 @pytest.mark.parametrize("made", [0, 1])
@@ -122,8 +125,10 @@ def test_a_killed_job_names_the_runs_that_it_planned_until_it_is_run_again(made,
     make_cases_here(monkeypatch, make)
     assert run_shard(1) == 255
     code, printed = summarize(capsys, "jobs/1", "jobs/2")
-    assert code == 2 and "job jobs/1 (shard 1/2) is unfinished" in printed
-    assert f"No result for {2 - made} of 2 planned runs" in printed and "replication sync, none, seed 1" in printed
+    assert code == 2
+    assert "job jobs/1 (shard 1/2) is unfinished" in printed
+    assert f"No result for {2 - made} of 2 planned runs" in printed
+    assert "replication sync, none, seed 1" in printed
     make_cases_here(monkeypatch)
     run_shard(1)
     assert summarize(capsys, "jobs/1", "jobs/2")[0] == 0
@@ -132,4 +137,5 @@ def test_a_killed_job_names_the_runs_that_it_planned_until_it_is_run_again(made,
 def test_a_night_without_a_judged_run_gets_a_page_of_its_own(capsys):
     Path("jobs/1/s/20261201T010500-000000").mkdir(parents=True)
     code, printed = summarize(capsys, "jobs/1")
-    assert code == 2 and "20261201T010500-000000 is unfinished" in printed
+    assert code == 2
+    assert "20261201T010500-000000 is unfinished" in printed

@@ -30,9 +30,11 @@ def test_an_index_of_ten_thousand_runs_is_made_in_seconds_and_grows_in_milliseco
         folder.mkdir(parents=True)
         (folder / index.RECORD).write_bytes(record(number).to_line())
     began = time.process_time()
-    assert index.rebuild(tmp_path) == 10_000 and len(index.read(tmp_path)) == 10_000
+    assert index.rebuild(tmp_path) == 10_000
+    assert len(index.read(tmp_path)) == 10_000
     with gc_paused():  # a full collection takes longer than the limit
         rebuilt = time.process_time()
         index.add(tmp_path, [record(10_001)])
         added = time.process_time()
-    assert rebuilt - began < 5 and added - rebuilt < 0.05
+    assert rebuilt - began < 5
+    assert added - rebuilt < 0.05

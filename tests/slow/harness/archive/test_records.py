@@ -22,9 +22,14 @@ def test_a_run_is_in_the_index_of_its_store_and_stays_there_once_when_it_is_judg
     main(["run", *options, "--replication", "async", "--store", str(tmp_path)])
     [record] = index.read(tmp_path)
     assert record.configuration.key == "leader-follower / register on sim, replication async"
-    assert record.versions["Python"] == platform.python_version() and "splitbrain" in record.versions
-    assert (record.seed, record.fault, record.page) == (3, "none", "report.html")
-    assert record.operations > 50 and record.p50_ms and record.at.startswith("20")
+    assert record.versions["Python"] == platform.python_version()
+    assert "splitbrain" in record.versions
+    assert record.seed == 3
+    assert record.fault == "none"
+    assert record.page == "report.html"
+    assert record.operations > 50
+    assert record.p50_ms
+    assert record.at.startswith("20")
     record = msgspec.structs.replace(record, night="2026-12-01")
     index.add(tmp_path, [record])
     main(["check", str(tmp_path / record.run)])

@@ -78,7 +78,8 @@ def test_the_program_exits_in_time_after_a_signal(
             _, errors = program.communicate(timeout=120)
         finally:
             program.kill()
-    assert (program.returncode, errors) == (code, message)
+    assert program.returncode == code
+    assert errors == message
 
 
 PREEMPTED = """

@@ -19,13 +19,13 @@ from splitbrain.harness.cli import main
 
 ESCAPE = "\x1b[2J\x1b]0;owned\x07\x9b31m\x7f\r\b\u202e\u2066"
 SPLITBRAIN = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())"]
+DIRECTION_AND_LINE_MARKS = set("\u200e\u200f\u061c\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069\u2028\u2029")
 
 
 def control_characters(text: str) -> set[str]:
     """Characters that a terminal obeys, by their Unicode category; line feeds are how programs print lines."""
-    return {character for character in text if unicodedata.category(character) in ("Cc", "Cs")} | (
-        {*text} & {*"\u200e\u200f\u061c\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069\u2028\u2029"}
-    )
+    controls = {character for character in text if unicodedata.category(character) in ("Cc", "Cs")}
+    return controls | (set(text) & DIRECTION_AND_LINE_MARKS)
 
 
 @given(st.text())
@@ -48,7 +48,8 @@ def test_plain_print_calls_are_escaped_too(capsys: pytest.CaptureFixture[str]) -
         print(f"a{ESCAPE}b")
         print(f"a{ESCAPE}b", file=sys.stderr)
     for text in capsys.readouterr():
-        assert control_characters(text) == {"\n"} and text.startswith("a\\u001b[2J")
+        assert control_characters(text) == {"\n"}
+        assert text.startswith("a\\u001b[2J")
 
 
 def test_characters_that_the_encoding_lacks_are_escaped() -> None:
@@ -94,7 +95,8 @@ def test_a_hostile_history_does_nothing_to_the_terminal(
 def test_a_traceback_does_nothing_to_the_terminal_and_keeps_the_exit_code(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["check", f"{ESCAPE}.jsonl", "--debug"]) == 254
     output = capsys.readouterr().err
-    assert "Traceback" in output and control_characters(output) == {"\n"}
+    assert "Traceback" in output
+    assert control_characters(output) == {"\n"}
 
 
 @pytest.mark.parametrize("options", [(), ("--json",)])

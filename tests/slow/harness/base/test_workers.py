@@ -20,7 +20,8 @@ def exit_code_with_parent(parent: int) -> int:
 def test_a_process_begins_only_if_its_parent_is_still_there() -> None:
     # A parent that was killed between fork and prctl gives no signal any more: seen on a busy machine.
     assert exit_code_with_parent(os.getpid()) == 0
-    assert exit_code_with_parent(1) == (sys.platform == "linux")
+    expected_code = 1 if sys.platform == "linux" else 0
+    assert exit_code_with_parent(1) == expected_code
 
 
 def test_leaving_a_pool_cancels_the_queued_tasks() -> None:
@@ -70,5 +71,7 @@ def test_interrupted_workers_clean_up(tmp_path: Path) -> None:
     program.write_text(ABANDONS_POOL)
     folder.mkdir()
     process = subprocess.run([sys.executable, program, folder], capture_output=True, timeout=300, check=False)
-    assert (process.returncode, process.stdout, process.stderr) == (3, b"", b"")
+    assert process.returncode == 3
+    assert process.stdout == b""
+    assert process.stderr == b""
     assert all(path.is_file() for path in folder.iterdir()), "a temporary folder was left"

@@ -70,21 +70,8 @@ def test_runs_use_the_world_of_their_setting():
 
 
 def test_the_command_searches_stores_and_says_what_it_found(tmp_path, capsys):
-    words = [
-        "demo",
-        "bugs",
-        "--only",
-        "cas-outside-log",
-        "--searches",
-        "2",
-        "--limit",
-        "5",
-        "--correct",
-        "2",
-        "--jobs",
-        "1",
-    ]
-    assert main([*words, "--store", str(tmp_path), "--json"]) == 0
+    words = "demo bugs --only cas-outside-log --searches 2 --limit 5 --correct 2 --jobs 1"
+    assert main([*words.split(), "--store", str(tmp_path), "--json"]) == 0
     report = json.loads(capsys.readouterr().out)
     assert [bug["name"] for bug in report["bugs"]] == ["cas-outside-log"]
     assert [row["outcomes"] for row in report["correct"]] == [{"valid": 2}]

@@ -101,5 +101,6 @@ def test_bad_input_gets_one_sentence(words: tuple[str, ...], message: str, tmp_p
     assert done.returncode == 254
     assert message in done.stderr + done.stdout
     if words:
-        assert done.stdout == "" and len(done.stderr.strip().splitlines()) == 1
+        assert done.stdout == ""
+        assert len(done.stderr.strip().splitlines()) == 1
     assert not list(tmp_path.iterdir()), "something was left behind"

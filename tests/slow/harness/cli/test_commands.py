@@ -17,5 +17,6 @@ def test_a_checker_that_needs_too_much_memory_is_ended_and_says_how_much_was_dec
     assert main(["check", str(path), "--memory", "1", "--json"]) == 2
     result = json.loads(capsys.readouterr().out)
     verdict = result["verdicts"][0]
-    assert (result["outcome"], verdict["answer"]) == ("inconclusive", "unknown")
+    assert result["outcome"] == "inconclusive"
+    assert verdict["answer"] == "unknown"
     assert verdict["reason"].startswith("it needed more than its 1 MiB; nothing was decided.")

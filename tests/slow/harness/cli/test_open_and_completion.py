@@ -37,7 +37,8 @@ def test_open_prints_the_path_and_starts_a_browser_except_in_ci(
     (latest_run / "report.html").unlink()
     assert main(["show", "--web"]) == 0
     assert capsys.readouterr().out == f"{latest_run / 'report.html'}\n"
-    assert opened == [(latest_run / "report.html").as_uri()] and (latest_run / "report.html").is_file()
+    assert opened == [(latest_run / "report.html").as_uri()]
+    assert (latest_run / "report.html").is_file()
     monkeypatch.setenv("CI", "true")
     assert main(["show", "--web", str(latest_run)]) == 0
     assert len(opened) == 1
@@ -50,7 +51,8 @@ def test_a_completion_script_lists_every_command_and_has_valid_syntax(
     assert main(["--completion", shell]) == 0
     script = capsys.readouterr().out
     assert all(command in script for command in COMMANDS)
-    assert "replication" in script and "quorum" in script
+    assert "replication" in script
+    assert "quorum" in script
     if shutil.which(shell):
         (tmp_path / "script").write_text(script)
         subprocess.run([shell, "-n", str(tmp_path / "script")], check=True, timeout=300)

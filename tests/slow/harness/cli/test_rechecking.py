@@ -37,4 +37,5 @@ def test_reports_that_take_too_long_do_not_cost_the_verdict_of_a_stored_run(tmp_
     capsys.readouterr()
     assert main(["check", str(tmp_path / "latest")]) == 0
     output = capsys.readouterr()
-    assert output.out.startswith("VALID") and "No time was left to write the reports" in output.err
+    assert output.out.startswith("VALID")
+    assert "No time was left to write the reports" in output.err

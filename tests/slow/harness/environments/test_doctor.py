@@ -168,7 +168,8 @@ def test_an_unavailable_fault_has_a_reason_and_a_remedy(kind: str, monkeypatch: 
     )
     finding = examine(monkeypatch, engine)[kind]
     assert not finding.available
-    assert {"power": "root", "disk-full": "root", "clock-drift": "jump", "packet": "kernel"}[kind] in finding.detail
+    expected_word = {"power": "root", "disk-full": "root", "clock-drift": "jump", "packet": "kernel"}[kind]
+    assert expected_word in finding.detail
     assert finding.remedy
 
 

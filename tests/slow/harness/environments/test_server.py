@@ -47,7 +47,8 @@ def eventually(condition: Callable[[], object]) -> None:
 
 
 def size(folder: Path, name: str) -> int:
-    return (folder / name).stat().st_size if (folder / name).exists() else 0
+    file = folder / name
+    return file.stat().st_size if file.exists() else 0
 
 
 def sizes(folder: Path) -> list[int]:
@@ -103,7 +104,8 @@ def test_a_kill_leaves_no_process(paused: bool, keeper: subprocess.Popen[bytes])
         server.signal_all(keeper.pid, signal.SIGSTOP)
     server.signal_all(keeper.pid, signal.SIGKILL)
     assert server.read_state(keeper.pid) == "stopped"
-    assert not any(status and status.state not in server.ENDED_STATES for status in map(server.read_stat, processes))
+    for status in map(server.read_stat, processes):
+        assert not status or status.state in server.ENDED_STATES
     assert keeper.wait(120) == 128 + signal.SIGKILL
 
 

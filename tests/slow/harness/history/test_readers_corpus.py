@@ -25,17 +25,21 @@ def count_missing_invocations(path: Path) -> int:
     missing = 0
     for text in path.read_text(encoding="utf-8").splitlines()[1:]:
         op = json.loads(text)
-        if op["process"] != "nemesis" and op["type"] == "invoke":
-            running[op["process"]] += 1
-        elif op["process"] != "nemesis" and running[op["process"]]:
-            running[op["process"]] -= 1
-        elif op["process"] != "nemesis":
+        process = op["process"]
+        if process == "nemesis":
+            continue
+        if op["type"] == "invoke":
+            running[process] += 1
+        elif running[process]:
+            running[process] -= 1
+        else:
             missing += 1
     return missing
 
 
 def test_every_recorded_history_is_read_whole(corpus: Path) -> None:
-    read = repaired = 0
+    read = 0
+    repaired = 0
     for path, row in manifest(corpus):
         history = read_history(path)
         missing = count_missing_invocations(path)
@@ -45,4 +49,5 @@ def test_every_recorded_history_is_read_whole(corpus: Path) -> None:
         assert (history.header.model, history.header.source) == (row["model"], row["source"]), path
         assert history.truncated == "", path
         assert [op.index for op in history.events] == list(range(len(history.events))), path
-    assert (read, repaired > 0) == (308, True)
+    assert read == 308
+    assert repaired > 0

@@ -57,7 +57,7 @@ OPTIONS = {"deadline_s": 1.1}
 PATIENT = {"deadline_s": 30.1}
 
 
-def needing(*operations: str) -> Workload:
+def make_workload(*operations: str) -> Workload:
     workload = Workload()
     workload.operations = frozenset(operations)
     return workload
@@ -70,7 +70,7 @@ def run(
 
     async def run_test() -> None:
         plan = Plan(concurrency=1, options={"client": command})
-        programs = ClientPrograms(plan, needing(*operations))
+        programs = ClientPrograms(plan, make_workload(*operations))
         try:
             await programs.prepare(CLUSTER, OPTIONS)
             await test(programs)
@@ -97,7 +97,8 @@ def test_an_operation_whose_program_fails_is_indeterminate_and_the_next_one_succ
         monkeypatch.setattr("splitbrain.harness.products.client_program.GRACE_S", 120)
 
     async def test(programs: ClientPrograms) -> None:
-        client = ProgramClient(programs, CLUSTER, "n1", PATIENT if fault == "crash" else OPTIONS)
+        options = PATIENT if fault == "crash" else OPTIONS
+        client = ProgramClient(programs, CLUSTER, "n1", options)
         first = await client.invoke(Op(process=0, f="read"))
         assert first.type == "ok"
         done = await client.invoke(Op(process=0, f="write", value=fault))
@@ -246,7 +247,7 @@ asyncio.run(main())
 def test_a_program_that_ignores_short_timeouts_is_not_started_without_end(command: str) -> None:
     async def run_test() -> None:
         plan = Plan(concurrency=1, op_timeout_s=50, options={"client": command})
-        programs = ClientPrograms(plan, needing("write"))
+        programs = ClientPrograms(plan, make_workload("write"))
         try:
             await programs.prepare(CLUSTER, OPTIONS)
             errors = []

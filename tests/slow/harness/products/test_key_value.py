@@ -27,5 +27,7 @@ def test_a_node_that_does_not_answer_costs_one_deadline_and_does_not_hold_up_the
         answer, after = invoke_all(table, Op(f=f, key="k", value=1), Op(f="read", key="other"), deadline_s=1.0)
     finally:
         released.set()
-    assert (answer.type, answer.error, after.type) == (outcome, "timeout", "ok")
+    assert answer.type == outcome
+    assert answer.error == "timeout"
+    assert after.type == "ok"
     assert time.monotonic() - began < 10

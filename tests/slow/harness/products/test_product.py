@@ -167,8 +167,9 @@ def test_of_two_leaders_the_one_of_the_newer_term_is_the_real_one() -> None:
 
 def test_a_recipe_changes_with_what_it_installs() -> None:
     assert apt("etcd-server") != apt("etcd-server", suite="trixie")
-    one, other = (go_module(f"example.org/x@v{version}", x="cmd.Main()") for version in (1, 2))
-    assert one.dockerfile != other.dockerfile
+    first = go_module("example.org/x@v1", x="cmd.Main()")
+    second = go_module("example.org/x@v2", x="cmd.Main()")
+    assert first.dockerfile != second.dockerfile
 
 
 def test_etcd_listens_where_its_ports_say() -> None:

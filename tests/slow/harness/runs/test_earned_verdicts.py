@@ -33,7 +33,8 @@ def test_options_leave_the_default_faults_on(run, words):
 
 def test_a_run_without_faults_says_so(run):
     code, result = run("--time-limit", "2", "--seed", "1", "--nemesis", "none")
-    assert (code, result["headline"]) == (0, "Linearizability and durability held. No faults were injected.")
+    assert code == 0
+    assert result["headline"] == "Linearizability and durability held. No faults were injected."
 
 
 DEAD = ("--nemesis", "kill", "--target", "all", "--interval", "0.1", "--duration", "60", "--time-limit", "20")
@@ -41,7 +42,8 @@ DEAD = ("--nemesis", "kill", "--target", "all", "--interval", "0.1", "--duration
 
 def test_a_cluster_that_is_dead_all_the_time_is_not_valid(run):
     code, result = run(*DEAD, "--seed", "1")
-    assert (code, result["outcome"]) == (2, "untested")
+    assert code == 2
+    assert result["outcome"] == "untested"
     assert "No operation succeeded in the last 19.9 of the 20.0 s" in result["reason"]
 
 
@@ -66,7 +68,8 @@ def test_faults_without_a_target_test_nothing(run):
 
 def test_a_cluster_that_is_dead_all_the_time_breaks_a_promise_of_availability(run):
     code, result = run(*DEAD, "--seed", "1", "--unavailable-max", "10")
-    assert (code, result["headline"]) == (1, "Availability was broken under 1 kill.")
+    assert code == 1
+    assert result["headline"] == "Availability was broken under 1 kill."
 
 
 EVENTUAL = ("--workload", "set", "--replication", "async", "--read", "follower", "--nemesis", "none", "--seed", "1")
@@ -75,13 +78,15 @@ EVENTUAL = ("--workload", "set", "--replication", "async", "--read", "follower",
 def test_an_eventually_consistent_system_passes_when_asked_for_less_and_the_headline_says_so(run):
     assert run(*EVENTUAL, "--time-limit", "5")[0] == 1
     code, result = run(*EVENTUAL, "--time-limit", "5", "--checkers", "set-final")
-    assert (code, result["headline"]) == (0, "Set final held. No faults were injected. Set full was not checked.")
+    assert code == 0
+    assert result["headline"] == "Set final held. No faults were injected. Set full was not checked."
     assert "--checkers set-final" in result["repeat"]
 
 
 def test_a_run_that_only_measures_is_not_valid(run):
     code, result = run("--time-limit", "1", "--nemesis", "none", "--checkers", "statistics")
-    assert (code, result["outcome"]) == (2, "untested")
+    assert code == 2
+    assert result["outcome"] == "untested"
 
 
 @pytest.mark.parametrize(
@@ -99,7 +104,9 @@ def test_an_interrupted_run_exits_130_unless_it_shows_a_violation(run, monkeypat
 
     monkeypatch.setattr(LivePanel, "event", interrupting)
     exit_code, result = run("--seed", "1", "--nemesis", "none", *words)
-    assert (exit_code, result["outcome"], result["exit_code"]) == (code, outcome, code)
+    assert exit_code == code
+    assert result["outcome"] == outcome
+    assert result["exit_code"] == code
     assert result["interrupted"]
     assert result["truncated"].startswith("The run was interrupted after ")
     assert main(["check", result["run"], "--json"]) == code, "judged again, it is the same"

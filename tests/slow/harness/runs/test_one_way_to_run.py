@@ -181,7 +181,8 @@ def test_a_field_changes_the_run_in_the_same_way_whoever_starts_it(
     capsys.readouterr()
     assert main(["replay", str(stored.path), "--json"]) == 0
     replayed = json.loads(capsys.readouterr().out)
-    assert (replayed["digests"]["history"]["again"], replayed["outcome"]) == (expected[0][:32], expected[1])
+    assert replayed["digests"]["history"]["again"] == in_python.history_digest[:32]
+    assert replayed["outcome"] == in_python.result.outcome
 
 
 STOP_ON_VIOLATION = """

@@ -21,9 +21,11 @@ def test_check_writes_a_page_beside_its_verdict(tmp_path, capsys):
     page = tmp_path / "page.html"
     assert main(["check", str(STALE), "--html", str(page)]) == 1
     printed = capsys.readouterr().out
-    assert "A finished write was missed" in printed and printed.endswith(f" page    {page}\n")
+    assert "A finished write was missed" in printed
+    assert printed.endswith(f" page    {page}\n")
     text = page.read_text(encoding="utf-8")
-    assert "A finished write was missed</h1>" in text and 'id="columns"' in text
+    assert "A finished write was missed</h1>" in text
+    assert 'id="columns"' in text
 
 
 @pytest.mark.parametrize(("content", "headline"), [(STALE.read_text(), "was missed"), (STRANGE, "could not decide")])
@@ -33,7 +35,8 @@ def test_report_writes_the_page_of_a_history_file(content, headline, tmp_path, m
     assert main(["show", "mine.jsonl"]) == 0
     assert capsys.readouterr().out == "mine.html\n"
     text = Path("mine.html").read_text(encoding="utf-8")
-    assert f"{headline}</h1>" in text and 'id="columns"' in text
+    assert f"{headline}</h1>" in text
+    assert 'id="columns"' in text
 
 
 def test_the_page_of_a_run_names_commits_and_the_tested_image(tmp_path, monkeypatch):

@@ -9,7 +9,7 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import plan_arguments
 
 
-def parts_of(*argv):
+def parse_test(*argv):
     return plan_arguments.parse(argv)[1]
 
 
@@ -27,4 +27,4 @@ def parts_of(*argv):
 )
 def test_a_plan_that_cannot_be_run_is_refused_before_anything_starts(argv, complaint):
     with pytest.raises(PlanError, match=complaint):
-        parts_of(*argv)
+        parse_test(*argv)

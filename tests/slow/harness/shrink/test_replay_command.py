@@ -23,7 +23,8 @@ def test_a_run_is_the_same_in_another_process(run):
     command = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())"]
     done = subprocess.run([*command, "replay", str(run.path), "--json"], capture_output=True, timeout=300, check=True)
     report = json.loads(done.stdout)
-    assert report["same"] and report["first_difference"] == ""
+    assert report["same"]
+    assert report["first_difference"] == ""
     assert all(pair["stored"] == pair["again"] != "" for pair in report["digests"].values())
 
 
@@ -33,27 +34,34 @@ def test_a_replay_that_differs_names_the_first_different_line(run, capsys):
     run.history_path.write_bytes(b"".join(lines))
     assert main(["replay", str(run.path)]) == 255
     output = capsys.readouterr().out
-    assert (
-        "NOT the same run" in output and "line 6: stored" in output and "≠ history" in output and "= verdict" in output
-    )
+    assert "NOT the same run" in output
+    assert "line 6: stored" in output
+    assert "≠ history" in output
+    assert "= verdict" in output
 
 
 def test_the_trace_is_written_as_text_and_for_perfetto(run, tmp_path, capsys):
     assert main(["replay", str(run.path), "--trace", "text", str(tmp_path / "t.txt")]) == 0
     text = (tmp_path / "t.txt").read_text()
-    assert "p0 reads" in text and "The log of n1:" in text and " is killed." in text
+    assert "p0 reads" in text
+    assert "The log of n1:" in text
+    assert " is killed." in text
     sent = [line for line in text.splitlines() if " send " in line and "#" in line]
-    assert len(sent) > 200 and any("append?" in line and " deliver " in line for line in text.splitlines())
+    assert len(sent) > 200
+    assert any("append?" in line and " deliver " in line for line in text.splitlines())
     assert any("disk     sync log-" in line for line in text.splitlines())
     assert main(["replay", str(run.path), "--trace", "chrome", str(tmp_path / "t.json")]) == 0
     trace = json.loads((tmp_path / "t.json").read_text())["traceEvents"]
     begun = [event["id"] for event in trace if event["ph"] == "b" and event["cat"] == "operation"]
     ended = [event["id"] for event in trace if event["ph"] == "e" and event["cat"] == "operation"]
-    assert sorted(begun) == sorted(ended) and len(begun) > 50
+    assert sorted(begun) == sorted(ended)
+    assert len(begun) > 50
     assert all({"ph", "pid", "tid", "name"} <= event.keys() for event in trace)
     assert all(event["ts"] >= 0 for event in trace if event["ph"] != "M")
-    begins, ends = ([event["id"] for event in trace if event["ph"] == phase] for phase in "sf")
-    assert len(begins) == len(set(begins)) > 200 and set(begins) == set(ends)
+    begins = [event["id"] for event in trace if event["ph"] == "s"]  # the two ends of a message's arrow
+    ends = [event["id"] for event in trace if event["ph"] == "f"]
+    assert len(begins) == len(set(begins)) > 200
+    assert set(begins) == set(ends)
     assert len([event for event in trace if event["ph"] == "X" and event["cat"] == "send"]) == len(sent)
     assert any(event["ph"] == "i" and "leader of generation" in event["name"] for event in trace)
     assert main(["replay", str(run.path), "--trace", "video", "x"]) == 254

@@ -41,7 +41,9 @@ def broken_by(plan):
 
 def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
     report = json.loads((shrunk.path / "shrunk.json").read_bytes())
-    assert report["before"]["operations"] > 100 and report["after"]["operations"] <= 6 and report["is_minimal"]
+    assert report["before"]["operations"] > 100
+    assert report["after"]["operations"] <= 6
+    assert report["is_minimal"]
     assert report["after"]["faults"] == min(1, report["before"]["faults"])
     plan = shrunk.plan()
     wanted = (report["guarantee"], report["anomaly"])
@@ -53,7 +55,8 @@ def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
 def test_the_story_lists_every_operation_and_a_conclusion(shrunk):
     story = (shrunk.path / "story.txt").read_text()
     assert len(re.findall(r" s  p\d+ ", story)) == len(shrunk.plan().operations)
-    assert story.splitlines()[-1].startswith("So: ") and "leads" in story.splitlines()[0]
+    assert story.splitlines()[-1].startswith("So: ")
+    assert "leads" in story.splitlines()[0]
 
 
 def test_the_test_that_it_writes_fails_until_the_bug_is_gone(shrunk):
@@ -87,36 +90,26 @@ def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
         with CandidateRunner(finished.test, choose_anomalies(finished.result), slowness=1000.0, width=jobs) as trials:
             answers.append(trials(plans))
     assert answers[0] == answers[1]
-    assert [failure is None for failure in answers[0]] == [False, *[True] * (len(plans) - 2), False]
+    first, *without_an_operation, last = answers[0]
+    assert first is not None
+    assert last is not None
+    assert without_an_operation == [None] * (len(plans) - 2)
 
 
 def test_a_run_over_its_budget_reports_that_and_cleans_up(capfd, tmp_path):
     plan = resolve({"nodes": 3, "time_limit_s": 30.0}).plan
     handlers = [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGPROF)]
     result = execute(resolve(plan), tmp_path, processor_limit_s=0.1).result
-    assert result.outcome == "harness" and result.reason == "The run exceeded its limit of 0.1 processor seconds."
+    assert result.outcome == "harness"
+    assert result.reason == "The run exceeded its limit of 0.1 processor seconds."
     assert [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGPROF)] == handlers
     gc.collect()
     assert capfd.readouterr() == ("", "")
 
 
 def test_a_run_that_breaks_nothing_is_refused(tmp_path, capsys):
-    main(
-        [
-            "run",
-            "--seed",
-            "2",
-            "--time-limit",
-            "0.3",
-            "--nodes",
-            "3",
-            "--nemesis",
-            "none",
-            "--store",
-            str(tmp_path),
-            "--json",
-        ]
-    )
+    words = "run --seed 2 --time-limit 0.3 --nodes 3 --nemesis none"
+    main([*words.split(), "--store", str(tmp_path), "--json"])
     assert main(["shrink", str(tmp_path / "latest"), "--store", str(tmp_path)]) == 254
     assert "Nothing to shrink: the run is valid, and shows no anomaly." in capsys.readouterr().err
     assert main(["shrink", "--store", str(tmp_path)]) == 254

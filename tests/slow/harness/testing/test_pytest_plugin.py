@@ -28,13 +28,17 @@ def test_the_example_finds_the_bug_shrinks_it_and_finds_nothing_in_the_honest_st
     assert done.returncode == command.exit_code, output
     assert re.search(r"FAILED examples/my_store/test_my_store.py::test_a_read_shows_the_last_write\[seed-\d\]", output)
     assert not re.search("FAILED .*(test_a_read_from_the_leader|test_leader_follower)", output)
-    assert "ERROR" not in output and "passed" in output
-    (faults, operations) = map(int, re.search(r"→ (\d+) operations, (\d+) faults", output).groups()[::-1])
-    assert faults <= 3 and operations <= 10
-    assert "So: " in output and "stale" not in output.split("So: ")[0].splitlines()[-1]
+    assert "ERROR" not in output
+    assert "passed" in output
+    operations, faults = map(int, re.search(r"→ (\d+) operations, (\d+) faults", output).groups())
+    assert faults <= 3
+    assert operations <= 10
+    assert "So: " in output
+    assert "stale" not in output.split("So: ")[0].splitlines()[-1]
     replay = re.search(r"replay   pytest (\S+) (--splitbrain-seed \d+)", output)
     again = run_pytest(ROOT, replay[1], *replay[2].split(), "--splitbrain-no-shrink")
-    assert "1 failed" in again and "shrunk" not in again
+    assert "1 failed" in again
+    assert "shrunk" not in again
 
 
 NAMES_A_FILE = """
@@ -75,7 +79,8 @@ def test_nothing_is_broken(judged):
 def test_a_dead_system_does_not_pass(tmp_path):
     (tmp_path / "test_it.py").write_text(DEAD)
     output = run_pytest(tmp_path, ".")
-    assert "1 failed" in output and "operations succeeded" in output
+    assert "1 failed" in output
+    assert "operations succeeded" in output
 
 
 def test_a_simulated_test_that_takes_no_run_is_refused(tmp_path):
@@ -123,7 +128,8 @@ def test_the_printed_replay_command_iterates_sets_in_the_same_order(tmp_path, co
     (folder / "test_it.py").write_text(ORDERED)
     first, replay = orders(tmp_path, command, **environment)
     again, _ = orders(tmp_path, replay)
-    assert again == first and len(first) == 1
+    assert again == first
+    assert len(first) == 1
 
 
 def test_the_command_simulates_with_one_order_of_sets(tmp_path):
@@ -137,7 +143,8 @@ def test_the_command_simulates_with_one_order_of_sets(tmp_path):
         command = [sys.executable, "-c", program, "run", "--seed", "5"]
         environment = {**os.environ, "PYTHONHASHSEED": seed}
         shown.add(subprocess.run(command, env=environment, capture_output=True, text=True, check=True).stdout)
-    assert len(shown) == 1 and "['run', '--seed', '5']" in shown.pop()
+    assert len(shown) == 1
+    assert "['run', '--seed', '5']" in shown.pop()
 
 
 PROVES_NOTHING = """
@@ -164,8 +171,11 @@ def test_a_run_that_proves_nothing_does_not_pass_whatever_the_test_asserts(tmp_p
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
     (tmp_path / "test_it.py").write_text(PROVES_NOTHING)
     output = run_pytest(tmp_path, ".")
-    assert "2 failed, 1 error" in output and "passed" not in output
-    assert "Docker" in output and "\ninconclusive: " in output and "\nuntested: " in output
+    assert "2 failed, 1 error" in output
+    assert "passed" not in output
+    assert "Docker" in output
+    assert "\ninconclusive: " in output
+    assert "\nuntested: " in output
 
 
 ALL_UNTESTED = """
@@ -183,7 +193,8 @@ def test_untested_seeds_are_skipped_but_not_all_of_them(tmp_path, options):
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *options, "."]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=300)
     assert done.returncode == 1
-    assert "2 skipped" in done.stdout and "test_it[seed-*] - every seed was untested" in done.stdout
+    assert "2 skipped" in done.stdout
+    assert "test_it[seed-*] - every seed was untested" in done.stdout
 
 
 STUCK = """
@@ -210,4 +221,5 @@ def test_code_that_never_awaits_ends_the_process_and_is_named(tmp_path):
     environment = {**os.environ, "TMPDIR": str(tmp_path), "XDG_STATE_HOME": str(tmp_path)}  # it cannot clean up
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=300)
     assert done.returncode == 255
-    assert "stuck in code that never awaits" in done.stderr and "in spin" in done.stderr
+    assert "stuck in code that never awaits" in done.stderr
+    assert "in spin" in done.stderr

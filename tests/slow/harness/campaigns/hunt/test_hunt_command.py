@@ -30,13 +30,17 @@ def hunt(words, store, capsys):
 
 
 def deterministic_fields(report):
-    findings = [(each["anomaly"], each["round"], each["rounds"], each["sentence"]) for each in report["findings"]]
+    findings = []
+    for finding in report["findings"]:
+        findings.append((finding["anomaly"], finding["round"], finding["rounds"], finding["sentence"]))
     return findings, report["outcomes"], report["operations"], report["rows"], report["learned"]
 
 
 def test_findings_are_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, capsys):
     code, serial = hunt(f"{BUGGY} --keep-going --no-shrink --jobs 1", tmp_path / "1", capsys)
-    assert (code, serial["rounds"], serial["repeated"]) == (1, 8, 1)
+    assert code == 1
+    assert serial["rounds"] == 8
+    assert serial["repeated"] == 1
     assert 0 < serial["first_finding_s"] <= serial["seconds"]
     for finding in serial["findings"]:
         run = open_run(Path(finding["run"]))
@@ -63,7 +67,9 @@ def test_single_faults_hit_every_use_of_every_disk(tmp_path, capsys):
     code = main([*command.split(), "--rounds", "6"])
     captured = capsys.readouterr()
     report = json.loads(captured.out)
-    assert code == 0 and report["rounds"] == 6 and report["findings"] == []
+    assert code == 0
+    assert report["rounds"] == 6
+    assert report["findings"] == []
     assert {row["name"].split()[0] for row in report["rows"] if row["total"]["rounds"]} == {"power"}
     assert re.search(
         r"^\d+ uses of disks, \d+ messages, power: 6 of \d+ single faults, 0 pairs$", captured.err, re.MULTILINE
@@ -115,7 +121,8 @@ def test_a_bug_that_no_crash_at_a_disk_shows_is_found_by_one_at_a_message():
     def breaks(fault):
         return make_here(Round(name="store", plan=with_overlapping_faults(plan, fault))).outcome == "violation"
 
-    assert len(kills["kill at the disk"]) > 30 and not any(map(breaks, kills["kill at the disk"]))
+    assert len(kills["kill at the disk"]) > 30
+    assert not any(map(breaks, kills["kill at the disk"]))
     assert any(map(breaks, kills["kill at a message"]))
 
 
@@ -134,4 +141,5 @@ def test_a_bug_that_no_crash_at_a_disk_shows_is_found_by_one_at_a_message():
 def test_bad_arguments_get_one_sentence(words, message, tmp_path, capsys):
     assert main(["hunt", *words.split(), "--store", str(tmp_path)]) == 254
     error = capsys.readouterr().err
-    assert message in error and "Traceback" not in error
+    assert message in error
+    assert "Traceback" not in error

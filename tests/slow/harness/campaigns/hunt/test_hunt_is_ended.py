@@ -29,7 +29,8 @@ def children(pid: int) -> set[int]:
             fields = stat.read_text().rpartition(")")[2].split()
         except OSError:  # gone meanwhile
             continue
-        if int(fields[1]) == pid and fields[0] != "Z":
+        state, parent = fields[:2]
+        if int(parent) == pid and state != "Z":  # Z is a zombie
             pids.add(int(stat.parent.name))
     return pids
 
@@ -57,9 +58,9 @@ def test_no_worker_outlives_the_command(
         assert json.loads(report.read_text())["rounds"] >= 1
         assert str(report.with_suffix(".html").relative_to(tmp_path)) in stdout.decode()
     deadline = time.monotonic() + TIMEOUT_S
-    while (left := {pid for pid in workers if _is_running(pid)}) and time.monotonic() < deadline:
+    while any(map(_is_running, workers)) and time.monotonic() < deadline:
         time.sleep(0.05)
-    assert not left
+    assert not [pid for pid in workers if _is_running(pid)]
     if ending == signal.SIGTERM:
         assert not list((tmp_path / "state" / "splitbrain").iterdir()), "each worker undoes what it has made"
     assert main(["cleanup", "--on", "local"]) == 0

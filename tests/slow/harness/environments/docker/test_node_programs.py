@@ -20,21 +20,21 @@ from splitbrain.harness.environments.docker.host import run_on_host
 from splitbrain.harness.environments.docker.node_image import connect, disk_tool
 
 
-def probed(folder: Path, wait_ms: int) -> str:
+def probe_disk(folder: Path, wait_ms: int) -> str:
     words = [sys.executable, disk_tool.__file__, "probe", str(folder), str(wait_ms)]
     done = subprocess.run(words, capture_output=True, text=True, timeout=300, check=True)
     return str(json.loads(done.stdout)["answer"])
 
 
 def test_a_disk_is_probed_and_nothing_is_left(tmp_path: Path) -> None:
-    assert probed(tmp_path, 120_000) == "written"
-    assert probed(tmp_path / "nowhere", 120_000) == "No such file or directory"
+    assert probe_disk(tmp_path, 120_000) == "written"
+    assert probe_disk(tmp_path / "nowhere", 120_000) == "No such file or directory"
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_write_that_does_not_come_back_is_told_as_that(tmp_path: Path) -> None:
+def test_a_write_that_never_returns_is_reported_as_hanging(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / disk_tool.PROBE)  # opening it waits for a reader
-    assert probed(tmp_path, 30) == "hangs"
+    assert probe_disk(tmp_path, 30) == "hangs"
     with (tmp_path / disk_tool.PROBE).open("rb"):
         pass
     assert describe_probe({"answer": "hangs", "ms": 30.0}) == "a test write: hangs"
@@ -49,7 +49,7 @@ def test_connections_are_told_apart_by_what_comes_back() -> None:
         assert connect.connect([], 5.0) == []
 
 
-def test_a_program_that_fails_or_is_not_there_is_told_with_its_last_words() -> None:
+def test_a_program_that_fails_or_is_missing_is_reported_with_its_last_output() -> None:
     with pytest.raises(InfrastructureError, match=r"^n1: `ls /nowhere` gave exit status 2: .*No such file"):
         run_on_host("n1", ["ls", "/nowhere"])
     with pytest.raises(InfrastructureError, match="n1: the program no-such-program is not on this machine"):

@@ -37,12 +37,17 @@ class Tunnelled:
 
     def connect(self, server: socket.socket) -> tuple[socket.socket, socket.socket]:
         """Both ends of a new connection."""
-        client = []
-        assert eventually(lambda: client.append(socket.create_connection(self.here, WAIT_S)) is None)
-        self.sockets.enter_context(client[0])
+        clients = []
+
+        def try_to_connect() -> bool:
+            clients.append(socket.create_connection(self.here, WAIT_S))
+            return True
+
+        assert eventually(try_to_connect)
+        client = self.sockets.enter_context(clients[0])
         accepted = self.sockets.enter_context(server.accept()[0])
         accepted.settimeout(WAIT_S)
-        return client[0], accepted
+        return client, accepted
 
     def is_refused(self) -> bool:
         try:
@@ -67,7 +72,7 @@ def pass_output(engine: socket.socket, process: subprocess.Popen[bytes]) -> None
 
 
 @pytest.fixture
-def way() -> Iterator[Tunnelled]:
+def tunnelled() -> Iterator[Tunnelled]:
     hosts = loopback.choose_hosts(["here", "there"])
     with ExitStack() as stack:
         here = hosts["here"], loopback.reserve_port(stack, hosts["here"])
@@ -89,18 +94,18 @@ def read_all(connection: socket.socket) -> bytes:
         return file.read()
 
 
-def test_a_port_refuses_connections_unless_the_server_listens(way: Tunnelled) -> None:
-    assert way.is_refused()
+def test_a_port_refuses_connections_unless_the_server_listens(tunnelled: Tunnelled) -> None:
+    assert tunnelled.is_refused()
     for _ in range(2):
-        server = way.listen()
-        way.connect(server)
+        server = tunnelled.listen()
+        tunnelled.connect(server)
         server.close()
-        assert eventually(way.is_refused)
-    assert way.tunnel.failure == ""
+        assert eventually(tunnelled.is_refused)
+    assert tunnelled.tunnel.failure == ""
 
 
-def test_each_direction_ends_by_itself(way: Tunnelled) -> None:
-    client, accepted = way.connect(way.listen())
+def test_each_direction_ends_by_itself(tunnelled: Tunnelled) -> None:
+    client, accepted = tunnelled.connect(tunnelled.listen())
     client.sendall(b"question")
     client.shutdown(socket.SHUT_WR)
     assert read_all(accepted) == b"question"
@@ -117,8 +122,8 @@ def test_an_end_that_is_reported_twice_is_passed_on_once() -> None:
     assert frames == [relay.HEADER.pack(relay.FrameKind.END, 1, 0)]
 
 
-def test_a_reset_arrives_as_a_reset(way: Tunnelled) -> None:
-    client, accepted = way.connect(way.listen())
+def test_a_reset_arrives_as_a_reset(tunnelled: Tunnelled) -> None:
+    client, accepted = tunnelled.connect(tunnelled.listen())
     client.sendall(b"!")
     assert accepted.recv(1) == b"!"
     accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, relay.RESET_ON_CLOSE)
@@ -127,26 +132,26 @@ def test_a_reset_arrives_as_a_reset(way: Tunnelled) -> None:
         client.recv(1)
 
 
-def test_a_server_that_does_not_read_holds_up_only_its_own_client_and_loses_nothing(way: Tunnelled) -> None:
-    server = way.listen()
-    client, accepted = way.connect(server)
+def test_a_server_that_does_not_read_holds_up_only_its_own_client_and_loses_nothing(tunnelled: Tunnelled) -> None:
+    server = tunnelled.listen()
+    client, accepted = tunnelled.connect(server)
     data = os.urandom(1 << 20) * 32
     with ThreadPoolExecutor(1) as pool:
         sending = pool.submit(client.sendall, data)
         sending.add_done_callback(lambda _: client.shutdown(socket.SHUT_WR))
-        other, other_accepted = way.connect(server)
+        other, other_accepted = tunnelled.connect(server)
         other.sendall(b"!")
         assert other_accepted.recv(1) == b"!"
         assert read_all(accepted) == data
 
 
-def test_a_tunnel_whose_other_end_dies_says_so_and_resets_its_clients(way: Tunnelled) -> None:
-    client, _ = way.connect(way.listen())
-    way.process.kill()
+def test_a_tunnel_whose_other_end_dies_says_so_and_resets_its_clients(tunnelled: Tunnelled) -> None:
+    client, _ = tunnelled.connect(tunnelled.listen())
+    tunnelled.process.kill()
     with pytest.raises(ConnectionResetError):
         client.recv(1)
-    assert way.tunnel.failure.startswith("n1: the tunnel to it has failed: ")
-    assert way.is_refused()
+    assert tunnelled.tunnel.failure.startswith("n1: the tunnel to it has failed: ")
+    assert tunnelled.is_refused()
 
 
 def test_a_port_keeps_its_number_unless_it_is_taken() -> None:

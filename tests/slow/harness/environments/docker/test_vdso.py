@@ -1,4 +1,4 @@
-"""What is written into a vDSO, and where; the writing itself is test_docker_vdso.py's."""
+"""What is written into a vDSO, and where. test_docker_vdso.py tests the writing itself."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ pytestmark = pytest.mark.x86_64  # vdso.c knows no other
 
 def own_image() -> bytes:
     """The vDSO of this process."""
-    found = re.search(r"^([0-9a-f]+)-([0-9a-f]+) .*\[vdso\]$", Path("/proc/self/maps").read_text(), re.MULTILINE)
-    assert found is not None
-    start = int(found[1], 16)
-    end = int(found[2], 16)
+    mapping = re.search(r"^([0-9a-f]+)-([0-9a-f]+) .*\[vdso\]$", Path("/proc/self/maps").read_text(), re.MULTILINE)
+    assert mapping is not None
+    start = int(mapping[1], 16)
+    end = int(mapping[2], 16)
     return ctypes.string_at(start, end - start)
 
 
@@ -62,11 +62,11 @@ def test_a_vdso_without_room_or_without_the_functions_is_refused() -> None:
 @pytest.mark.parametrize(("source", "destination"), [(100, 8000), (8000, 100), (0, 5)])
 def test_a_jump_ends_where_it_should(source: int, destination: int) -> None:
     code = encode_jump(source, destination)
-    assert code[0] == 0xE9
+    assert code[0] == 0xE9  # jmp, relative to the end of the instruction
     assert source + len(code) + struct.unpack("<i", code[1:])[0] == destination
 
 
-def test_a_process_that_is_gone_or_has_no_vdso_is_told() -> None:
+def test_a_process_that_is_gone_or_has_no_vdso_is_an_error() -> None:
     with subprocess.Popen([sys.executable, "-c", ""]) as gone:
         gone.wait()
         with pytest.raises(ClockError, match=f"process {gone.pid}: maps cannot be read"):

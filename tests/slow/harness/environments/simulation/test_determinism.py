@@ -133,12 +133,12 @@ def test_hard_worlds_are_the_same_twice_for_many_seeds(world):
     assert len(set(digests)) == 4
 
 
-def history(store):
+def read_stored_history(store):
     [path] = store.glob("*/2*/history.jsonl.gz")
     return read_content(path)
 
 
-def logs(store):
+def read_server_logs(store):
     return {path.parent.name: path.read_bytes() for path in store.glob("*/2*/nodes/*/server.log")}
 
 
@@ -153,9 +153,9 @@ def test_whole_runs_of_the_store_are_equal_byte_for_byte(tmp_path):
             env={**os.environ, "PYTHONHASHSEED": str(hash_seed)},
         )
     main([*words, str(tmp_path / "here")])
-    histories = [history(tmp_path / name) for name in ("0", "77", "here")]
+    histories = [read_stored_history(tmp_path / name) for name in ("0", "77", "here")]
     assert histories[0] == histories[1] == histories[2]
     assert histories[0].count(b"\n") > 500
     assert b'"start-power"' in histories[0] or b'"start-kill"' in histories[0]
-    assert logs(tmp_path / "0") == logs(tmp_path / "77") == logs(tmp_path / "here")
-    assert len(logs(tmp_path / "0")) == 5
+    assert read_server_logs(tmp_path / "0") == read_server_logs(tmp_path / "77") == read_server_logs(tmp_path / "here")
+    assert len(read_server_logs(tmp_path / "0")) == 5

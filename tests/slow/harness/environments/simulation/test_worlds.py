@@ -22,7 +22,7 @@ FAULTS = ("--nemesis", "partition,kill,power,pause,clock", "--combine")
 
 
 @pytest.fixture
-def judged(tmp_path, capsys):
+def run_command(tmp_path, capsys):
     """Run the command, and return its exit code and what it printed as JSON."""
 
     def run(*words):
@@ -34,48 +34,48 @@ def judged(tmp_path, capsys):
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_the_store_keeps_its_promises_in_a_hard_world(seed, judged):
+def test_the_store_keeps_its_promises_in_a_hard_world(seed, run_command):
     rare = ("--time-limit", "12", "--interval", "2", "--duration", "0.5")  # more often, and the cluster is mostly down
-    code, result = judged("--world", HARD, *FAULTS, *rare, "--seed", str(seed))
+    code, result = run_command("--world", HARD, *FAULTS, *rare, "--seed", str(seed))
     assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["reason"])
     assert f"--world {HARD}" in result["repeat"]
 
 
-def test_a_seed_injects_the_same_faults_whatever_the_scheduler(judged):
+def test_a_seed_injects_the_same_faults_whatever_the_scheduler(run_command):
     faults = []
     for scheduler in ("fifo", "random", "pct"):
-        _, result = judged("--world", f"scheduler={scheduler}", "--nemesis", "kill,partition,pause", "--seed", "3")
+        _, result = run_command("--world", f"scheduler={scheduler}", "--nemesis", "kill,partition,pause", "--seed", "3")
         faults.append([(fault["kind"], fault["start_ns"]) for fault in result["faults"]])
     assert len(faults[0]) > 1
     assert faults[0] == faults[1] == faults[2]
 
 
 @many(least=2, each=3)
-def test_the_store_keeps_its_promises_in_hard_worlds_for_many_seeds(judged, seeds):
+def test_the_store_keeps_its_promises_in_hard_worlds_for_many_seeds(run_command, seeds):
     for seed in seeds:
         for scheduler in ("fifo", "random", "pct"):
             words = ("--world", HARD.replace("scheduler=random", f"scheduler={scheduler}"), *FAULTS)
-            code, result = judged(*words, "--seed", str(seed))
+            code, result = run_command(*words, "--seed", str(seed))
             assert result["outcome"] not in ("violation", "harness"), (result["repeat"], result["reason"])
             assert code in (0, 2)
 
 
-def test_beyond_the_contract_promises_break(judged):
+def test_beyond_the_contract_promises_break(run_command):
     """Disks that lie about syncs lose acknowledged writes when the power fails."""
     words = ("--world", "lying_syncs=1", "--nemesis", "power", "--target", "all")
-    results = [judged(*words, "--seed", str(seed))[1] for seed in range(1, 5)]
-    broken = {
-        verdict["checker"] for result in results for verdict in result["verdicts"] if verdict["answer"] == "invalid"
-    }
+    results = [run_command(*words, "--seed", str(seed))[1] for seed in range(1, 5)]
+    broken = set()
+    for result in results:
+        broken.update(verdict["checker"] for verdict in result["verdicts"] if verdict["answer"] == "invalid")
     assert broken & {"linearizability", "durability"}
 
 
-def test_a_run_that_is_the_same_twice_is_judged_as_usual(judged):
-    code, result = judged("--twice", "--nemesis", "partition,kill", "--seed", "3", "--world", "scheduler=pct")
+def test_a_run_that_is_the_same_twice_is_judged_as_usual(run_command):
+    code, result = run_command("--twice", "--nemesis", "partition,kill", "--seed", "3", "--world", "scheduler=pct")
     assert (code, result["outcome"]) == (0, "valid"), result["reason"]
 
 
-def test_a_run_that_is_not_the_same_twice_is_an_error_that_names_the_first_difference(judged, monkeypatch):
+def test_a_run_that_is_not_the_same_twice_is_an_error_that_names_the_first_difference(run_command, monkeypatch):
     count = [0]
     real = server.NodeServer._reply
 
@@ -84,8 +84,9 @@ def test_a_run_that_is_not_the_same_twice_is_an_error_that_names_the_first_diffe
         real(self, connection, {**answer, "leak": "x" * (count[0] // 500)})
 
     monkeypatch.setattr(server.NodeServer, "_reply", leaking)
-    code, result = judged("--twice", "--nemesis", "none", "--seed", "3")
-    assert (code, result["outcome"]) == (255, "harness")
+    code, result = run_command("--twice", "--nemesis", "none", "--seed", "3")
+    assert code == 255
+    assert result["outcome"] == "harness"
     assert "Two runs of the same plan differ. At event" in result["reason"]
     assert "first run" in result["reason"]
 
@@ -101,7 +102,9 @@ def test_a_hunt_names_the_first_step_that_differs_though_no_client_saw_it(monkey
     monkeypatch.setattr(server.NodeServer, "_reply", leaking)
     plan = resolve({"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3}).plan
     finding = make_here(Round(name="leak", plan=plan, twice=True)).facts
-    assert finding.differs.startswith("At event ") and "first run" in finding.differs and "n" in finding.differs
+    assert finding.differs.startswith("At event ")
+    assert "first run" in finding.differs
+    assert "n" in finding.differs
 
 
 @pytest.mark.parametrize(
@@ -156,11 +159,12 @@ def test_partitions_that_are_lifted_on_slow_links_are_known_to_be_lifted():
     for seed in range(12):
         judged = run_plan({**plan, **kinds, "seed": seed, "options": options})
         windows = fault_windows(judged.history.events)
-        assert not judged.anomalies() and all(window.lifted_proven for window in windows), seed
+        assert not judged.anomalies(), seed
+        assert all(window.lifted_proven for window in windows), seed
         shaped = [window for window in windows if window.kind == "packet" and "delay" in window.detail]
-        lifted += [
-            window
-            for window in windows
-            if window.kind == "partition" and any(slow.start_ns < window.stop_ns < slow.stop_ns for slow in shaped)
-        ]
-    assert lifted and all("all pass again" in " ".join(window.evidence) for window in lifted)
+        partitions = [window for window in windows if window.kind == "partition"]
+        for partition in partitions:
+            if any(slow.start_ns < partition.stop_ns < slow.stop_ns for slow in shaped):
+                lifted.append(partition)
+    assert lifted
+    assert all("all pass again" in " ".join(window.evidence) for window in lifted)

@@ -24,7 +24,7 @@ def server() -> Iterator[Server]:
 
 
 @pytest.fixture
-def connected(server: Server) -> Iterator[Callable[..., ssh.SshConnection]]:
+def new_connection(server: Server) -> Iterator[Callable[..., ssh.SshConnection]]:
     connections: list[ssh.SshConnection] = []
     with ThreadPoolExecutor(16) as threads:
 
@@ -47,41 +47,41 @@ def run(work: Coroutine[Any, Any, Any]) -> Any:
     return asyncio.run(work)
 
 
-def test_arguments_are_quoted_and_the_output_comes_back(server: Server, connected) -> None:
+def test_arguments_are_quoted_and_the_output_comes_back(server: Server, new_connection) -> None:
     words = ["echo", "a  b", "$(rm -rf /)", "it's", "", "é\n;"]
-    assert run(connected().check(words)) == " ".join(words[1:])
+    assert run(new_connection().check(words)) == " ".join(words[1:])
     assert server.received == [words]
 
 
-def test_large_input_arrives_complete(connected) -> None:
+def test_large_input_arrives_complete(new_connection) -> None:
     data = "line\n" * 50_000
-    assert run(connected().check(["cat"], stdin=data.encode())) == data
+    assert run(new_connection().check(["cat"], stdin=data.encode())) == data
 
 
-def test_output_past_the_bound_is_read_and_thrown_away(connected, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_output_past_the_bound_is_read_and_thrown_away(new_connection, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ssh, "OUTPUT_BYTES_MAX", 70_000)
-    assert run(connected().check(["cat"], stdin=b"x" * 300_000)) == "x" * 70_000
+    assert run(new_connection().check(["cat"], stdin=b"x" * 300_000)) == "x" * 70_000
 
 
-def test_one_connection_serves_many_commands_at_once(server: Server, connected) -> None:
+def test_one_connection_serves_many_commands_at_once(server: Server, new_connection) -> None:
     async def all_at_once() -> list[str]:
-        connection = connected()
+        connection = new_connection()
         return await asyncio.gather(*(connection.check(["echo", str(number)]) for number in range(12)))
 
     assert run(all_at_once()) == [str(number) for number in range(12)]
     assert len(server.transports) == 1
 
 
-def test_the_socket_has_tcp_nodelay(connected) -> None:
-    connection = connected()
+def test_the_socket_has_tcp_nodelay(new_connection) -> None:
+    connection = new_connection()
     run(connection.run(["echo"]))
     assert connection._transport.sock.getsockopt(6, 1) == 1  # IPPROTO_TCP, TCP_NODELAY
 
 
-def test_an_exit_status_is_data_for_run_and_an_error_for_check(connected) -> None:
-    assert run(connected().run(["fail", "3"])) == ssh.CompletedCommand(3, "", "first\nsecond\nthird\nfourth\n")
+def test_an_exit_status_is_data_for_run_and_an_error_for_check(new_connection) -> None:
+    assert run(new_connection().run(["fail", "3"])) == ssh.CompletedCommand(3, "", "first\nsecond\nthird\nfourth\n")
     with pytest.raises(RemoteError) as caught:
-        run(connected().check(["fail", "3"]))
+        run(new_connection().check(["fail", "3"]))
     assert str(caught.value) == "n1: `fail 3` gave exit status 3: second / third / fourth"
 
 
@@ -91,8 +91,8 @@ def test_a_long_command_is_cut_in_the_message() -> None:
 
 
 @pytest.mark.parametrize("command", ["hang", "mute"])
-def test_a_deadline_holds_even_where_paramiko_would_wait_for_ever(command: str, connected) -> None:
-    connection = connected()
+def test_a_deadline_holds_even_where_paramiko_would_wait_for_ever(command: str, new_connection) -> None:
+    connection = new_connection()
     run(connection.run(["echo"]))  # logging in must not use up the deadline
     began = time.monotonic()
     with pytest.raises(RemoteError, match=f"^n1: `{command}` gave no answer before the deadline$"):
@@ -100,9 +100,9 @@ def test_a_deadline_holds_even_where_paramiko_would_wait_for_ever(command: str, 
     assert time.monotonic() - began < 10.0  # the server would wait for 30 s
 
 
-def test_the_command_after_a_missed_deadline_works(connected) -> None:
+def test_the_command_after_a_missed_deadline_works(new_connection) -> None:
     async def scenario() -> str:
-        connection = connected()
+        connection = new_connection()
         await connection.run(["echo"])
         with pytest.raises(RemoteError):
             await connection.run(["mute"], timeout_s=0.1)
@@ -111,8 +111,8 @@ def test_the_command_after_a_missed_deadline_works(connected) -> None:
     assert run(scenario()) == "on"
 
 
-def test_a_command_during_which_the_connection_is_lost_is_not_repeated(server: Server, connected) -> None:
-    connection = connected()
+def test_a_command_during_which_the_connection_is_lost_is_not_repeated(server: Server, new_connection) -> None:
+    connection = new_connection()
     with pytest.raises(RemoteError, match="the SSH connection was lost meanwhile") as caught:
         run(connection.run(["vanish"]))
     assert caught.value.status is None
@@ -124,48 +124,48 @@ def test_a_command_during_which_the_connection_is_lost_is_not_repeated(server: S
 
 
 def test_connecting_is_tried_again_a_bounded_number_of_times(
-    server: Server, connected, monkeypatch: pytest.MonkeyPatch
+    server: Server, new_connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ssh, "BACKOFF_S", (0.0, 0.01, 0.02, 0.03, 0.04))
     server.refuse_connections = 3
-    assert run(connected().check(["echo", "at last"])) == "at last"
+    assert run(new_connection().check(["echo", "at last"])) == "at last"
     server.refuse_connections = 1000
     with pytest.raises(RemoteError, match=r"cannot connect to 127\.0\.0\.1:"):
-        run(connected().check(["echo"], timeout_s=30.0))
+        run(new_connection().check(["echo"], timeout_s=30.0))
     assert 1000 - server.refuse_connections == len(ssh.BACKOFF_S)
 
 
-def test_a_deadline_ends_the_tries_to_connect(server: Server, connected) -> None:
+def test_a_deadline_ends_the_tries_to_connect(server: Server, new_connection) -> None:
     server.refuse_connections = 1000
     with pytest.raises(RemoteError):
-        run(connected().check(["echo"], timeout_s=1.0))
+        run(new_connection().check(["echo"], timeout_s=1.0))
     assert 1 <= 1000 - server.refuse_connections < len(ssh.BACKOFF_S)
 
 
-def test_a_refused_channel_is_asked_for_again_on_the_same_connection(server: Server, connected) -> None:
-    connection = connected()
+def test_a_refused_channel_is_asked_for_again_on_the_same_connection(server: Server, new_connection) -> None:
+    connection = new_connection()
     server.refuse_channels = 2
     assert run(connection.check(["echo", "third"])) == "third"
     assert len(server.transports) == 1
 
 
-def test_no_command_is_sent_to_a_host_with_the_wrong_key(server: Server, connected) -> None:
+def test_no_command_is_sent_to_a_host_with_the_wrong_key(server: Server, new_connection) -> None:
     other = ssh.format_public_key(ssh.generate_key(), "root@other")
     with pytest.raises(InfrastructureError, match=r"^n1: 127\.0\.0\.1:\d+ answers with another SSH host key") as caught:
-        run(connected(host_key=other).run(["echo"]))
+        run(new_connection(host_key=other).run(["echo"]))
     assert not isinstance(caught.value, RemoteError)
     assert server.received == []
 
 
-def test_an_unauthorized_key_is_rejected(server: Server, connected, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unauthorized_key_is_rejected(server: Server, new_connection, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ssh, "BACKOFF_S", (0.0, 0.01))
     with pytest.raises(RemoteError, match="Authentication failed"):
-        run(connected(key=ssh.generate_key()).run(["echo"]))
+        run(new_connection(key=ssh.generate_key()).run(["echo"]))
     assert server.received == []
 
 
-def test_a_closed_connection_stays_closed(server: Server, connected) -> None:
-    connection = connected()
+def test_a_closed_connection_stays_closed(server: Server, new_connection) -> None:
+    connection = new_connection()
     run(connection.run(["echo"]))
     for _ in range(2):
         connection.close()
