@@ -94,20 +94,20 @@ class FastPathChecker:
 
 
 def linearizable_queue() -> FastPathChecker:
-    """Create the checker for first-in, first-out queues."""
+    """Checks that first-in, first-out queues are linearizable."""
     return FastPathChecker("queue", cost="O(n log n)", source="Lee, Mathur, OOPSLA 2025; Abdulla et al., PLDI 2025")
 
 
 def linearizable_stack() -> FastPathChecker:
-    """Create the checker for last-in, first-out stacks."""
+    """Checks that last-in, first-out stacks are linearizable."""
     return FastPathChecker("stack", cost="O(n log n) typical, O(n²) at worst", source="Lee, Mathur, OOPSLA 2025")
 
 
 def linearizable_set() -> FastPathChecker:
-    """Create the checker for sets with add, remove and contains."""
+    """Checks that sets with add, remove and contains are linearizable."""
     return FastPathChecker("set", cost="O(n)", source="Abdulla et al., PLDI 2025")
 
 
 def linearizable_mutex() -> FastPathChecker:
-    """Create the checker for locks whose acquires and releases must alternate."""
+    """Checks that the acquires and releases of a lock alternate."""
     return FastPathChecker("mutex", cost="O(n log n)", source="sections as zones")
