@@ -1,19 +1,18 @@
-"""What a test may need beyond Python, and what happens where it is missing.
+"""Marks for what a test needs beyond Python, and the settings that all tests share.
 
-A test marked `docker` runs where a Docker engine answers, one marked `browser` where there is a Chromium, and so on;
-README.md has all marks. Elsewhere it is skipped, and says why. With `SPLITBRAIN_NO_SKIPS=1`, as in `.ci/run`, it fails
-instead: there, a skipped test would be an untested promise. Only the mark `corpus` still skips, because the histories
-that others recorded are no part of a clone.
-A test marked `torture` takes minutes, on any machine; it is left out, and the end says so, but for `make torture`.
+A test marked `docker` needs a Docker engine, one marked `browser` needs Chromium, and so on; README.md lists the marks.
+If the resource is missing, the test is skipped with the reason. With `SPLITBRAIN_NO_SKIPS=1`, as in `.ci/run`, it fails
+instead, because a skip would hide untested behaviour. Only the mark `corpus` still skips, because a clone does not
+include the histories that others recorded. A resource is looked for only when a test that needs it is about to run.
 
-Each resource is looked for at most once a session, and only if a test that needs it is about to run.
+A test marked `torture` takes minutes. Only `make torture` runs it; other sessions list it in their summary.
 
-A test has TEST_S seconds, set-up and tear-down included (LONG_TEST_S with the mark `torture`): one that hangs is a
-failure with the place where it hung, not a job that somebody has to end.
+A test has TEST_S seconds, including set-up and tear-down (LONG_TEST_S with the mark `torture`). So a test that hangs
+fails with a traceback, and nobody has to end the job.
 
-In this process the budgets of checkers count processor time, unless the test is marked `real_time`.
-Property tests draw the same cases every time, and no clock decides whether they pass: a busy machine is no failure.
-With `make torture` the cases are fresh ones, as many as its time allows (support/torture.py).
+A busy machine must not fail a test. So the budgets of checkers count processor time in this process, unless the test is
+marked `real_time`, and property tests have no deadline. They draw the same cases every time, except that `make torture`
+draws new ones for as long as its time allows (support/torture.py).
 """
 
 from __future__ import annotations
@@ -49,7 +48,7 @@ BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 
 
 class RefusesOldNames:
-    """Lets nothing import `harness`: only this folder has it, and it is another module than `splitbrain.harness`."""
+    """Refuses `import harness`, which works only in a checkout and loads a second copy of `splitbrain.harness`."""
 
     @staticmethod
     def find_spec(name: str, path: object = None, target: object = None) -> None:
@@ -64,31 +63,33 @@ sys.meta_path.insert(0, RefusesOldNames())
 def docker_missing() -> str | None:
     """Why no Docker engine can be used, or None.
 
-    Asked in a process of its own: where nothing answers, the SDK leaves a socket behind, which here would be an error.
+    A child process asks: if no engine answers, the SDK leaks a socket, and that would be an error in this process.
     """
-    ask = f"import docker; docker.from_env(timeout={ENGINE_ANSWER_S}).ping()"
+    program = f"import docker; docker.from_env(timeout={ENGINE_ANSWER_S}).ping()"
+    timeout_s = 3 * ENGINE_ANSWER_S
     try:
-        done = subprocess.run([sys.executable, "-c", ask], capture_output=True, text=True, timeout=3 * ENGINE_ANSWER_S)
+        process = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=timeout_s)
     except subprocess.TimeoutExpired:
-        return f"no Docker engine answers within {3 * ENGINE_ANSWER_S} s"
-    if done.returncode == 0:
+        return f"no Docker engine answers within {timeout_s} s"
+    if process.returncode == 0:
         return None
-    return f"no Docker engine answers: {(done.stderr.strip().splitlines() or ['no reason given'])[-1]}"
+    error_lines = process.stderr.strip().splitlines() or ["no reason given"]
+    return f"no Docker engine answers: {error_lines[-1]}"
 
 
 def socket_missing() -> str | None:
-    """Why the engine's socket cannot be lent to a container, or None."""
+    """Why the engine's socket cannot be mounted into a container, or None."""
     return None if ENGINE_SOCKET.is_socket() else f"the engine's socket is not {ENGINE_SOCKET}, so it cannot be lent"
 
 
 def x86_64_missing() -> str | None:
-    """Why nothing that knows the system calls of x86-64 only can be tried, or None."""
+    """Why code that depends on the system calls of x86-64 cannot run here, or None."""
     return None if platform.machine() == "x86_64" else f"this machine is {platform.machine()}, not x86-64"
 
 
 @functools.cache
 def loop_missing() -> str | None:
-    """Why no disks of containers can be broken from here, or None."""
+    """Why containers cannot get the loop devices that disk faults need, or None."""
     from splitbrain.harness.environments.docker.availability import why_no_loop_disks
 
     return why_no_loop_disks({"disk": "loop"})
@@ -165,7 +166,7 @@ def volume_missing() -> str | None:
 
 
 def corpus_directory() -> Path:
-    """Where the recorded histories are looked for; a relative path counts from the top of the project."""
+    """Where the recorded histories are looked for; a relative path starts at the root of the project."""
     return ROOT / os.environ.get("SPLITBRAIN_CORPUS", "../shared/corpus")
 
 
@@ -176,7 +177,7 @@ def corpus_missing() -> str | None:
     return None if directory.is_dir() else f"no recorded histories at {directory} (SPLITBRAIN_CORPUS names the place)"
 
 
-# A developer's own settings decide no test; one that is about them sets them.
+# A developer's own settings must not affect a test. A test that needs one sets it.
 for name in ("SPLITBRAIN_STORE", "SPLITBRAIN_SEED", "COLUMNS", "NO_COLOR", "FORCE_COLOR"):
     os.environ.pop(name, None)
 
@@ -184,7 +185,7 @@ for name in ("SPLITBRAIN_STORE", "SPLITBRAIN_SEED", "COLUMNS", "NO_COLOR", "FORC
 for name in ("MAKEFLAGS", "MAKELEVEL", "SIDE_BY_SIDE"):
     os.environ.pop(name, None)
 
-# The order of sets stays chance here: nothing of ours may depend on it, and the plug-in need not start pytest again.
+# Keep the order of sets random: our code must not depend on it. Setting this also stops the plug-in restarting pytest.
 os.environ.setdefault("PYTHONHASHSEED", "random")
 
 # Nothing here multiplies matrices, and hundreds of processes would each start NumPy's threads for that.
@@ -219,7 +220,7 @@ MISSING: dict[str, Callable[[], str | None]] = {
 
 
 LEFT_OUT: collections.Counter[str] = collections.Counter()
-"""Test functions that nobody asked for, and how many cases each has."""
+"""The `torture` tests that this session leaves out, and the number of cases of each."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -236,12 +237,14 @@ def pytest_xdist_auto_num_workers() -> int:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out what takes minutes, unless it is asked for, and put the rest in order."""
+    """Leave out the `torture` tests unless they are asked for, and order the rest."""
     left_out = [item for item in items if not TORTURE and item.get_closest_marker("torture") is not None]
     LEFT_OUT.update(item.nodeid.partition("[")[0] for item in left_out)
     config.hook.pytest_deselected(items=left_out)
     kept = set(items).difference(left_out)
-    items[:] = sorted((item for item in items if item in kept), key=place)
+    items[:] = [item for item in items if item in kept]
+    # Browser tests come last: their driver keeps an event loop running in this thread, and no other can run after it.
+    items.sort(key=needs_browser)
 
 
 def pytest_collection_finish() -> None:
@@ -250,9 +253,8 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
-def place(item: pytest.Item) -> int:
-    """The browser comes last: its driver keeps an event loop running in this thread, where no other could then run."""
-    return int(item.get_closest_marker("browser") is not None)
+def needs_browser(item: pytest.Item) -> bool:
+    return item.get_closest_marker("browser") is not None
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
@@ -260,18 +262,23 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     if LEFT_OUT:
         terminalreporter.section("left out: takes minutes, `make torture` runs it")
     for name, cases in LEFT_OUT.items():
-        terminalreporter.write_line(f"{name} ({cases} case{'s' if cases > 1 else ''})")
+        noun = "cases" if cases > 1 else "case"
+        terminalreporter.write_line(f"{name} ({cases} {noun})")
 
 
-def marks(item: pytest.Item) -> list[str]:
+def list_resource_marks(item: pytest.Item) -> list[str]:
     return [mark for mark in MISSING if item.get_closest_marker(mark) is not None]
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Choose the clock of budgets, and skip what this machine cannot run, with the reason."""
-    deadline.now_ns = clock.monotonic_ns if item.get_closest_marker("real_time") else clock.processor_ns
-    for mark in marks(item):
-        if (reason := MISSING[mark]()) is not None:
+    if item.get_closest_marker("real_time"):
+        deadline.now_ns = clock.monotonic_ns
+    else:
+        deadline.now_ns = clock.processor_ns
+    for mark in list_resource_marks(item):
+        reason = MISSING[mark]()
+        if reason is not None:
             pytest.skip(reason)
 
 
@@ -279,9 +286,11 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
     """Turn a skip into a failure where none is allowed, whoever skipped: the hook above or the test itself."""
     report = yield
-    lacks_corpus = "corpus" in marks(item) and corpus_missing() is not None
+    lacks_corpus = "corpus" in list_resource_marks(item) and corpus_missing() is not None
     if NO_SKIPS and report.skipped and not lacks_corpus and not hasattr(report, "wasxfail"):
-        reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
+        reason = report.longrepr
+        if isinstance(reason, tuple):
+            _file, _line, reason = reason
         report.outcome = "failed"
         report.longrepr = f"no test may be skipped here, but: {reason}"
     return report
@@ -289,7 +298,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
-    """Give the test its bound. The alarm ends even a test whose event loop never runs again."""
+    """Limit the time of a test. The alarm ends even a test whose event loop never runs again."""
     limit_s = LONG_TEST_S if item.get_closest_marker("torture") else TEST_S
 
     def out_of_time(_number: int, _frame: object) -> None:

@@ -36,7 +36,8 @@ SETTINGS = ("", "--replication async --target leader", "--election paxos", "--re
 def list_commands() -> Iterator[str]:
     """Yield the arguments of every command to record. Paths are relative to the shared folder."""
     options = [f"--nemesis {fault}" for fault in registry.names("faults")]
-    options += [f"--workload {workload}" for workload in registry.names("workloads") for _ in SETTINGS]
+    for workload in registry.names("workloads"):
+        options += [f"--workload {workload}"] * len(SETTINGS)  # once with each setting
     for seed, (option, setting) in enumerate(zip(options, cycle(SETTINGS)), 1):
         yield f"run --time-limit 6 --interval 1 --duration 1 --rate 100 --seed {seed} {option} {setting}".strip()
     for table, folder in (("corpus/manifest.csv", "corpus"), ("cases/cases.csv", "cases/histories")):
@@ -46,23 +47,37 @@ def list_commands() -> Iterator[str]:
 
 
 def summarize(verdict: dict[str, Any]) -> list[Any]:
-    anomalies = [[each["name"], each["guarantee"], each.get("ops")] for each in verdict.get("anomalies", [])]
-    return [verdict["checker"], verdict["answer"], anomalies, *map(summarize, verdict.get("parts", []))]
+    """Reduce a verdict to [checker, answer, anomalies, *parts], without any sentences."""
+    anomalies = [
+        [anomaly["name"], anomaly["guarantee"], anomaly.get("ops")] for anomaly in verdict.get("anomalies", [])
+    ]
+    parts = [summarize(part) for part in verdict.get("parts", [])]
+    return [verdict["checker"], verdict["answer"], anomalies, *parts]
+
+
+def hash_history(run: Path) -> str | None:
+    """Return the SHA-256 of a run's uncompressed history, or None if it has none."""
+    for path in run.glob("history.jsonl*"):
+        content = path.read_bytes()
+        if path.suffix == ".gz":
+            content = gzip.decompress(content)
+        return sha256(content).hexdigest()
+    return None
 
 
 def observe(command: str) -> dict[str, Any]:
     """Run a command in this process, and return what must stay the same."""
     name, *arguments = shlex.split(command)
     with tempfile.TemporaryDirectory() as store, tempfile.TemporaryFile("w+") as output:
-        arguments = [*arguments, "--store", store] if name == "run" else [str(SHARED / arguments[0]), *arguments[1:]]
+        if name == "run":
+            arguments += ["--store", store]
+        else:
+            arguments[0] = str(SHARED / arguments[0])
         with contextlib.redirect_stdout(output), contextlib.redirect_stderr(io.StringIO()):
             code = cli.main([name, *arguments, "--json"])
         output.seek(0)
         result = json.loads(output.read() or "{}")
-        digest = None
-        for path in Path(store, "latest").glob("history.jsonl*"):
-            data = path.read_bytes()
-            digest = sha256(gzip.decompress(data) if path.suffix == ".gz" else data).hexdigest()
+        digest = hash_history(Path(store, "latest"))
     verdicts = [summarize(verdict) for verdict in result.get("verdicts", [])]
     return {"exit code": code, "history": digest, "outcome": result.get("outcome"), "verdicts": verdicts}
 
@@ -73,21 +88,30 @@ def main() -> int:
     parser.add_argument("file", type=Path)
     parser.add_argument("--only", default="", metavar="REGEX", help="only the commands that match")
     options = parser.parse_args()
-    before = json.loads(options.file.read_text()) if options.action == "compare" else None
-    now = {command: observe(command) for command in before or list_commands() if re.search(options.only, command)}
+
+    if options.action == "compare":
+        before = json.loads(options.file.read_text())
+    else:
+        before = None
+    commands = before or list_commands()
+    now = {command: observe(command) for command in commands if re.search(options.only, command)}
     if not now:
         parser.error(f"No command matches {options.only!r}.")
+
     runs = sum(result["history"] is not None for result in now.values())
-    counts = f"{runs} runs and {sum(command.startswith('check') for command in now)} checks"
+    checks = sum(command.startswith("check") for command in now)
+    counts = f"{runs} runs and {checks} checks"
     if before is None:
         options.file.write_text(json.dumps(now))
         print(f"Recorded {counts}.")
         return 0
+
     different = [command for command in now if now[command] != before[command]]
     for command in different:
-        print(f"{command}:", ", ".join(part for part, value in now[command].items() if value != before[command][part]))
+        changed_parts = [part for part, value in now[command].items() if value != before[command][part]]
+        print(f"{command}:", ", ".join(changed_parts))
     print(f"Compared {counts}: {len(different)} differ.")
-    return int(bool(different))
+    return 1 if different else 0
 
 
 if __name__ == "__main__":

@@ -20,29 +20,36 @@ SUFFIXES = ("", ".py", ".md", ".toml", ".yml", ".js", ".html", ".txt", ".sh", ".
 TYPED = re.compile(r"""(?:`|\$ |<code>|bin/|\$\(BIN\)/)splitbrain ([a-z][a-z-]*)(?: ([a-z][a-z-]*))?""")
 IN_A_LIST = re.compile(r'\["splitbrain", "([a-z][a-z-]*)"(?:, "([a-z][a-z-]*)")?')
 IN_A_WORKFLOW = re.compile(r"(?: {6}arguments|SPLITBRAIN_ARGUMENTS):(?: >-\n)? +([a-z][a-z-]*)(?![\w:])(?: ([a-z]+))?")
-# Anywhere else, only the words that look like commands are certain to be mistakes.
+# In other places, only the names of commands that were replaced are certain to be mistakes.
 REPLACED = re.compile(rf"\bsplitbrain ({'|'.join(cli.SUCCESSORS)}|list runs)(?![\w-])")
 
 
 def find_wrong_commands(text: str) -> Iterator[str]:
     yield from (match[1] for match in REPLACED.finditer(text))
     for pattern in (TYPED, IN_A_LIST, IN_A_WORKFLOW):
-        for command, second in pattern.findall(text):
-            inner = {"runs": runs.COMMANDS, "demo": demo.COMMANDS}.get(command)
+        for command, subcommand in pattern.findall(text):
+            subcommands = {"runs": runs.COMMANDS, "demo": demo.COMMANDS}.get(command)
             if command not in cli.COMMANDS:
                 yield command
-            elif inner and second and second not in inner:
-                yield f"{command} {second}"
+            elif subcommands and subcommand and subcommand not in subcommands:
+                yield f"{command} {subcommand}"
 
 
 def test_every_command_that_is_named_exists() -> None:
-    files = [*ROOT.glob("*.md"), ROOT / "Makefile", *(file for top in FOLDERS for file in (ROOT / top).rglob("*"))]
+    files = [*ROOT.glob("*.md"), ROOT / "Makefile"]
+    for folder in FOLDERS:
+        files += (ROOT / folder).rglob("*")
+
     wrong = {}
     for file in files:
-        if file.suffix in SUFFIXES and file.is_file():
-            text = file.read_text(encoding="utf-8", errors="replace")
-            if "splitbrain" in text and (commands := set(find_wrong_commands(text))):
-                wrong[str(file.relative_to(ROOT))] = commands
+        if file.suffix not in SUFFIXES or not file.is_file():
+            continue
+        text = file.read_text(encoding="utf-8", errors="replace")
+        if "splitbrain" not in text:
+            continue
+        commands = set(find_wrong_commands(text))
+        if commands:
+            wrong[str(file.relative_to(ROOT))] = commands
     assert not wrong
 
 

@@ -18,18 +18,22 @@ TO_RUN = {Requirement(text).name for text in PROJECT["project"]["dependencies"]}
 DRIVERS = {Requirement(text).name for text in PROJECT["project"]["optional-dependencies"]["products"]}
 TO_DEVELOP = {Requirement(text).name for text in PROJECT["project"]["optional-dependencies"]["dev"]} - DRIVERS
 TO_BUILD = {Requirement(text).name for text in PROJECT["build-system"]["requires"]}
-IMPORTED_IF_THERE = {"clingo", "distributed"}
-"""Two extras."""
+OPTIONAL_IMPORTS = {"clingo", "distributed"}
+"""Extras that the code imports only if they are installed."""
 PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
 
 
-def documented(heading: str) -> dict[str, str]:
-    """Name → reason, from the table below a heading of docs/reference/dependencies.md."""
+def read_documented_reasons(heading: str) -> dict[str, str]:
+    """Return the reason for each dependency, from the table below a heading of docs/reference/dependencies.md."""
     source = documents.text(Path("docs/reference/dependencies.md"))
     section = re.search(rf"^## {heading}\n(.*?)(?=^## |\Z)", source, re.MULTILINE | re.DOTALL)
     assert section, f"docs/reference/dependencies.md has no section {heading!r}"
-    rows = [[cell.strip() for cell in line.strip("|").split("|")] for line in section[1].splitlines() if "|" in line]
-    return {name: reason for name, _, reason in rows[2:]}
+    rows = [line for line in section[1].splitlines() if "|" in line]
+    reasons = {}
+    for row in rows[2:]:  # after the header and its rule
+        name, _, reason = row.strip("|").split("|")
+        reasons[name.strip()] = reason.strip()
+    return reasons
 
 
 @pytest.mark.parametrize(
@@ -38,15 +42,19 @@ def documented(heading: str) -> dict[str, str]:
     ids=["run", "products", "develop", "build"],
 )
 def test_every_dependency_has_its_reason(heading: str, declared: set[str]) -> None:
-    reasons = documented(heading)
+    reasons = read_documented_reasons(heading)
     assert set(reasons) == declared
     assert all(len(reason) > 10 for reason in reasons.values())
 
 
-def imported() -> set[str]:
-    """Top-level modules that the five packages import anywhere."""
+def find_imported_modules() -> set[str]:
+    """Return the top-level modules that the five packages import anywhere."""
+    paths: list[Path] = []
+    for package in PACKAGES:
+        paths += (ROOT / package).rglob("*.py")
+
     modules: set[str] = set()
-    for path in (path for package in PACKAGES for path in (ROOT / package).rglob("*.py")):
+    for path in paths:
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
             if isinstance(node, ast.Import):
                 modules |= {alias.name.partition(".")[0] for alias in node.names}
@@ -56,9 +64,9 @@ def imported() -> set[str]:
 
 
 def test_every_dependency_to_run_is_used_and_everything_that_is_used_is_declared() -> None:
-    used = imported() - sys.stdlib_module_names - {"splitbrain"}
+    used = find_imported_modules() - sys.stdlib_module_names - {"splitbrain"}
     assert used >= TO_RUN, f"declared, and imported nowhere: {sorted(TO_RUN - used)}"
 
     drivers = {name.removesuffix("-py").replace("-", "_") for name in DRIVERS}
-    undeclared = used - TO_RUN - drivers - IMPORTED_IF_THERE
+    undeclared = used - TO_RUN - drivers - OPTIONAL_IMPORTS
     assert not undeclared, f"imported, and declared nowhere: {sorted(undeclared)}"

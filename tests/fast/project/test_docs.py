@@ -46,9 +46,11 @@ def test_documented_commands_use_only_splitbrain_make_and_pytest() -> None:
 
 def test_every_target_of_make_that_is_named_exists() -> None:
     for page in documents.pages():
-        typed = {command.words[1] for command in documents.commands(page, "make")}
-        named = {m[1] for code in documents.spans(documents.text(page)) if (m := re.match(r"make ([a-z-]+)", code))}
-        assert typed | named <= TARGETS, f"{page}: the Makefile lacks {sorted((typed | named) - TARGETS)}"
+        named = {command.words[1] for command in documents.commands(page, "make")}
+        for code in documents.spans(documents.text(page)):
+            if match := re.match(r"make ([a-z-]+)", code):
+                named.add(match[1])
+        assert named <= TARGETS, f"{page}: the Makefile lacks {sorted(named - TARGETS)}"
 
 
 # ── options ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -94,20 +96,26 @@ def test_code_in_the_documents_is_taken_from_the_examples(page: Path) -> None:
             assert any(body.strip() in source for source in example_sources()), f"{page}:{line}: is in no example"
 
 
-def table(source: str, heading: str) -> list[list[str]]:
-    """Cells of the first table whose first row begins with this heading; the rows below it."""
-    rows = [
-        [cell.strip() for cell in line.strip().strip("|").split("|")] for line in source.splitlines() if "|" in line
-    ]
-    start = next(i for i, row in enumerate(rows) if row[0] == heading)
-    width = len(rows[start])
-    below = rows[start + 2 :]
-    end = next((i for i, row in enumerate(below) if len(row) != width or row[0].startswith("---")), len(below))
-    return below[:end]
+def read_table(source: str, heading: str) -> list[list[str]]:
+    """Return the cells in the body of the first table whose first column has this heading."""
+    rows = []
+    for line in source.splitlines():
+        if "|" in line:
+            cells = line.strip().strip("|").split("|")
+            rows.append([cell.strip() for cell in cells])
+
+    header = next(number for number, row in enumerate(rows) if row[0] == heading)
+    body = []
+    for row in rows[header + 2 :]:  # after the header and its rule
+        is_another_table = len(row) != len(rows[header]) or row[0].startswith("---")
+        if is_another_table:
+            break
+        body.append(row)
+    return body
 
 
 def test_the_exit_codes_are_those_of_the_code() -> None:
-    rows = table(documents.text(Path("docs/reference/exit-codes.md")), "code")
+    rows = read_table(documents.text(Path("docs/reference/exit-codes.md")), "code")
     documented = {row[1].strip("`"): int(row[0]) for row in rows if row[1]}
     assert documented == EXIT_CODES
 

@@ -30,7 +30,10 @@ SKIPS = {
     "unittest.SkipTest",
     "unittest.expectedFailure",
 }
-IMPORTED_AS = {"pytest": {"skip", "xfail", "importorskip", "mark"}, "unittest": {"skip", "SkipTest", "expectedFailure"}}
+SKIPPING_IMPORTS = {
+    "pytest": {"skip", "xfail", "importorskip", "mark"},
+    "unittest": {"skip", "SkipTest", "expectedFailure"},
+}
 IGNORES = re.compile(r"#\s*(?P<what>noqa|type:\s*ignore)\b(?P<codes>:?\s*[A-Z0-9, ]*\d|\[[^\]]*\])?(?P<why>.*)")
 REASON_LETTERS_MIN = 6
 FOLDERS = ("harness", "system_under_test", "checkers", "workloads", "reports", "tests", "benchmarks", "examples")
@@ -39,19 +42,25 @@ FOLDERS = ("harness", "system_under_test", "checkers", "workloads", "reports", "
 def find_skips(text: str) -> Iterator[str]:
     """Yield each place where a file skips a test or expects it to fail."""
     for node in ast.walk(ast.parse(text)):
-        if isinstance(node, ast.Attribute) and (name := ast.unparse(node)) in SKIPS:
-            yield f"{node.lineno}: {name}"
-        if isinstance(node, ast.ImportFrom) and (names := IMPORTED_AS.get(node.module or "")):
-            yield from (f"{node.lineno}: {node.module}.{item.name}" for item in node.names if item.name in names)
+        if isinstance(node, ast.Attribute):
+            name = ast.unparse(node)
+            if name in SKIPS:
+                yield f"{node.lineno}: {name}"
+        elif isinstance(node, ast.ImportFrom) and node.module in SKIPPING_IMPORTS:
+            for alias in node.names:
+                if alias.name in SKIPPING_IMPORTS[node.module]:
+                    yield f"{node.lineno}: {node.module}.{alias.name}"
 
 
-def ignores_without_reason(text: str) -> Iterator[str]:
-    """Comments that switch a rule off and do not name it, or that are its first in the file and give no reason."""
+def find_ignores_without_reason(text: str) -> Iterator[str]:
+    """Yield each comment that ignores a rule without naming it, or first ignores it in this file without a reason."""
     if not IGNORES.search(text):  # tokenizing is slow
         return
     seen: set[str] = set()
     for token in tokenize.generate_tokens(io.StringIO(text).readline):
-        match = IGNORES.search(token.string) if token.type == tokenize.COMMENT else None
+        if token.type != tokenize.COMMENT:
+            continue
+        match = IGNORES.search(token.string)
         if match is None:
             continue
         if not match["codes"]:
@@ -63,25 +72,26 @@ def ignores_without_reason(text: str) -> Iterator[str]:
 
 
 def python_files(*folders: str) -> list[Path]:
-    return sorted(path for folder in folders for path in (ROOT / folder).rglob("*.py"))
+    paths: list[Path] = []
+    for folder in folders:
+        paths += (ROOT / folder).rglob("*.py")
+    return sorted(paths)
 
 
 def test_only_the_top_conftest_skips_tests() -> None:
-    problems = [
-        f"{path.relative_to(ROOT)}:{problem}"
-        for path in python_files("tests")
-        if path != ROOT / "tests" / "conftest.py"
-        for problem in find_skips(path.read_text(encoding="utf-8"))
-    ]
+    problems = []
+    for path in python_files("tests"):
+        if path != ROOT / "tests" / "conftest.py":
+            for problem in find_skips(path.read_text(encoding="utf-8")):
+                problems.append(f"{path.relative_to(ROOT)}:{problem}")
     assert not problems, "mark what the test needs (see tests/README.md) instead of:\n" + "\n".join(problems)
 
 
 def test_every_ignored_rule_says_which_and_why() -> None:
-    problems = [
-        f"{path.relative_to(ROOT)}:{problem}"
-        for path in python_files(*FOLDERS)
-        for problem in ignores_without_reason(path.read_text(encoding="utf-8"))
-    ]
+    problems = []
+    for path in python_files(*FOLDERS):
+        for problem in find_ignores_without_reason(path.read_text(encoding="utf-8")):
+            problems.append(f"{path.relative_to(ROOT)}:{problem}")
     assert not problems, "\n".join(problems)
 
 
@@ -89,7 +99,8 @@ def test_every_rule_that_is_ignored_for_all_says_why() -> None:
     source = (ROOT / "pyproject.toml").read_text(encoding="utf-8")
     ignored = re.search(r"^ignore = \[\n(.*?)^\]", source, re.MULTILINE | re.DOTALL)
     per_file = re.search(r"^\[tool\.ruff\.lint\.per-file-ignores\]\n(.*?)(?=^\[|\Z)", source, re.MULTILINE | re.DOTALL)
-    assert ignored and per_file
+    assert ignored
+    assert per_file
     for line in [*ignored[1].splitlines(), *per_file[1].splitlines()]:
         assert not line.strip() or re.search(r"# .{6,}", line), f"pyproject.toml: no reason behind: {line.strip()}"
 
@@ -130,10 +141,10 @@ def test_a_resource_mark_is_not_a_skip() -> None:
     ],
 )
 def test_an_ignore_without_a_reason_is_caught(comment: str, problems: int) -> None:
-    assert len(list(ignores_without_reason(f"x = 1  # {comment}\n"))) == problems
+    assert len(list(find_ignores_without_reason(f"x = 1  # {comment}\n"))) == problems
 
 
 def test_one_reason_is_enough_for_the_same_rule_in_one_file() -> None:
     text = "x = 1  # type: ignore[arg-type]  # the stubs know less\ny = 2  # type: ignore[arg-type]\n"
-    assert list(ignores_without_reason(text)) == []
-    assert len(list(ignores_without_reason(text + "z = 3  # type: ignore[misc]\n"))) == 1
+    assert list(find_ignores_without_reason(text)) == []
+    assert len(list(find_ignores_without_reason(text + "z = 3  # type: ignore[misc]\n"))) == 1

@@ -18,36 +18,48 @@ DEPENDENCIES = frozenset(Requirement(text).name for text in PROJECT["dependencie
 
 def test_no_program_hides_a_package_of_its_name() -> None:
     """Python looks beside a program first: `examples/checkers` would be `checkers` to all its neighbours."""
-    programs = [path for folder in ("benchmarks", "examples") for path in (ROOT / folder).rglob("*.py")]
-    beside = {neighbour for folder in {path.parent for path in programs} for neighbour in folder.iterdir()}
-    assert len(programs) > 10 and not {path.stem for path in beside} & {*PACKAGES, *DEPENDENCIES}
+    programs = [*(ROOT / "benchmarks").rglob("*.py"), *(ROOT / "examples").rglob("*.py")]
+    assert len(programs) > 10
+    for folder in {program.parent for program in programs}:
+        importable = {path.stem for path in folder.iterdir()}
+        assert not importable & {*PACKAGES, *DEPENDENCIES}
 
 
 def machine_paths() -> re.Pattern[str]:
-    """Paths that exist on one machine only: this checkout and what lies beside it, and anybody's home."""
-    here = [ROOT, ROOT.parent] if len(ROOT.parts) > 2 and ROOT.parts[1] not in ("tmp", "home", "root") else [ROOT]
-    return re.compile("|".join([*(re.escape(f"{path}/") for path in here), r"/(?:home|Users)/[a-z][a-z0-9_-]*/"]))
+    """Match paths that exist on one machine only: this checkout, its parent folder, and any home directory."""
+    folders = [ROOT]
+    is_parent_specific = len(ROOT.parts) > 2 and ROOT.parts[1] not in ("tmp", "home", "root")
+    if is_parent_specific:
+        folders.append(ROOT.parent)
+    patterns = [re.escape(f"{folder}/") for folder in folders]
+    patterns.append(r"/(?:home|Users)/[a-z][a-z0-9_-]*/")
+    return re.compile("|".join(patterns))
 
 
 def project_texts() -> Iterator[tuple[Path, str]]:
     suffixes = {".py", ".md", ".toml", ".yml", ".lock", ".html", ".js", ".css", ".sh", ".json", ".jsonl", ""}
     skipped = {"__pycache__", "store", "build", "dist"}
-    tops = [top for top in ROOT.iterdir() if not top.name.startswith(".") or top.name in (".ci", ".github", ".gitlab")]
-    for path in sorted([*tops, *(path for top in tops if top.name not in skipped for path in top.rglob("*"))]):
-        inside = path.relative_to(ROOT)
-        if skipped & set(inside.parts) or ".egg-info" in str(inside) or path.suffix not in suffixes:
+    paths = []
+    for top in ROOT.iterdir():
+        is_hidden = top.name.startswith(".") and top.name not in (".ci", ".github", ".gitlab")
+        if not is_hidden and top.name not in skipped:
+            paths += [top, *top.rglob("*")]
+
+    for path in sorted(paths):
+        relative = path.relative_to(ROOT)
+        if skipped & set(relative.parts) or ".egg-info" in str(relative) or path.suffix not in suffixes:
             continue
         if path.is_file() and not path.is_symlink():
-            yield inside, path.read_text(encoding="utf-8", errors="replace")
+            yield relative, path.read_text(encoding="utf-8", errors="replace")
 
 
 def search_texts(pattern: re.Pattern[str], message: str) -> list[str]:
-    return [
-        f"{path}:{number}: {message} {match.group()!r}"
-        for path, text in project_texts()
-        for number, line in enumerate(text.splitlines(), 1)
-        if (match := pattern.search(line))
-    ]
+    problems = []
+    for path, text in project_texts():
+        for number, line in enumerate(text.splitlines(), 1):
+            if match := pattern.search(line):
+                problems.append(f"{path}:{number}: {message} {match.group()!r}")
+    return problems
 
 
 def test_nothing_names_a_path_of_one_machine() -> None:

@@ -10,15 +10,18 @@ import pytest
 from tests.support import ROOT
 
 TOUR = (ROOT / "docs/explanation/tour.md").read_text(encoding="utf-8")
+# A stop is a numbered item that starts with a path, as in "1. **`harness/plan.py`** …". It ends at the next item or
+# heading.
 STOP = re.compile(r"^\d+\. \*\*`([^`]+)`\*\*(.*?)(?=^\d+\. |^## |\Z)", re.MULTILINE | re.DOTALL)
-STOPS = [(path, re.findall(r"\*Look at\*[^`]*`([\w.]+)`", text)) for path, text in STOP.findall(TOUR)]
+LOOK_AT = re.compile(r"\*Look at\*[^`]*`([\w.]+)`")
+STOPS = [(path, LOOK_AT.findall(text)) for path, text in STOP.findall(TOUR)]
 
 
 def names_in(path: str) -> set[str]:
-    """Every function, class and method that a file defines."""
+    """Return the name of every function, class and method that a file defines."""
     tree = ast.parse((ROOT / path).read_text(encoding="utf-8"))
-    defined = {node.name for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)}
-    return defined | {node.name for node in ast.walk(tree) if isinstance(node, ast.ClassDef)}
+    definitions = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
+    return {node.name for node in ast.walk(tree) if isinstance(node, definitions)}
 
 
 def test_each_of_the_three_walks_has_eight_stops() -> None:

@@ -29,26 +29,29 @@ KEPT = {
 }
 
 
-def texts() -> Iterator[tuple[str, str]]:
+def read_texts() -> Iterator[tuple[str, str]]:
     """Source and documents with their paths; the changelog quotes what earlier versions printed."""
-    folders = [*PACKAGES, "docs", "examples", "benchmarks"]
-    paths = [
-        path for folder in folders for path in (ROOT / folder).rglob("*") if path.suffix in (".py", ".md", ".html")
-    ]
-    for path in sorted([*paths, *ROOT.glob("*.md")]):
+    paths = list(ROOT.glob("*.md"))
+    for folder in (*PACKAGES, "docs", "examples", "benchmarks"):
+        paths += [path for path in (ROOT / folder).rglob("*") if path.suffix in (".py", ".md", ".html")]
+    for path in sorted(paths):
         if path.name != "CHANGELOG.md" and not path.is_symlink():
             yield path.relative_to(ROOT).as_posix(), path.read_text(encoding="utf-8")
 
 
-def old_words(path: str, text: str) -> Iterator[str]:
+def find_old_words(path: str, text: str) -> Iterator[str]:
     for number, line in enumerate(text.splitlines(), 1):
         for match in OLD.finditer(line):
             if (path, match[0]) not in KEPT:
-                yield f"{path}:{number}: {match[0]!r}; write {[*INSTEAD.values()][match.lastindex - 1]}"
+                # OLD has one group for each entry of INSTEAD, and groups count from 1.
+                replacement = list(INSTEAD.values())[match.lastindex - 1]
+                yield f"{path}:{number}: {match[0]!r}; write {replacement}"
 
 
 def test_source_and_documents_use_the_words_of_the_glossary() -> None:
-    problems = [problem for path, text in texts() for problem in old_words(path, text)]
+    problems: list[str] = []
+    for path, text in read_texts():
+        problems += find_old_words(path, text)
     assert not problems, "\n" + "\n".join(problems)
 
 
@@ -56,7 +59,7 @@ def test_source_and_documents_use_the_words_of_the_glossary() -> None:
     "line", ["A write in doubt.", "def _told(op):", "faults_told = 1", "VACUOUS", "They admit no order."]
 )
 def test_an_old_word_is_caught(line: str) -> None:
-    assert len([*old_words("x.py", line)]) == 1
+    assert len(list(find_old_words("x.py", line))) == 1
 
 
 def test_similar_words_are_let_through() -> None:

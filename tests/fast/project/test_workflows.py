@@ -18,75 +18,80 @@ ACTIONS = sorted((ROOT / ".github" / "actions").glob("*/action.yml"))
 TARGETS = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
 
 
-def name(path: Path) -> str:
+def file_name(path: Path) -> str:
     return path.name
 
 
-def jobs(path: Path) -> dict[str, dict[str, Any]]:
-    """Name → content of each job, as the runner's own parser would see it."""
+def read_jobs(path: Path) -> dict[str, dict[str, Any]]:
+    """Return the jobs of a workflow by name."""
     return yaml.safe_load(path.read_text(encoding="utf-8"))["jobs"]
 
 
-def steps(path: Path) -> list[dict[str, Any]]:
+def read_steps(path: Path) -> list[dict[str, Any]]:
     if path in ACTIONS:
         return yaml.safe_load(path.read_text(encoding="utf-8"))["runs"]["steps"]
-    return [step for job in jobs(path).values() for step in job["steps"]]
+    steps = []
+    for job in read_jobs(path).values():
+        steps += job["steps"]
+    return steps
 
 
 def test_both_workflows_are_there() -> None:
     assert [path.name for path in WORKFLOWS] == ["ci.yml", "nightly.yml"]
 
 
-@pytest.mark.parametrize("path", WORKFLOWS + ACTIONS, ids=name)
+@pytest.mark.parametrize("path", WORKFLOWS + ACTIONS, ids=file_name)
 def test_every_action_is_pinned_to_a_commit(path: Path) -> None:
-    """A tag can be moved to other code; the version behind the commit is for people."""
+    """A tag can be moved to other code. The version in the comment after the commit is for readers."""
     uses = re.findall(r"uses: *(.*)", path.read_text(encoding="utf-8"))
     assert uses
-    for action in set(uses) - {f"./{own.parent.relative_to(ROOT)}" for own in ACTIONS}:
+    own_actions = {f"./{action.parent.relative_to(ROOT)}" for action in ACTIONS}
+    for action in set(uses) - own_actions:
         assert re.fullmatch(r"[\w-]+/[\w/-]+@[0-9a-f]{40} # v\d+\.\d+\.\d+", action), f"{path.name}: {action}"
 
 
-@pytest.mark.parametrize("path", WORKFLOWS, ids=name)
+@pytest.mark.parametrize("path", WORKFLOWS, ids=file_name)
 def test_a_workflow_has_read_permission_only(path: Path) -> None:
     text = path.read_text(encoding="utf-8")
     assert re.search(r"^permissions:\n  contents: read\n\n", text, re.MULTILINE)
-    assert len(re.findall(r"permissions:", text)) == 1
-    assert "secrets." not in text and "pull_request_target" not in text
-    assert len(re.findall(r"persist-credentials: false", text)) == len(re.findall(r"actions/checkout@", text))
+    assert text.count("permissions:") == 1
+    assert "secrets." not in text
+    assert "pull_request_target" not in text
+    assert text.count("persist-credentials: false") == text.count("actions/checkout@")
 
 
-@pytest.mark.parametrize("path", WORKFLOWS, ids=name)
+@pytest.mark.parametrize("path", WORKFLOWS, ids=file_name)
 def test_every_job_has_a_deadline_and_a_fixed_machine(path: Path) -> None:
-    assert jobs(path)
-    for name, job in jobs(path).items():
+    assert read_jobs(path)
+    for name, job in read_jobs(path).items():
         assert isinstance(job.get("timeout-minutes"), int), f"{path.name}: {name} has no deadline"
         assert re.fullmatch(r"ubuntu-\d\d\.\d\d", job["runs-on"]), f"{path.name}: {name} runs anywhere"
 
 
-@pytest.mark.parametrize("path", WORKFLOWS, ids=name)
+@pytest.mark.parametrize("path", WORKFLOWS, ids=file_name)
 def test_every_step_has_one_action_and_only_known_keys(path: Path) -> None:
     """Otherwise a misspelt key would only show up when the workflow runs."""
-    for step in steps(path):
+    for step in read_steps(path):
         assert len({"uses", "run"} & step.keys()) == 1, f"{path.name}: {step}"
         assert step.keys() <= {"name", "id", "if", "uses", "with", "run", "env"}, f"{path.name}: {step}"
 
 
-@pytest.mark.parametrize("path", WORKFLOWS + ACTIONS, ids=name)
+@pytest.mark.parametrize("path", WORKFLOWS + ACTIONS, ids=file_name)
 def test_no_expression_is_interpolated_into_a_script(path: Path) -> None:
     """Titles and branch names are untrusted, so they must reach a step through environment variables."""
-    scripts = [step["run"] for step in steps(path) if "run" in step]
+    scripts = [step["run"] for step in read_steps(path) if "run" in step]
     assert scripts
     assert not [script for script in scripts if "${{" in script]
 
 
-@pytest.mark.parametrize("path", WORKFLOWS, ids=name)
+@pytest.mark.parametrize("path", WORKFLOWS, ids=file_name)
 def test_the_targets_and_scripts_that_a_workflow_runs_exist(path: Path) -> None:
     text = path.read_text(encoding="utf-8")
     assert set(re.findall(r"run: make ([\w-]+)", text)) <= TARGETS
     assert all((ROOT / script).is_file() for script in re.findall(r"(?<![\w/])\.ci/[\w-]+", text))
 
 
-NIGHTLY = jobs(ROOT / ".github" / "workflows" / "nightly.yml")["run"]
+NIGHTLY = read_jobs(ROOT / ".github" / "workflows" / "nightly.yml")["run"]
 MATRIX = NIGHTLY["strategy"]["matrix"]
 
 
@@ -110,12 +115,12 @@ def test_a_nightly_case_is_a_plan(
     pretend_docker_works(monkeypatch)
     assert main(["run", "--dry", "--on", environment, "--replication", replication, *shlex.split(case["flags"])]) == 0
     assert f'"replication": "{replication}"' in capsys.readouterr().out
-    assert set(case["accept"][replication].split()) <= {"0", "1"}, "only a definite outcome can be what was promised"
+    assert set(case["accept"][replication].split()) <= {"0", "1"}, "a job may accept only valid or violation"
 
 
 def test_the_nightly_summary_waits_for_every_job_and_each_names_its_exit_codes() -> None:
     """test_ci_kit.py runs the actions' scripts."""
-    others = jobs(ROOT / ".github" / "workflows" / "nightly.yml")
+    others = read_jobs(ROOT / ".github" / "workflows" / "nightly.yml")
     del others["products"], others["torture"]  # these run tests, and leave no runs to summarize
     del others["bugs"]  # it prints its own table
     assert others.pop("summary")["needs"] == list(others)
@@ -125,6 +130,6 @@ def test_the_nightly_summary_waits_for_every_job_and_each_names_its_exit_codes()
 
 
 def test_every_product_is_tested_at_night() -> None:
-    job = jobs(ROOT / ".github" / "workflows" / "nightly.yml")["products"]
+    job = read_jobs(ROOT / ".github" / "workflows" / "nightly.yml")["products"]
     assert "SPLITBRAIN_PRODUCTS=all bash .ci/run" in job["steps"][-2]["run"]
     assert "make torture ARGS=tests/system" in job["steps"][-1]["run"]

@@ -46,8 +46,8 @@ def side(*anomalies: str, latency_ms: float = 4.0, **plan: Any) -> Side:
         plan=plan,
         duration_ns=20 * SECOND,
     )
-    as_leader = RoleSpan("leader", 0, 9 * SECOND, generation=1)
-    as_replaced = RoleSpan("replaced", 9 * SECOND, 12 * SECOND, generation=1)
+    as_leader = RoleSpan("leader", start_ns=0, stop_ns=9 * SECOND, generation=1)
+    as_replaced = RoleSpan("replaced", start_ns=9 * SECOND, stop_ns=12 * SECOND, generation=1)
     row = NodeRow(node="n1", roles=(as_leader, as_replaced))
     return Side(result, Story(headline="Something", groups=groups, nodes=(row,)), {"splitbrain": "1"}, name="store/<a>")
 

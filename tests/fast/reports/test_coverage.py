@@ -56,9 +56,8 @@ GAPS = "leader catching up, recovering; old-leader; follower steady, electing, c
 def render_terminal(result: Result, width: int, details: bool = False) -> str:
     """Return the printed verdict as one line, so that it does not matter where it wraps."""
     output = io.StringIO()
-    print_verdict(
-        result, build_story(result, StorySources()), console=Console(file=output, width=width), details=details
-    )
+    console = Console(file=output, width=width)
+    print_verdict(result, build_story(result, StorySources()), console=console, details=details)
     return " ".join(output.getvalue().split())
 
 
@@ -111,7 +110,7 @@ def test_each_fault_that_never_happened_is_named_once() -> None:
 
 
 def test_nothing_is_said_about_the_roles_that_a_crash_point_spared() -> None:
-    coverage = (FaultHits("kill", "follower", "electing", 1),)
+    coverage = (FaultHits(kind="kill", role="follower", phase="electing", count=1),)
     fault = replace(FAULT, roles=("follower",), phase="electing")
     assert list_untested(replace(RESULT, faults=(fault,), coverage=coverage)) == ["No fault hit the leader."]
     fault = replace(fault, crash_point="just before a file is synced")

@@ -1,4 +1,4 @@
-"""The application of `etcd-lock`, against an etcd in memory and a clock that tests move."""
+"""The application of `etcd-lock`, against an etcd in memory and a clock that does not wait."""
 
 from __future__ import annotations
 
@@ -70,7 +70,8 @@ def test_a_write_without_an_answer_is_indeterminate_for_the_client_and_ends_the_
         ThreadPoolExecutor(1) as threads,
     ):
         server.holder = make_holder(is_fenced=True)
-        server.daemon_threads, server.timeout = False, 120  # closing the server joins its handler
+        server.daemon_threads = False  # closing the server joins its handler
+        server.timeout = 120
         threads.submit(server.handle_request)
         store = HolderStore(Address("n1", "127.0.0.1", {"client": 1, "holder": server.server_address[1]}), 60)
         with closing(store.holder):

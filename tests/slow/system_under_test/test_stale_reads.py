@@ -30,26 +30,36 @@ class FakeRedis(socketserver.StreamRequestHandler):
     texts: dict[str, str]
 
     def handle(self) -> None:
+        # A command is "*COUNT\r\n", and then "$LENGTH\r\nWORD\r\n" for each word.
         while line := self.rfile.readline():
-            words = [self.rfile.read(int(self.rfile.readline()[1:]) + 2)[:-2].decode() for _ in range(int(line[1:]))]
+            count = int(line.removeprefix(b"*"))
+            words = [self.read_word() for _ in range(count)]
             self.wfile.write(self.answer(*words).encode())
+
+    def read_word(self) -> str:
+        length = int(self.rfile.readline().removeprefix(b"$"))
+        return self.rfile.read(length + 2).removesuffix(b"\r\n").decode()
 
     def answer(self, command: str, *words: str) -> str:
         if command == "GET":
             text = self.texts.get(words[0])
-            return "$-1\r\n" if text is None else f"${len(text)}\r\n{text}\r\n"
+            if text is None:
+                return "$-1\r\n"
+            return f"${len(text)}\r\n{text}\r\n"
         if self.replica:
             return "-READONLY You can't write against a read only replica.\r\n"
         if command == "SET":
             self.texts[words[0]] = words[1]
             return "+OK\r\n"
+        # The only other command evaluates the script for compare-and-set.
         _script, _count, key, text, version = words
-        is_same = self.texts.get(key, "") == version
-        self.texts[key] = text if is_same else self.texts[key]
-        return f":{int(is_same)}\r\n"
+        if self.texts.get(key, "") != version:
+            return ":0\r\n"
+        self.texts[key] = text
+        return ":1\r\n"
 
 
-class EtcdFollower(http.server.BaseHTTPRequestHandler):
+class FakeEtcdFollower(http.server.BaseHTTPRequestHandler):
     """A node that lags: its own data says 1, and a linearizable read 2."""
 
     def do_POST(self) -> None:
@@ -105,7 +115,7 @@ def test_a_new_product_that_reads_from_a_replica_writes_to_the_primary() -> None
 
 
 def test_a_compare_and_set_of_etcd_does_not_fail_on_a_stale_read() -> None:
-    with serving(EtcdFollower) as cluster:
+    with serving(FakeEtcdFollower) as cluster:
         read, change = invoke_all(
             ETCD, cluster, "n1", "serializable", Op(f="read", key="a"), Op(f="cas", key="a", value=[2, 3])
         )

@@ -14,7 +14,9 @@ from tests.support.made_runs import Anomaly, History, Result, Verdict, result_of
 
 
 def render_suite(result: Result, history: History | None = None) -> Element:
-    story = None if history is None else build_story(result, StorySources(history))
+    story = None
+    if history is not None:
+        story = build_story(result, StorySources(history))
     suites = ElementTree.fromstring(render_junit(result, story))
     assert suites.tag == "testsuites"
     (suite,) = suites
@@ -65,7 +67,9 @@ def test_with_the_history_the_failure_tells_the_story() -> None:
 
 @pytest.mark.parametrize("outcome", ["inconclusive", "untested", "infrastructure", "harness"])
 def test_an_undecided_run_is_never_green(outcome: Outcome) -> None:
-    verdicts = (Verdict("linearizability", "unknown", reason="time is up"),) if outcome == "inconclusive" else ()
+    verdicts = ()
+    if outcome == "inconclusive":
+        verdicts = (Verdict("linearizability", "unknown", reason="time is up"),)
     suite = render_suite(result_of(stale_history(), outcome=outcome, verdicts=verdicts, reason="Of the weather."))
     assert "error" in statuses(suite).values()
     assert int(suite.get("errors", "0")) >= 1

@@ -54,10 +54,11 @@ def test_arrows_end_at_the_steps_that_cause_them() -> None:
 @pytest.mark.parametrize("level", ["read-committed", "strict-serializable"])
 def test_cycles_are_listed_under_their_components_which_may_be_larger(level: str, tmp_path: Path) -> None:
     lines: list[dict[str, object]] = [{"splitbrain": 1, "model": "list-append", "level": level}]
-    for keys in ("xyz", "ab"):  # each transaction sees all others of its group
+    for keys in ("xyz", "ab"):  # each transaction appends to its own key, and sees all others of its group
         for kind, seen in (("invoke", None), ("ok", [1])):
-            for process, own in enumerate(keys):
-                steps = [["append", key, 1] if key == own else ["r", key, seen] for key in keys]
+            for process, own_key in enumerate(keys):
+                steps = [["r", key, seen] for key in keys]
+                steps[process] = ["append", own_key, 1]
                 lines.append({"process": process, "type": kind, "f": "txn", "value": steps})
     history = tmp_path / "cycles.jsonl"
     page = tmp_path / "cycles.html"

@@ -6,7 +6,10 @@ from splitbrain.reports.story.structure import NodeFault, NodeRow, RoleSpan
 
 def test_a_node_keeps_its_role_until_the_step_at_which_it_is_killed():
     row = NodeRow(
-        node="n1", roles=(RoleSpan("leader", 0, 100, 1),), troubles=(NodeFault("off", 100, 300, "kill-1"),), marks=()
+        node="n1",
+        roles=(RoleSpan("leader", start_ns=0, stop_ns=100, generation=1),),
+        troubles=(NodeFault("off", start_ns=100, stop_ns=300, fault="kill-1"),),
+        marks=(),
     )
     moved = with_fault_starts(row, {"kill-1": 120})
     assert role_at(moved, 110).state == "leader"

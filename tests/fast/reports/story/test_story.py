@@ -46,23 +46,13 @@ def make_history(model: str, operations: Sequence[Operation], key: str | None = 
     events: list[Op] = []
     for number, (process, f, argument, result, outcome) in enumerate(operations):
         start_ns = number * 20 * MS
-        events.append(
-            Op(index=len(events), time=start_ns, process=process, type="invoke", f=f, key=key, value=argument)
-        )
+        invocation = Op(index=len(events), time=start_ns, process=process, type="invoke", f=f, key=key, value=argument)
         if result is None and f != "read" and outcome == "ok":
             result = argument
-        events.append(
-            Op(
-                index=len(events),
-                time=start_ns + 10 * MS,
-                process=process,
-                type=outcome,
-                f=f,
-                key=key,
-                value=result,
-                node="n1",
-            )
+        completion = msgspec.structs.replace(
+            invocation, index=invocation.index + 1, time=start_ns + 10 * MS, type=outcome, value=result, node="n1"
         )
+        events += [invocation, completion]
     return History(Header(model=model, **header), events)
 
 
@@ -193,18 +183,10 @@ def test_a_lost_append_is_shown_with_two_transactions() -> None:
 def write_skew() -> History:
     """Two overlapping transactions, of which neither saw what the other one appended."""
     events = [
-        Op(index=0, time=0, process=0, type="invoke", f="txn", key=None, value=[["r", "a", None], ["append", "b", 1]]),
-        Op(
-            index=1,
-            time=1 * MS,
-            process=1,
-            type="invoke",
-            f="txn",
-            key=None,
-            value=[["r", "b", None], ["append", "a", 1]],
-        ),
-        Op(index=2, time=2 * MS, process=0, type="ok", f="txn", key=None, value=[["r", "a", []], ["append", "b", 1]]),
-        Op(index=3, time=3 * MS, process=1, type="ok", f="txn", key=None, value=[["r", "b", []], ["append", "a", 1]]),
+        Op(index=0, time=0, process=0, type="invoke", f="txn", value=[["r", "a", None], ["append", "b", 1]]),
+        Op(index=1, time=1 * MS, process=1, type="invoke", f="txn", value=[["r", "b", None], ["append", "a", 1]]),
+        Op(index=2, time=2 * MS, process=0, type="ok", f="txn", value=[["r", "a", []], ["append", "b", 1]]),
+        Op(index=3, time=3 * MS, process=1, type="ok", f="txn", value=[["r", "b", []], ["append", "a", 1]]),
     ]
     return History(Header(model="list-append"), events)
 
@@ -436,15 +418,14 @@ def test_story_json_is_deterministic_and_omits_unknown_fields() -> None:
 def test_the_picture_of_a_run_shows_a_cut_of_a_node_whose_log_says_nothing() -> None:
     leader = NodeRow(
         node="n1",
-        roles=(RoleSpan("leader", 0, 10 * SECOND),),
-        troubles=(NodeFault("cut off", SECOND, 2 * SECOND, "1"),),
+        roles=(RoleSpan("leader", start_ns=0, stop_ns=10 * SECOND),),
+        troubles=(NodeFault("cut off", start_ns=SECOND, stop_ns=2 * SECOND, fault="1"),),
     )
-    silent = NodeRow(node="n2", troubles=(NodeFault("cut off", 8 * SECOND, 9 * SECOND, "2"),))
-    steps_of = [
-        text.plain for text in draw_run(Story(headline="", summary="", nodes=(leader, silent)), 10 * SECOND, 80)
-    ]
-    cut = next(line for line in steps_of if line.strip().startswith("cut"))
-    assert len(re.findall("▒+", cut)) == 2, steps_of
+    silent = NodeRow(node="n2", troubles=(NodeFault("cut off", start_ns=8 * SECOND, stop_ns=9 * SECOND, fault="2"),))
+    story = Story(headline="", summary="", nodes=(leader, silent))
+    lines = [text.plain for text in draw_run(story, 10 * SECOND, 80)]
+    cut = next(line for line in lines if line.strip().startswith("cut"))
+    assert len(re.findall("▒+", cut)) == 2, lines
 
 
 # ── stories of products ──────────────────────────────────────────────────────────────────────────────────────────────
@@ -501,9 +482,11 @@ def test_a_node_loses_power_only_after_its_last_answer() -> None:
 def test_a_killed_leader_is_no_second_leader_although_its_log_announces_no_restart(later: list[LogEvent]) -> None:
     kill = FaultProof(fault="kill-1", kind="kill", nodes=("n1",), start_ns=10 * MS, stop_ns=30 * MS, proven=True)
     [row] = build_node_rows(["n1"], [elected("n1", 0), elected("n2", 20), *later], [kill], 100 * MS)
-    assert row.roles[0] == RoleSpan("leader", 0, 10 * MS, 0)
+    assert row.roles[0] == RoleSpan("leader", start_ns=0, stop_ns=10 * MS, generation=0)
     follower_until_ms = 80 if later else 100
-    assert row.roles[1] == RoleSpan("follower", 30 * MS, follower_until_ms * MS, 0), "the node runs again"
+    assert row.roles[1] == RoleSpan("follower", start_ns=30 * MS, stop_ns=follower_until_ms * MS, generation=0), (
+        "the node runs again"
+    )
     assert "replaced" not in {role.state for role in row.roles}
 
 
@@ -534,7 +517,10 @@ def test_no_cause_is_named_that_the_example_contradicts() -> None:
     result = judge(recorded)
     [named] = build_story(result, StorySources(recorded)).groups[0].ops
     # Event n happens at 10n ms, so the cut covers only the read that the checker names.
-    cut = NodeRow(node="n1", troubles=(NodeFault("cut off", named * 10 * MS, (named * 10 + 15) * MS, "partition-1"),))
+    cut = NodeRow(
+        node="n1",
+        troubles=(NodeFault("cut off", start_ns=named * 10 * MS, stop_ns=(named * 10 + 15) * MS, fault="partition-1"),),
+    )
     [group] = group_anomalies(result, recorded.operations, {"n1": cut}, ())
     assert group.text == "at least 1 answer missed a finished write"  # there are two, on one key
     assert group.cause == "answered by a node that was cut off"

@@ -22,7 +22,7 @@ DOCKER = [
 ]
 SSH = [
     Diagnosis("ssh", "machines", available=False, detail="no machines", remedy="name them"),
-    Diagnosis("ssh", "kill", available=True, detail="", remedy="", kind="fault"),
+    Diagnosis("ssh", "kill", available=True, detail="", kind="fault"),
 ]
 
 

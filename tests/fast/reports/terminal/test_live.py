@@ -54,16 +54,9 @@ def invocation(process: int, at_ns: int) -> Op:
     return Op(index=0, time=at_ns, process=process, type="invoke", f="read", key="k")
 
 
-def fault(verb: str, name: str, type_: str = "ok", **value: object) -> Op:
-    return Op(
-        index=0,
-        time=SECOND,
-        process=NEMESIS,
-        type=type_,
-        f=f"{verb}-partition",
-        key=None,
-        value={"fault": name, **value},
-    )
+def fault(verb: str, name: str, type_: str = "ok", **fields: object) -> Op:
+    value = {"fault": name, **fields}
+    return Op(index=0, time=SECOND, process=NEMESIS, type=type_, f=f"{verb}-partition", value=value)
 
 
 def test_a_pipe_gets_the_plan_the_header_each_phase_and_a_line_every_five_seconds() -> None:
@@ -153,18 +146,8 @@ def test_the_numbers_are_those_of_the_events() -> None:
     errors = {"ok": None, "fail": "no", "info": "timeout"}
     for process, outcome in enumerate(outcomes):
         latency_ns = (process + 1) * MS
-        panel.event(
-            Op(
-                index=1,
-                time=latency_ns,
-                process=process,
-                type=outcome,
-                f="read",
-                key="k",
-                value=1,
-                error=errors[outcome],
-            )
-        )
+        read = invocation(process, latency_ns)
+        panel.event(msgspec.structs.replace(read, index=1, type=outcome, value=1, error=errors[outcome]))
     clock.now_ns += 2 * SECOND
     panel.event(invocation(20, SECOND + MS))
     panel.event(Op(index=2, time=SECOND + 2 * MS, process=20, type="ok", f="read", key="k", value=1))
@@ -207,7 +190,7 @@ def test_fault_events_of_any_shape_are_tolerated() -> None:
     panel = LivePanel(PLAN, FakeClock(), console=make_console())
     for value in (None, 3, "x", [], {"fault": 7, "nodes": None}, {"fault": None}):
         for f in ("start-kill", "stop-kill", "", "odd"):
-            panel.event(Op(index=0, time=None, process=NEMESIS, type="ok", f=f, key=None, value=value))
+            panel.event(Op(index=0, time=None, process=NEMESIS, type="ok", f=f, value=value))
     assert panel.plain_line()
 
 

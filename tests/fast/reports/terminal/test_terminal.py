@@ -310,7 +310,7 @@ def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
 
 
 def test_a_full_block_still_says_what_held_under_which_faults() -> None:
-    nodes = tuple(NodeRow(node=f"n{n}", roles=(RoleSpan("leader", n * MS, 9 * MS),)) for n in range(5))
+    nodes = tuple(NodeRow(node=f"n{n}", roles=(RoleSpan("leader", start_ns=n * MS, stop_ns=9 * MS),)) for n in range(5))
     story = Story(
         headline="Nothing found", summary="It held under 2 kills.", nodes=nodes, tested=(PassedCheck("a", "b"),) * 4
     )

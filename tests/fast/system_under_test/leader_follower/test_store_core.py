@@ -1,4 +1,8 @@
-"""The rules of election, replication and reads, each on a single node. tests/slow has most random schedules."""
+"""The rules of election, replication and reads, each on a single node. tests/slow has most random schedules.
+
+The second argument of `handle` is the time in nanoseconds. A request starts with (connection, request id).
+`elect` makes a node the leader at 452 ms.
+"""
 
 import pytest
 

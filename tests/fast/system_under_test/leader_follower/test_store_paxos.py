@@ -1,4 +1,4 @@
-"""Election by Paxos: the acceptor's and the proposer's rules one by one, and whole schedules."""
+"""Election by Paxos: the rules of the acceptor and the proposer, one by one. tests/slow has random schedules."""
 
 from splitbrain.system_under_test.leader_follower.core import paxos
 from splitbrain.system_under_test.leader_follower.core.messages import (
@@ -69,9 +69,8 @@ def proposer(**options):
     """Return n1 of three and its effects, after it has won the pre-vote and begun ballot 1 of generation 1."""
     node = paxos_node(**options)
     node.handle(Tick(), 450 * MS)
-    effects = node.handle(
-        Received("n2", VoteAnswer(generation=node.state.generation + 1, granted=True, pre_vote=True)), 451 * MS
-    )
+    pre_vote = VoteAnswer(generation=node.state.generation + 1, granted=True, pre_vote=True)
+    effects = node.handle(Received("n2", pre_vote), 451 * MS)
     return node, effects
 
 

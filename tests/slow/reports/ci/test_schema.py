@@ -1,7 +1,4 @@
-"""docs/reference/verdict.schema.json says what `--json` prints and what verdict.json holds.
-
-These tests start a process, open a socket or take long; the others are in tests/fast.
-"""
+"""The verdict and the story of a real run fit their schemas, as printed by `--json` and as stored."""
 
 from __future__ import annotations
 
@@ -11,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from splitbrain.harness.cli import main
 from tests.support import ROOT, json_schema
 
 SCHEMA = ROOT / "docs" / "reference" / "verdict.schema.json"
@@ -23,7 +21,6 @@ def schema() -> dict[str, Any]:
 
 
 def run_json(words: list[str], capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
-    from splitbrain.harness.cli import main
 
     main([*words, "--json"])
     return json.loads(capsys.readouterr().out)
@@ -40,6 +37,6 @@ def test_the_verdict_of_a_run_fits_the_schema(
     assert list(json_schema.problems(stored, schema, schema)) == []
     assert {name: value for name, value in printed.items() if name not in ("run", "story")} == stored
     story = json.loads((tmp_path / "latest" / "story.json").read_bytes())
-    layout = json.loads(STORY.read_bytes())
+    story_schema = json.loads(STORY.read_bytes())
     assert printed["story"] == story
-    assert list(json_schema.problems(story, layout, layout)) == []
+    assert list(json_schema.problems(story, story_schema, story_schema)) == []

@@ -31,7 +31,7 @@ def test_every_field_has_a_description(name: str) -> None:
             name for name, field in part["properties"].items() if not field.keys() & {"description", "$ref"}
         ]
         assert undocumented in ([], ["operations", "ok", "fail", "info", "running"]), (
-            "the counts are told by their names"
+            "only the counts need no description"
         )
 
 

@@ -26,6 +26,13 @@ from tests.support.made_runs import MS, Header, History, Op, busy_history, in_or
 Row = dict[str, Any]
 
 
+def decode_zigzag(number: int) -> int:
+    """Turn 0, 1, 2, 3, 4, … into 0, -1, 1, -2, 2, …"""
+    if number % 2:
+        return -(number + 1) // 2
+    return number // 2
+
+
 class Unpacked:
     """What the browser gets: `facts`, and columns and texts by name."""
 
@@ -37,19 +44,20 @@ class Unpacked:
         self.bytes = len(blobs.text) + len(json.dumps(blobs.layout))
 
     def column(self, name: str) -> list[int]:
-        described = self.layout[name]
-        blob = self.lines[described["line"]][described["offset"] :]
-        rows = described["rows"]
+        layout = self.layout[name]
+        blob = self.lines[layout["line"]][layout["offset"] :]
+        rows = layout["rows"]
+        # The blob has the lowest byte of every number, then the second byte of every number, and so on.
         numbers = [0] * rows
-        for plane in range(described["width"]):
-            part = blob[plane * rows : (plane + 1) * rows]
-            numbers = [number + (byte << 8 * plane) for number, byte in zip(numbers, part, strict=True)]
-        if described["difference"]:
-            numbers = [-(number + 1) // 2 if number % 2 else number // 2 for number in numbers]
-            numbers = list(itertools.accumulate(numbers))
+        for plane in range(layout["width"]):
+            plane_bytes = blob[plane * rows : (plane + 1) * rows]
+            numbers = [number + (byte << (8 * plane)) for number, byte in zip(numbers, plane_bytes, strict=True)]
+        if layout["difference"]:
+            numbers = list(itertools.accumulate(map(decode_zigzag, numbers)))
         return numbers
 
     def texts(self, name: str) -> list[str]:
+        """Decode a list of texts. Each is a pattern in which the character U+0001 stands for the next number."""
         numbers = iter(self.column(f"{name}.number"))
         patterns = self.layout[name]["patterns"]
         codes = self.column(f"{name}.pattern")
@@ -75,14 +83,15 @@ COLUMNS = [
 TEXTS = ("names", "fs", "keys", "values", "errors")
 
 
-def unpacked(history: History) -> list[Row]:
+def unpack_rows(history: History) -> list[Row]:
     packed = Unpacked(history)
     columns = [packed.column(name) for name in COLUMNS]
     words = {name: packed.texts(name) for name in TEXTS}
-    return [_row(dict(zip(COLUMNS, row, strict=True)), words) for row in zip(*columns, strict=True)]
+    return [decode_row(dict(zip(COLUMNS, row, strict=True)), words) for row in zip(*columns, strict=True)]
 
 
-def _row(row: dict[str, int], words: dict[str, list[str]]) -> Row:
+def decode_row(row: dict[str, int], words: dict[str, list[str]]) -> Row:
+    # In these two columns 0 means "the same as the argument" and "the same as the process"; other codes are one up.
     result = row["result"] - 1 if row["result"] else row["argument"]
     session = row["session"] - 1 if row["session"] else row["process"]
     return {
@@ -102,48 +111,64 @@ def _row(row: dict[str, int], words: dict[str, list[str]]) -> Row:
     }
 
 
-def expected(history: History) -> list[Row]:
-    """The expected rows, computed directly from the events."""
+def to_json(value: Any) -> str:
+    return json.dumps(value, separators=(",", ":"))
+
+
+def expected_row(invocation: Op, completion: Op | None) -> Row:
+    start_us = (invocation.time or 0) // 1000
+    took_us = -1
+    status = RUNNING
+    if completion is not None:
+        status = ["ok", "fail", "info"].index(completion.type)
+        if completion.time is not None:
+            took_us = max(0, completion.time // 1000 - start_us)
+    last = completion or invocation
+    session = invocation.process if invocation.session is None else invocation.session
+    key = invocation.key if isinstance(invocation.key, str) else to_json(invocation.key)
+    return {
+        "index": invocation.index,
+        "start": start_us,
+        "took": took_us,
+        "status": status,
+        "process": str(invocation.process),
+        "session": str(session),
+        "node": last.node or "null",
+        "f": invocation.f,
+        "key": key,
+        "argument": to_json(invocation.value),
+        "result": to_json(last.value),
+        "version": tuple(last.version or (-1, -1)),
+        "error": last.error or "",
+    }
+
+
+def expected_rows(history: History) -> list[Row]:
+    """Compute the rows directly from the events."""
     completions: dict[int | str, Op] = {}
     rows = []
-    for op in reversed(history.events):
+    for op in reversed(history.events):  # so that each completion comes before its invocation
         if op.process == "nemesis":
             continue
-        if op.type != "invoke":
+        if op.type == "invoke":
+            rows.append(expected_row(op, completions.pop(op.process, None)))
+        else:
             completions[op.process] = op
-            continue
-        end = completions.pop(op.process, None)
-        last = end or op
-        took = (end.time or 0) // 1000 - (op.time or 0) // 1000 if end and end.time is not None else -1
-        rows.append(
-            {
-                "index": op.index,
-                "start": (op.time or 0) // 1000,
-                "took": max(0, took) if took != -1 else -1,
-                "status": ["ok", "fail", "info"].index(end.type) if end else RUNNING,
-                "process": str(op.process),
-                "session": str(op.process if op.session is None else op.session),
-                "node": last.node or "null",
-                "f": op.f,
-                "key": op.key if isinstance(op.key, str) else json.dumps(op.key, separators=(",", ":")),
-                "argument": json.dumps(op.value, separators=(",", ":")),
-                "result": json.dumps(last.value, separators=(",", ":")),
-                "version": tuple(last.version) if last.version else (-1, -1),
-                "error": last.error or "",
-            }
-        )
     return rows[::-1]
 
 
 def test_a_busy_history_is_the_same_after_unpacking() -> None:
     history = busy_history(3000)
-    assert unpacked(history) == expected(history)
+    assert unpack_rows(history) == expected_rows(history)
 
 
-def test_no_operation_and_one_operation() -> None:
-    assert unpacked(History(Header(), [])) == []
-    alone = History(Header(), [Op(0, 5 * MS, 3, "invoke", "write", None, {"a": [1]}, session="s")])
-    assert unpacked(alone) == expected(alone)
+def test_histories_of_no_or_one_operation_are_the_same_after_unpacking() -> None:
+    assert unpack_rows(History(Header(), [])) == []
+    alone = History(
+        Header(),
+        [Op(index=0, time=5 * MS, process=3, type="invoke", f="write", key=None, value={"a": [1]}, session="s")],
+    )
+    assert unpack_rows(alone) == expected_rows(alone)
 
 
 OPERATIONS = st.tuples(
@@ -161,7 +186,8 @@ OPERATIONS = st.tuples(
 def test_any_history_is_the_same_after_unpacking(drawn: list[tuple[Any, ...]]) -> None:
     events = []
     for process, (start, took, status, value, key, version) in enumerate(drawn):
-        invocation = Op(0, start, process, "invoke", "write" if process % 2 else "read", key, value)
+        f = "write" if process % 2 else "read"
+        invocation = Op(index=0, time=start, process=process, type="invoke", f=f, key=key, value=value)
         events.append((start, process * 2, invocation))
         if status != "running":
             completions = {
@@ -169,18 +195,17 @@ def test_any_history_is_the_same_after_unpacking(drawn: list[tuple[Any, ...]]) -
                 "fail": invocation.fail("no", version=version),
                 "info": invocation.info("?"),
             }
-            events.append(
-                (start + took, process * 2 + 1, msgspec.structs.replace(completions[status], time=start + took))
-            )
+            completion = msgspec.structs.replace(completions[status], time=start + took)
+            events.append((start + took, process * 2 + 1, completion))
     history = History(Header(splitbrain=1), in_order(events))
-    assert unpacked(history) == expected(history)
+    assert unpack_rows(history) == expected_rows(history)
 
 
 def test_a_history_without_times_is_packed_by_the_index_of_its_events() -> None:
     history = stale_history()
     history = History(history.header, [msgspec.structs.replace(op, time=None) for op in history.events])
     assert not Unpacked(history).facts["timed"]
-    assert [row["start"] for row in unpacked(history)] == [row["index"] for row in unpacked(history)]
+    assert [row["start"] for row in unpack_rows(history)] == [row["index"] for row in unpack_rows(history)]
 
 
 def test_a_hundred_thousand_operations_take_less_than_two_megabytes() -> None:
@@ -192,7 +217,18 @@ def test_a_hundred_thousand_operations_take_less_than_two_megabytes() -> None:
 def test_the_length_limit_of_values_shrinks_as_their_number_grows() -> None:
     def values(count: int) -> History:
         rng = random.Random(5)
-        events = [Op(at, at * MS, at, "invoke", "write", "k", rng.randbytes(300).hex()) for at in range(count)]
+        events = [
+            Op(
+                index=number,
+                time=number * MS,
+                process=number,
+                type="invoke",
+                f="write",
+                key="k",
+                value=rng.randbytes(300).hex(),
+            )
+            for number in range(count)
+        ]
         return History(Header(), events)
 
     few = Unpacked(values(10))
@@ -208,17 +244,17 @@ def test_control_characters_are_escaped() -> None:
     assert packed.texts("keys") == ["null", "\\u0000"]
 
 
-def kept_of(history: History, marked: list[int], limit: int) -> tuple[set[int], Any]:
-    return set(select_rows(history.operations, marked, limit).tolist()), history.operations
+def sample_rows(history: History, marked: list[int], limit: int) -> set[int]:
+    return set(select_rows(history.operations, marked, limit).tolist())
 
 
 def test_sampling_keeps_anomalies_and_failures() -> None:
     history = busy_history(4000)
     marked = [op.index for op in history.events if op.type == "invoke" and op.is_client()][2000:2003]
-    kept, operations = kept_of(history, marked, 1500)
+    kept = sample_rows(history, marked, limit=1500)
     assert len(kept) <= 1500
     assert {2000, 2001, 2002} <= kept
-    assert set(np.flatnonzero(operations.status != OK).tolist()) <= kept
+    assert set(np.flatnonzero(history.operations.status != OK).tolist()) <= kept
     rest = sorted(kept)
     assert max(later - earlier for earlier, later in itertools.pairwise(rest)) < 40, "the sample is even"
 
@@ -226,7 +262,7 @@ def test_sampling_keeps_anomalies_and_failures() -> None:
 def test_even_among_too_many_failures_the_anomaly_is_kept() -> None:
     history = busy_history(4000)
     marked = [op.index for op in history.events if op.type == "invoke" and op.is_client()][-1:]
-    kept, _ = kept_of(history, marked, 20)
+    kept = sample_rows(history, marked, limit=20)
     assert len(kept) <= 20
     assert 3999 in kept
 
@@ -236,17 +272,21 @@ def test_counts_over_time_are_those_of_all_operations(rows_max: int, monkeypatch
     monkeypatch.setattr("splitbrain.reports.html.operations.ROWS_MAX", rows_max)
     history = busy_history(4000)
     packed = Unpacked(history)
-    rows = [row for row in expected(history) if row["took"] >= 0]
+    rows = [row for row in expected_rows(history) if row["took"] >= 0]
     facts = packed.facts
     rate = packed.column("rate")
     latency = packed.column("latency")
     assert facts["rows"] == min(4000, rows_max) or 300 < facts["rows"] <= rows_max
     assert sum(rate) == sum(latency) == len(rows)
-    wanted = [0] * (3 * SLICES)
+
+    # `rate` counts completions by outcome and slice of time.
+    expected_rate = [0] * (3 * SLICES)
     for row in rows:
         share = (row["start"] + row["took"] - facts["first"]) / (facts["last"] - facts["first"])
-        wanted[row["status"] * SLICES + min(SLICES - 1, int(share * SLICES))] += 1
-    assert rate == wanted
-    level = sum((at % BINS + 0.5) / BINS * count for at, count in enumerate(latency)) / len(rows)
+        expected_rate[row["status"] * SLICES + min(SLICES - 1, int(share * SLICES))] += 1
+    assert rate == expected_rate
+
+    # `latency` counts them in bins on a logarithmic scale, and must give nearly the true mean of the logarithms.
+    level = sum((cell % BINS + 0.5) / BINS * count for cell, count in enumerate(latency)) / len(rows)
     mean = sum(math.log10(max(1, row["took"])) for row in rows) / len(rows)
     assert facts["low"] + level * (facts["high"] - facts["low"]) == pytest.approx(mean, abs=0.03)

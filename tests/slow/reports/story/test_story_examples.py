@@ -1,4 +1,4 @@
-"""An example that the story searches for is a violation, by brute force on many small histories."""
+"""Every example that a story picks is a real violation. Brute force checks this on many small histories."""
 
 from __future__ import annotations
 
@@ -26,8 +26,10 @@ def test_a_read_that_missed_a_finished_write_is_not_linearizable(model: str, ini
     with_examples = 0
     for seed in seeds:
         random = Random(seed)
-        events = random_events(random, random_shape(random, model == "cas-register", "drop"), initial)
-        examples = list(find_missed_writes(recorded(events, Header(model=model, initial=initial)), [None], lambda _: 0))
+        shape = random_shape(random, model == "cas-register", "drop")
+        events = random_events(random, shape, initial)
+        history = recorded(events, Header(model=model, initial=initial))
+        examples = list(find_missed_writes(history, [None], lambda _: 0))
         if examples:
             with_examples += 1
             assert not linearizable(events, initial, "drop"), f"seed {seed}: {examples[0].summary}"

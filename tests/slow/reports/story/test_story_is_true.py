@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -51,14 +52,16 @@ def planted_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
 
 
 def check_story(plan: Plan, folder: Path) -> tuple[Any, list[str]]:
-    """The outcome of a run, and what is wrong with its story."""
+    """Run a plan. Returns its outcome, and the false claims of its story."""
     folder.mkdir()
     run = Run(folder)
     finished = execute(resolve(plan), folder, processor_limit_s=choose_limit_s(plan))
     if finished.exact is None:  # a planted bug may keep the cluster from starting
         return "failed", []
     result, _ = write_result(run, finished.result)
-    return result.outcome, find_false_claims(folder) if result.outcome == "violation" else []
+    if result.outcome != "violation":
+        return result.outcome, []
+    return result.outcome, find_false_claims(folder)
 
 
 @pytest.mark.parametrize("name", WEAK)
@@ -91,29 +94,18 @@ def test_a_story_reaches_to_the_operation_that_shows_the_bug(
 @pytest.mark.torture
 def test_the_stories_of_more_than_a_hundred_failed_runs_are_true(tmp_path: Path) -> None:
     failed = 0
-    wrong = {}
+    problems = []
     for number, (name, plan) in enumerate([*weak_plans(range(1, 13)), *planted_plans(range(1, 7))]):
-        outcome, unsupported = check_story(plan, tmp_path / str(number))
-        failed += outcome == "violation"
-        if unsupported:
-            wrong[name] = unsupported
-    assert not wrong, "\n".join(f"{name}: {problem}" for name, unsupported in wrong.items() for problem in unsupported)
+        outcome, false_claims = check_story(plan, tmp_path / str(number))
+        if outcome == "violation":
+            failed += 1
+        problems += [f"{name}: {claim}" for claim in false_claims]
+    assert not problems, "\n".join(problems)
     assert failed >= 100
 
 
 def test_judging_a_run_again_gives_the_same_story(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    words = [
-        "--nemesis",
-        "partition",
-        "--target",
-        "leader",
-        "--time-limit",
-        "8",
-        "--seed",
-        "11",
-        "--replication",
-        "async",
-    ]
+    words = shlex.split("--nemesis partition --target leader --time-limit 8 --seed 11 --replication async")
     assert main(["run", *words, "--store", str(tmp_path)]) == 1
     printed = capsys.readouterr().out
     run = (tmp_path / "latest").resolve()
@@ -122,4 +114,5 @@ def test_judging_a_run_again_gives_the_same_story(tmp_path: Path, capsys: pytest
     assert main(["check", str(tmp_path / "latest")]) == 1
     assert capsys.readouterr().out == printed
     assert before == {name: (run / name).read_bytes() for name in before}
-    assert 6 <= len(printed.splitlines()) <= 20 and "Acknowledged writes were lost" in printed
+    assert 6 <= len(printed.splitlines()) <= 20
+    assert "Acknowledged writes were lost" in printed

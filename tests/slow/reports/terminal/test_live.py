@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import time
-from typing import Any
 
 from rich.console import Console
 
@@ -25,19 +24,20 @@ class FakeClock:
         return self.now_ns
 
 
-def console(terminal: bool = False, width: int = 110) -> Console:
-    settings: dict[str, Any] = {"_environ": {"TERM": "xterm-256color"}} if terminal else {}
-    return Console(file=io.StringIO(), width=width, height=40, force_terminal=terminal, highlight=False, **settings)
-
-
 EVENT_US_MAX = 40  # about 1 µs on an idle core; the bound is for a machine that is busy with other tests
 
 
 def test_an_event_costs_next_to_nothing() -> None:
     clock = FakeClock()
     events = list(busy_history(20_000).events)
-    panel = LivePanel(PLAN, clock, quiet=True, console=console())
+    panel = LivePanel(
+        PLAN,
+        clock,
+        quiet=True,
+        console=Console(file=io.StringIO(), width=110, height=40, force_terminal=False, highlight=False),
+    )
     began_ns = time.thread_time_ns()
     for op in events:
         panel.event(op)
-    assert (time.thread_time_ns() - began_ns) / len(events) < EVENT_US_MAX * 1000
+    ns_per_event = (time.thread_time_ns() - began_ns) / len(events)
+    assert ns_per_event < EVENT_US_MAX * 1000

@@ -1,7 +1,4 @@
-"""The verdict block: at most twenty lines, right at every width, with and without colour and Unicode, and inert.
-
-These tests start a process, open a socket or take long; the others are in tests/fast.
-"""
+"""Printing a verdict to a closed pipe, in a real process."""
 
 from __future__ import annotations
 
@@ -21,8 +18,31 @@ from tests.support.made_runs import (
 )
 
 FAULT = FaultProof(
-    "partition-1", "partition", ("n1",), "n1 | n2 n3", 41_000 * MS, 42_000 * MS, True, sides=(("n1",), ("n2", "n3"))
+    fault="partition-1",
+    kind="partition",
+    nodes=("n1",),
+    detail="n1 | n2 n3",
+    start_ns=41_000 * MS,
+    stop_ns=42_000 * MS,
+    proven=True,
+    sides=(("n1",), ("n2", "n3")),
 )
+
+
+PROGRAM = """
+import sys
+from pathlib import Path
+
+from splitbrain.harness.archive.store import Run
+from splitbrain.reports.story import StorySources, build_story
+from splitbrain.reports.terminal.report import print_verdict
+
+run = Run(Path(sys.argv[1]))
+sys.stdin.read()  # wait until the test has closed the pipe
+result = run.result()
+print_verdict(result, build_story(result, StorySources()), run)
+sys.exit(7)
+"""
 
 
 def violation(history: History, **more: object) -> Result:
@@ -32,15 +52,8 @@ def violation(history: History, **more: object) -> Result:
 def test_a_closed_pipe_leaves_the_exit_code_alone(tmp_path: Path) -> None:
     history = stale_history()
     run = write_run(tmp_path, history, violation(history))
-    program = (
-        "import sys; from pathlib import Path; from splitbrain.harness.archive.store import Run;"
-        "from splitbrain.reports.story import StorySources, build_story;"
-        "from splitbrain.reports.terminal.report import print_verdict;"
-        "run = Run(Path(sys.argv[1])); sys.stdin.read(); result = run.result();"
-        "print_verdict(result, build_story(result, StorySources()), run); sys.exit(7)"
-    )
     process = subprocess.Popen(
-        [sys.executable, "-c", program, str(run.path)],
+        [sys.executable, "-c", PROGRAM, str(run.path)],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
     )  # fmt: skip
     assert process.stdout is not None

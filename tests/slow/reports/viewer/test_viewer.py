@@ -26,7 +26,7 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def press(viewer: Viewer, *steps: str, size: tuple[int, int] = (80, 24)) -> list[str]:
-    """The screen after each step, which is keys with spaces between them."""
+    """Return the screen after each step. A step names keys, separated by spaces."""
 
     async def drive() -> list[str]:
         screens = []
@@ -51,7 +51,9 @@ def test_two_keys_lead_from_the_runs_to_the_log_line_that_explains_a_failure(
     store: Path, size: tuple[int, int]
 ) -> None:
     runs, story, logs, back = press(make_viewer(None, store), "", "enter", "enter", "escape escape", size=size)
-    assert "lost" in selected(runs) and "VIOLATION" in story and back == runs
+    assert "lost" in selected(runs)
+    assert "VIOLATION" in story
+    assert back == runs
     [dropped] = re.findall(r"dropped \d+ entries after \d+", selected(logs))
     [(file, line)] = re.findall(r"(nodes/\S+), line (\d+)", logs)
     assert dropped in (store / "latest" / file).read_text().splitlines()[int(line) - 1]
@@ -59,21 +61,23 @@ def test_two_keys_lead_from_the_runs_to_the_log_line_that_explains_a_failure(
 
 def test_runs_are_filtered_and_compared(store: Path) -> None:
     valid, compared = press(make_viewer(None, store), "/ i s : v enter", "escape x k x c")
-    assert "1 of 1" in valid and "lost" not in valid
+    assert "1 of 1" in valid
+    assert "lost" not in valid
     assert "new in B" in compared
 
 
 def test_keys_step_through_anomalies_and_filter_operations(store: Path) -> None:
     run = load_run(store / "latest")
     example = run.examples[0]
-    first, only, wrong, key, failed = press(
+    at_anomaly, marked_only, bad_filter, same_key, at_failure = press(
         make_viewer(store / "latest", store), "n", "m", "m / q :", "escape k", "k home e"
     )
-    assert f"{run.start_ns[example.culprit] / 1e9:.3f}" in selected(first)
-    assert f"of {len(example.rows)} " in only and selected(only) == selected(first)
-    assert "There is no q:" in wrong
-    assert f"of {sum(run.operations.key == run.operations.key[example.culprit]):,} " in key
-    assert "succeeded" not in selected(failed)
+    assert f"{run.start_ns[example.culprit] / 1e9:.3f}" in selected(at_anomaly)
+    assert f"of {len(example.rows)} " in marked_only
+    assert selected(marked_only) == selected(at_anomaly)
+    assert "There is no q:" in bad_filter
+    assert f"of {sum(run.operations.key == run.operations.key[example.culprit]):,} " in same_key
+    assert "succeeded" not in selected(at_failure)
 
 
 def test_keys_that_arrive_in_one_burst_are_taken_in_order(store: Path) -> None:
@@ -93,27 +97,33 @@ def test_keys_that_arrive_in_one_burst_are_taken_in_order(store: Path) -> None:
 
 def test_a_half_typed_filter_does_not_lose_the_selection(store: Path) -> None:
     before, between, after = press(make_viewer(store / "latest", store), "n", "/ s : o", "k enter")
-    assert "Nothing matches" in between and selected(after) == selected(before)
+    assert "Nothing matches" in between
+    assert selected(after) == selected(before)
 
 
 def test_the_timeline_zooms_to_an_operation_and_back(store: Path) -> None:
     whole, fitted, again = press(make_viewer(store / "latest", store), "4", "f", "0")
-    assert "leader" in whole and "▒" in whole and again == whole
-    assert "█" * 8 in fitted and "█" * 8 not in whole
+    assert "leader" in whole
+    assert "▒" in whole
+    assert again == whole
+    assert "█" * 8 in fitted
+    assert "█" * 8 not in whole
 
 
 def test_hostile_values_are_shown_as_text(tmp_path: Path) -> None:
     history = stale_history(lambda value: f"\x1b[2J[/b]{value}", key="\x1b]0;x\x07")
     write_run(tmp_path, history, result_of(history, [stale_anomaly(history, sentence="\x1b[31m[/red]")]))
     screens = "".join(press(make_viewer(tmp_path, tmp_path), *"123k4", "space"))
-    assert "\x1b" not in screens and "\\u001b[2J[/b]" in screens
+    assert "\x1b" not in screens
+    assert "\\u001b[2J[/b]" in screens
 
 
 def test_a_run_without_a_history_says_so_and_survives_every_key(tmp_path: Path) -> None:
     history = stale_history()
     write_run(tmp_path, history, result_of(history, [stale_anomaly(history)])).history_path.unlink()
     empty, keys = press(make_viewer(tmp_path, tmp_path), "4 n e E b k m w a f end l 6 7 t 3", "?")
-    assert "no history" in empty and "zoom in" in keys
+    assert "no history" in empty
+    assert "zoom in" in keys
 
 
 def test_without_a_terminal_the_runs_are_listed(store: Path, capsys: pytest.CaptureFixture[str]) -> None:

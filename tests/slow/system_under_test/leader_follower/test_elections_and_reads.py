@@ -41,20 +41,25 @@ def run_json(tmp_path, capsys):
 
 
 def describe(result):
-    anomalies = [anomaly["sentence"] for verdict in result["verdicts"] for anomaly in verdict.get("anomalies", ())]
-    return (result["repeat"], result["headline"], anomalies)
+    """Return the message for a failed assertion."""
+    sentences = []
+    for verdict in result["verdicts"]:
+        sentences += [anomaly["sentence"] for anomaly in verdict.get("anomalies", ())]
+    return (result["repeat"], result["headline"], sentences)
 
 
-def invalid(result):
-    """Checkers and guarantees that are broken."""
-    parts = [part for verdict in result["verdicts"] for part in (verdict, *verdict.get("parts", ()))]
+def failed_checkers(result):
+    """Return the names of the checkers, and of their parts, that found a violation."""
+    parts = []
+    for verdict in result["verdicts"]:
+        parts += [verdict, *verdict.get("parts", ())]
     return {part["checker"] for part in parts if part["answer"] == "invalid"}
 
 
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.parametrize("name", SAFE)
 def test_promised_guarantees_hold_under_all_faults(name, seed, run_json):
-    rare = ("--interval", "2", "--duration", "0.5")  # more often, and a cluster of three hardly ever serves
+    rare = ("--interval", "2", "--duration", "0.5")  # with more faults, three nodes would hardly ever serve
     code, result = run_json(*SAFE[name], *ALL_FAULTS, seed=seed, seconds=12, timing=rare)
     assert (code, result["outcome"]) == (0, "valid"), describe(result)
     assert {fault["kind"] for fault in result["faults"]} & {"clock", "partition", "pause", "kill", "power"}
@@ -63,17 +68,17 @@ def test_promised_guarantees_hold_under_all_faults(name, seed, run_json):
 def test_a_lease_on_the_wall_clock_is_broken_by_jumps(run_json):
     timing = ("--interval", "0.3", "--duration", "3")
     runs = (run_json(*WALL, seed=seed, seconds=15, timing=timing) for seed in range(1, 31))
-    assert any(code == 1 and invalid(result) == {"linearizability"} for code, result in runs)
+    assert any(code == 1 and failed_checkers(result) == {"linearizability"} for code, result in runs)
 
 
 def test_unconfirmed_reads_of_a_leader_that_was_cut_off_are_stale(run_json):
     runs = (run_json(*LOCAL, seed=seed) for seed in range(1, 31))
-    assert any(code == 1 and invalid(result) == {"linearizability"} for code, result in runs)
+    assert any(code == 1 and failed_checkers(result) == {"linearizability"} for code, result in runs)
 
 
 def test_bounded_reads_break_the_session_guarantees(run_json):
     runs = (run_json(*BOUNDED, "--max-lag-ms", "300", seed=seed) for seed in range(1, 7))
-    assert any(code == 1 and "read-your-writes" in invalid(result) for code, result in runs)
+    assert any(code == 1 and "read-your-writes" in failed_checkers(result) for code, result in runs)
 
 
 @pytest.mark.parametrize("election", ["raft", "paxos"])
@@ -86,6 +91,7 @@ def test_nodes_are_added_and_removed_and_leadership_is_handed_over(election):
         async with environment.cluster(SYSTEM, ("n1", "n2", "n3", "n4"), options, "run") as cluster:
 
             async def ask(f, key=None, value=None):
+                """Send a request to the leader. Returns the leader, and the error or status of its answer."""
                 leader = await SYSTEM.leader(cluster)
                 request = {"f": f, "key": key, "value": value}
                 answer = await ask_once(cluster.address(leader), request, 3)
@@ -94,14 +100,15 @@ def test_nodes_are_added_and_removed_and_leadership_is_handed_over(election):
             await SYSTEM.wait_ready(cluster, options, 10)
             assert (await ask("write", "x", 5))[1] == "ok"
             assert (await ask("add-node", "n4"))[1] == "ok"
-            old, answer = await ask("transfer", "n4")
-            assert (old != "n4", answer) == (True, "ok")
+            old_leader, answer = await ask("transfer", "n4")
+            assert old_leader != "n4"
+            assert answer == "ok"
             await asyncio.sleep(0.3)
             assert await SYSTEM.leader(cluster) == "n4"
-            assert await ask("remove-node", old) == ("n4", "ok")
+            assert await ask("remove-node", old_leader) == ("n4", "ok")
             status = (await ask_once(cluster.address("n4"), {"f": "status"}, 1))["value"]
-            assert set(status["members"]) == {"n1", "n2", "n3", "n4"} - {old}
-            assert set(status["followers"]) == {"n1", "n2", "n3"} - {old}
+            assert set(status["members"]) == {"n1", "n2", "n3", "n4"} - {old_leader}
+            assert set(status["followers"]) == {"n1", "n2", "n3"} - {old_leader}
             assert await ask("write", "x", 6) == ("n4", "ok")
 
     loop = environment.new_event_loop()

@@ -6,7 +6,6 @@ its acknowledged increments. Without deduplication in the nodes, the same runs m
 
 import json
 from collections import Counter
-from itertools import accumulate
 
 import pytest
 
@@ -32,16 +31,14 @@ def run_counter(tmp_path, capsys):
         capsys.readouterr()
         code = main(["run", "--workload", "counter", *words, *limits, "--store", str(store), "--json"])
         (path,) = store.glob("*/[0-9]*/history.jsonl.gz")
-        return (
-            code,
-            json.loads(capsys.readouterr().out),
-            [json.loads(line) for line in read_content(path).decode().splitlines()][1:],
-        )
+        result = json.loads(capsys.readouterr().out)
+        _header, *lines = read_content(path).decode().splitlines()
+        return code, result, [json.loads(line) for line in lines]
 
     return run
 
 
-def acknowledged(events):
+def count_acknowledged(events):
     """The number of acknowledged increments of each counter."""
     return Counter(event["key"] for event in events if event.get("f") == "increment" and event.get("type") == "ok")
 
@@ -63,8 +60,9 @@ def test_increments_are_counted_exactly_though_leaders_are_killed(run_counter):
         assert (code, result["outcome"]) == (0, "valid"), result["headline"]
         assert result["faults"]
         assert count_indeterminate(events) == 0
-        assert final_values(events) == acknowledged(events)
-        indeterminate += count_indeterminate(run_counter(*KILLS, seed=seed)[2])
+        assert final_values(events) == count_acknowledged(events)
+        _, _, events_without_retries = run_counter(*KILLS, seed=seed)
+        indeterminate += count_indeterminate(events_without_retries)
     assert indeterminate >= 5, "the same kills left too few indeterminate increments without retries"
 
 
@@ -78,17 +76,23 @@ def test_no_increment_is_counted_twice_or_not_at_all(words, run_counter):
         code, result, events = run_counter(*words, *ONCE, seed=seed)
         assert (code, result["outcome"]) == (0, "valid"), result["headline"]
         assert result["faults"]
-        last = final_values(events)
-        done = acknowledged(events)
-        assert sum(done.values()) > 100
-        assert all(done[key] <= last[key] for key in done)
-        assert sum(last.values()) <= sum(done.values()) + count_indeterminate(events)
+        finals = final_values(events)
+        increments = count_acknowledged(events)
+        assert sum(increments.values()) > 100
+        assert all(increments[key] <= finals[key] for key in increments)
+        assert sum(finals.values()) <= sum(increments.values()) + count_indeterminate(events)
 
 
 def test_retries_without_deduplication_are_a_violation(run_counter, monkeypatch):
     monkeypatch.setattr(SessionTable, "recall", lambda *asked: None)
-    runs = (run_counter(*KILLS, *ONCE, seed=seed) for seed in range(1, 5))
-    assert 2 in accumulate(code == 1 and result["outcome"] == "violation" for code, result, _ in runs), "fewer than two"
+    violations = 0
+    for seed in range(1, 5):
+        code, result, _ = run_counter(*KILLS, *ONCE, seed=seed)
+        if code == 1 and result["outcome"] == "violation":
+            violations += 1
+        if violations == 2:
+            break
+    assert violations == 2
 
 
 @many(least=2)
@@ -98,7 +102,7 @@ def test_increments_are_counted_once_for_many_seeds_and_all_faults(forward, run_
         words = ("--nemesis", "partition,kill,pause,power", "--interval", "1", "--duration", "1", "--forward", forward)
         code, result, events = run_counter(*words, *ONCE, seed=seed, seconds=20)
         assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["headline"])
-        last = final_values(events)
-        done = acknowledged(events)
-        assert all(done[key] <= last[key] for key in done)
-        assert sum(last.values()) <= sum(done.values()) + count_indeterminate(events)
+        finals = final_values(events)
+        increments = count_acknowledged(events)
+        assert all(increments[key] <= finals[key] for key in increments)
+        assert sum(finals.values()) <= sum(increments.values()) + count_indeterminate(events)

@@ -45,13 +45,18 @@ def run_json(tmp_path, capsys):
 
 
 def describe(result):
-    """The message of a failed assertion."""
-    return (result["repeat"], result["headline"], [a["sentence"] for v in result["verdicts"] for a in v["anomalies"]])
+    """Return the message for a failed assertion."""
+    sentences = []
+    for verdict in result["verdicts"]:
+        sentences += [anomaly["sentence"] for anomaly in verdict["anomalies"]]
+    return (result["repeat"], result["headline"], sentences)
 
 
-def invalid(result):
-    """Checkers and guarantees that are broken."""
-    parts = [part for verdict in result["verdicts"] for part in (verdict, *verdict.get("parts", ()))]
+def failed_checkers(result):
+    """Return the names of the checkers, and of their parts, that found a violation."""
+    parts = []
+    for verdict in result["verdicts"]:
+        parts += [verdict, *verdict.get("parts", ())]
     return {part["checker"] for part in parts if part["answer"] == "invalid"}
 
 
@@ -70,22 +75,24 @@ def test_promised_guarantees_hold(name, run_json):
 
 def test_async_loses_acknowledged_writes_when_the_leader_is_cut_off(run_json):
     results = [run_json(*ASYNC, seed=seed) for seed in range(1, 7)]
-    lost = [result for code, result in results if code == 1 and {"durability", "linearizability"} <= invalid(result)]
+    lost = [
+        result for code, result in results if code == 1 and {"durability", "linearizability"} <= failed_checkers(result)
+    ]
     assert len(lost) >= 5, [describe(result) for _, result in results]
-    assert all(fault["proven"] for result in lost for fault in result["faults"])
+    for result in lost:
+        assert all(fault["proven"] for fault in result["faults"])
 
 
 def test_a_log_that_is_not_synced_loses_acknowledged_writes_when_all_power_fails(run_json):
     words = (*QUORUM, "--fsync", "never", "--nemesis", "power", "--target", "all")
     results = [run_json(*words, seed=seed) for seed in range(3, 11)]
-    assert sum("durability" in invalid(result) for _, result in results) >= 2, [
-        describe(result) for _, result in results
-    ]
+    lost = [result for _, result in results if "durability" in failed_checkers(result)]
+    assert len(lost) >= 2, [describe(result) for _, result in results]
 
 
 def test_reads_from_followers_break_both_session_guarantees(run_json):
     results = [run_json(*STALE, seed=seed) for seed in range(1, 4)]
-    broken = [result for code, result in results if {"read-your-writes", "monotonic-reads"} <= invalid(result)]
+    broken = [result for code, result in results if {"read-your-writes", "monotonic-reads"} <= failed_checkers(result)]
     assert len(broken) >= 2, [describe(result) for _, result in results]
 
 
@@ -115,5 +122,9 @@ def test_promised_guarantees_hold_for_many_seeds(name, run_json, seeds):
     [(ASYNC, {"durability", "linearizability"}), (STALE, {"read-your-writes", "monotonic-reads"})],
 )
 def test_unpromised_guarantees_break_on_nearly_all_seeds(words, broken, run_json):
-    seen = sum(broken <= invalid(run_json(*words, seed=seed, seconds=30)[1]) for seed in range(100, 120))
+    seen = 0
+    for seed in range(100, 120):
+        _, result = run_json(*words, seed=seed, seconds=30)
+        if broken <= failed_checkers(result):
+            seen += 1
     assert seen >= 18

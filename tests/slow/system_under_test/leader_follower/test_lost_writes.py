@@ -4,6 +4,7 @@ import pytest
 
 from splitbrain.harness.testing.plans import run_plan
 from splitbrain.system_under_test.leader_follower.core.log import Log
+from splitbrain.workloads.register import WRITE_ONCE
 
 QUICK = {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300}
 SHORT = {
@@ -23,7 +24,7 @@ def durability_of(run):
     return next(verdict for verdict in run.result.verdicts if verdict.checker == "durability")
 
 
-def test_the_lost_write_once_writes_are_the_acknowledged_ones_that_the_servers_dropped(monkeypatch):
+def test_the_checker_reports_exactly_the_acknowledged_writes_that_the_servers_dropped(monkeypatch):
     dropped = set()
     truncate_after = Log.truncate_after
 
@@ -37,14 +38,15 @@ def test_the_lost_write_once_writes_are_the_acknowledged_ones_that_the_servers_d
         dropped.clear()
         run = run_plan(SHORT | {"seed": seed, "options": QUICK | {"replication": "async"}})
         events = run.history.events
-        acknowledged = [op for op in events if (op.f, op.type) == ("write", "ok") and op.key.startswith("w")]
-        gone = {op.key for op in acknowledged if op.version in dropped}
+        # Only keys that are written once can be matched with the entries that the servers dropped.
+        acknowledged = [op for op in events if (op.f, op.type) == ("write", "ok") and op.key.startswith(WRITE_ONCE)]
+        dropped_keys = {op.key for op in acknowledged if op.version in dropped}
         verdict = durability_of(run)
         lost = [events[index].key for index in verdict.certificate.get("lost", ())]
-        assert sorted(key for key in lost if key.startswith("w")) == sorted(gone), seed
+        assert sorted(key for key in lost if key.startswith(WRITE_ONCE)) == sorted(dropped_keys), seed
         assert verdict.counts["lost_writes"] == len(lost)
-        assert verdict.counts["verified_writes"] >= len(acknowledged) - len(gone)
-        runs_with_losses += bool(gone)
+        assert verdict.counts["verified_writes"] >= len(acknowledged) - len(dropped_keys)
+        runs_with_losses += bool(dropped_keys)
     assert runs_with_losses >= 15
 
 

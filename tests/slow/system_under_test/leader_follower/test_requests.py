@@ -34,12 +34,22 @@ COMMANDS = (
     ["once", 1, 1, ["increment", "n", 1]],
     ["add-node", "n4"],
 )
+
+
+def make_request(f, key, *arguments):
+    """Return the frame in which a client asks for a command."""
+    if f == "cas":
+        value = list(arguments)
+    elif arguments:
+        value = arguments[0]
+    else:
+        value = None
+    return {"id": 1, "f": f, "key": key, "value": value}
+
+
+CLIENT_COMMANDS = [command for command in COMMANDS if command[0] not in ("once", *CHANGES)]
 REQUESTS = (
-    *(
-        {"id": 1, "f": f, "key": key, "value": value if f == "cas" else value[0] if value else None}
-        for f, key, *value in COMMANDS
-        if f not in ("once", *CHANGES)
-    ),
+    *(make_request(*command) for command in CLIENT_COMMANDS),
     {"id": 1, "f": "read", "key": "x", "mode": "session", "token": [1, 1]},
     {"id": 1, "f": "increment", "key": "n", "value": 1, "session": [1, 1]},
     {"id": 1, "f": "status"},
@@ -57,21 +67,24 @@ MESSAGES = (
 def mutate(random, value):
     """Return a copy with one part changed, at any depth."""
     value = deepcopy(value)
-    inside = value
+    container = value
     while True:
-        if not isinstance(inside, (list, dict)) or not inside:
+        if not isinstance(container, (list, dict)) or not container:
             return random.choice(SCALARS)
-        place = random.choice(list(inside) if isinstance(inside, dict) else range(len(inside)))
-        if isinstance(inside[place], (list, dict)) and inside[place] and random.random() < 0.7:
-            inside = inside[place]
+        if isinstance(container, dict):
+            place = random.choice(list(container))
+        else:
+            place = random.choice(range(len(container)))
+        if isinstance(container[place], (list, dict)) and container[place] and random.random() < 0.7:
+            container = container[place]
             continue
         chance = random.random()
         if chance < 0.6:
-            inside[place] = random.choice([*SCALARS, [], {}, [inside[place]], {"x": inside[place]}])
+            container[place] = random.choice([*SCALARS, [], {}, [container[place]], {"x": container[place]}])
         elif chance < 0.8:
-            del inside[place]
-        elif isinstance(inside, list):
-            inside.insert(place, deepcopy(inside[place]))
+            del container[place]
+        elif isinstance(container, list):
+            container.insert(place, deepcopy(container[place]))
         return value
 
 
@@ -80,7 +93,7 @@ def json_round_trip(value):
     return json.loads(json.dumps(value).replace("Infinity", "1e999"))
 
 
-def store_with_some_of_each():
+def store_with_every_kind_of_object():
     store = StateMachine()
     for command in (["open", None], *COMMANDS[:9]):
         store.apply(Entry(1, store.applied[1] + 1, command))
@@ -95,8 +108,8 @@ def apply(store, command):
 
 @SEEDS
 def test_a_mutated_request_is_refused_or_can_be_applied(seeds):
-    refused = done = 0
-    store = store_with_some_of_each()
+    refused = applied = 0
+    store = store_with_every_kind_of_object()
     for seed in seeds:
         random = Random(seed)
         frame = json_round_trip(mutate(random, random.choice(REQUESTS)))
@@ -110,17 +123,17 @@ def test_a_mutated_request_is_refused_or_can_be_applied(seeds):
             continue
         assert isinstance(request, Request)
         if request.f in ARGUMENTS:
-            done += 1
+            applied += 1
             apply(store, build_request_command(request))
     seeds.note(refused)
-    assert min(refused, done) > len(seeds) // 10
+    assert min(refused, applied) > len(seeds) // 10
     json.dumps(store.dump(), allow_nan=False)
 
 
 @SEEDS
 def test_a_mutated_message_is_refused_or_can_be_applied(seeds):
-    refused = done = 0
-    store = store_with_some_of_each()
+    refused = applied = 0
+    store = store_with_every_kind_of_object()
     for seed in seeds:
         random = Random(seed)
         value = json_round_trip(mutate(random, random.choice(MESSAGES)))
@@ -132,12 +145,15 @@ def test_a_mutated_message_is_refused_or_can_be_applied(seeds):
             assert 0 < len(str(error)) < 400
             refused += 1
             continue
-        commands = [message.command] if isinstance(message, Forward) else []
-        if isinstance(message, AppendRequest):
+        if isinstance(message, Forward):
+            commands = [message.command]
+        elif isinstance(message, AppendRequest):
             commands = [entry.command for entry in message.entries]
+        else:
+            commands = []
         for command in commands:
-            done += 1
+            applied += 1
             apply(store, command)
     seeds.note(refused)
-    assert min(refused, done) > len(seeds) // 20
+    assert min(refused, applied) > len(seeds) // 20
     json.dumps(store.dump(), allow_nan=False)

@@ -1,7 +1,4 @@
-"""The autopilot removes silent members and adds those that return, one change at a time.
-
-These tests start a process, open a socket or take long; the others are in tests/fast.
-"""
+"""The autopilot under random schedules: it changes the members, and the store keeps every promise."""
 
 import pytest
 
@@ -9,7 +6,7 @@ from tests.support.leader_follower.store_pump import Pump
 
 
 @pytest.mark.parametrize("election", ["raft", "paxos"])
-def test_random_schedules_keep_every_promise_while_it_changes_members(election):
+def test_random_schedules_keep_every_promise_while_the_autopilot_changes_members(election):
     changed = 0
     for seed in range(12):
         pump = Pump(seed, nodes=5, election=election, autopilot_ms=80).run()

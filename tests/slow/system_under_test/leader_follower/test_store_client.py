@@ -31,16 +31,23 @@ from tests.support.leader_follower.scripted_nodes import HANG_UP, NONSENSE, OK, 
     ],
 )
 def test_each_answer_maps_to_an_outcome(answer, f, type_, error):
-    (op,), requests = run_client(answer, f, None if f == "read" else 1)
+    argument = None if f == "read" else 1
+    (op,), requests = run_client(answer, f, argument)
     assert (op.type, op.error) == (type_, error)
     assert len(requests) == 1
     if type_ == "ok":
-        assert (op.version, op.node, op.value) == ((2, 7), "n1", 5 if f == "read" else 1)
+        assert op.version == (2, 7)
+        assert op.node == "n1"
+        expected_value = OK["value"] if f == "read" else argument
+        assert op.value == expected_value
 
 
 def test_a_mismatch_fails_and_returns_the_current_value():
     (op,), _ = run_client({**OK, "status": "mismatch"}, "cas", [3, 4])
-    assert (op.type, op.error, op.value, op.version) == ("fail", "mismatch", [3, 4, 5], (2, 7))
+    assert op.type == "fail"
+    assert op.error == "mismatch"
+    assert op.value == [3, 4, 5]
+    assert op.version == (2, 7)
 
 
 def test_a_node_that_is_down_is_a_failure_and_another_is_asked_next():
@@ -57,7 +64,9 @@ def test_a_refusal_that_names_the_leader_is_followed_and_remembered():
 
 def test_a_redirected_read_without_an_answer_fails():
     (op,), requests = run_client({"n1": refused("not-leader", "n3"), "n3": SILENCE}, "read", None)
-    assert (op.type, op.error, [node for node, _ in requests]) == ("fail", "timeout: n3", ["n1", "n3"])
+    assert op.type == "fail"
+    assert op.error == "timeout: n3"
+    assert [node for node, _ in requests] == ["n1", "n3"]
 
 
 def test_a_redirect_loop_ends():
@@ -67,14 +76,14 @@ def test_a_redirect_loop_ends():
 
 
 @pytest.mark.parametrize("leader", [None, "n1", "n9"])
-def test_a_home_that_knows_of_no_other_leader_is_not_asked_again(leader):
+def test_a_home_node_that_knows_of_no_other_leader_is_not_asked_again(leader):
     ops, requests = run_client({"n1": refused("not-leader", leader), "n2": OK}, ops=2)
     assert [op.type for op in ops] == ["fail", "ok"]
     assert [node for node, _ in requests] == ["n1", "n2"]
 
 
 @pytest.mark.parametrize("trouble", [SILENCE, HANG_UP, NONSENSE])
-def test_a_home_that_does_not_answer_is_not_asked_again(trouble):
+def test_a_home_node_that_does_not_answer_is_not_asked_again(trouble):
     ops, requests = run_client({"n1": trouble, "n2": OK}, "read", None, ops=2)
     assert [op.type for op in ops] == ["fail", "ok"]
     assert [node for node, _ in requests] == ["n1", "n2"]
@@ -82,10 +91,12 @@ def test_a_home_that_does_not_answer_is_not_asked_again(trouble):
 
 def test_a_hint_to_a_dead_leader_fails_without_anything_sent_twice():
     (op,), requests = run_client(refused("not-leader", "n3"), up=("n1",))
-    assert (op.type, op.error, len(requests)) == ("fail", "unreachable: n3", 1)
+    assert op.type == "fail"
+    assert op.error == "unreachable: n3"
+    assert len(requests) == 1
 
 
-def test_a_session_carries_the_largest_position_it_was_shown_and_a_follower_read_none():
+def test_a_session_read_carries_the_newest_version_seen_and_a_follower_read_carries_no_token():
     _, requests = run_client(OK, "read", None, options={"read": "session"}, ops=2)
     assert [request["token"] for _, request in requests] == [[0, 0], [2, 9]]
     _, requests = run_client(OK, "read", None, options={"read": "follower"}, ops=2)
@@ -155,21 +166,28 @@ def test_requests_have_the_documented_format():
 )
 def test_a_completion_has_the_result_if_there_is_one_and_otherwise_the_argument(f, value, expected):
     (op,), _ = run_client(OK, f, value)
-    assert (op.type, op.value, op.version) == ("ok", expected, (2, 7))
+    assert op.type == "ok"
+    assert op.value == expected
+    assert op.version == (2, 7)
 
 
 @pytest.mark.parametrize(("f", "error"), [("dequeue", "empty"), ("acquire", "held"), ("release", "not-holder")])
 def test_an_operation_that_the_state_machine_rejects_fails(f, error):
     answer = {"status": "failed", "error": error, "value": None, "version": [2, 7], "applied": [2, 9]}
-    (op,), requests = run_client(answer, f, "me" if f == "acquire" else 7 if f == "release" else None)
-    assert (op.type, op.error, op.version, len(requests)) == ("fail", error, (2, 7), 1)
+    argument = {"dequeue": None, "acquire": "me", "release": 7}[f]
+    (op,), requests = run_client(answer, f, argument)
+    assert op.type == "fail"
+    assert op.error == error
+    assert op.version == (2, 7)
+    assert len(requests) == 1
 
 
 @pytest.mark.parametrize("broken", [{"version": None}, {"version": [1]}, {"applied": "x"}])
 def test_a_malformed_answer_leaves_a_write_indeterminate(broken):
-    assert [op.error for op in run_client(OK | broken)[0]] == ["bad-answer"]
-    assert run_client(OK | broken)[0][0].type == "info"
-    assert run_client(OK | broken, "read", None)[0][0].type == "fail"
+    (write,), _ = run_client(OK | broken)
+    assert (write.type, write.error) == ("info", "bad-answer")
+    (read,), _ = run_client(OK | broken, "read", None)
+    assert read.type == "fail"
 
 
 @pytest.mark.parametrize("value", ["x" * (1 << 20), float("nan")])

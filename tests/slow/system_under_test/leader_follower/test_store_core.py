@@ -1,7 +1,4 @@
-"""The pure node under hundreds of random schedules, and proof that a broken one would be noticed.
-
-These tests start a process, open a socket or take long; the others are in tests/fast.
-"""
+"""The pure node under hundreds of random schedules, and proof that these schedules would notice a mistake."""
 
 import pytest
 
@@ -15,7 +12,8 @@ from tests.support.leader_follower.store_pump import Pump
 @pytest.mark.parametrize("block", range(6))
 def test_quorum_keeps_every_promise(block):
     for seed in range(block * 50, block * 50 + 50):
-        Pump(seed, nodes=5 if seed % 10 == 0 else 3).run().check_end()
+        nodes = 5 if seed % 10 == 0 else 3
+        Pump(seed, nodes=nodes).run().check_end()
 
 
 def test_sync_keeps_every_promise_and_acknowledges_only_what_all_hold():
@@ -29,13 +27,14 @@ def test_sync_keeps_every_promise_and_acknowledges_only_what_all_hold():
 
 def test_the_schedules_cover_all_outcomes_and_many_leader_changes():
     pumps = [Pump(seed).run() for seed in range(40)]
-    replies = [reply for pump in pumps for reply in pump.replies]
+    replies = []
+    for pump in pumps:
+        replies += pump.replies
     for status in ("ok", "mismatch", "refused", "indeterminate"):
         assert sum(reply["status"] == status for reply in replies) > 10, status
     assert any(reply.get("error") == "not-caught-up" for reply in replies)
-    assert (
-        sum(reply["f"] == "read" and reply["mode"] == "leader" and reply["status"] == "ok" for reply in replies) > 100
-    )
+    leader_reads = [reply for reply in replies if reply["f"] == "read" and reply["mode"] == "leader"]
+    assert sum(reply["status"] == "ok" for reply in leader_reads) > 100
     assert sum(len(pump.leaders) > 2 for pump in pumps) > 10, "few changes of leader"
 
 
@@ -55,6 +54,9 @@ def test_a_fixed_leader_leads_for_ever():
         pump = Pump(seed, election="none").run()
         pump.check_end()
         assert set(pump.leaders.values()) == {"n1"}
+
+
+# Each of these functions plants one mistake in the store.
 
 
 def no_up_to_date_check(patch):
@@ -80,7 +82,12 @@ def reads_unconfirmed(patch):
 def acknowledged_before_durable(patch):
     def acknowledge(state):
         if state.leader is not None:
-            state.send(state.leader, AppendAnswer(state.generation, True, state.verified_index, state.round_seen))
+            state.send(
+                state.leader,
+                AppendAnswer(
+                    generation=state.generation, matched=True, index=state.verified_index, round=state.round_seen
+                ),
+            )
 
     patch.setattr(replication, "acknowledge", acknowledge)
 

@@ -1,7 +1,4 @@
-"""A client that knows of a newer generation fences the node that it asks, and no more than that.
-
-These tests start a process, open a socket or take long; the others are in tests/fast.
-"""
+"""How a client tracks generations and follows redirects, and that it fences replaced leaders."""
 
 import pytest
 
@@ -30,8 +27,14 @@ def test_a_read_carries_no_generation():
 
 
 def test_a_hint_to_the_leader_of_an_older_generation_is_not_followed():
-    answers = iter([OK, {**refused("not-leader", "n3"), "generation": 1}])
-    ops, requests = run_client(lambda node, _: OK if node == "n2" else {"node": "n1", **next(answers)}, ops=3)
+    answers_of_n1 = iter([OK, {**refused("not-leader", "n3"), "generation": 1}])
+
+    def answer(node, _request):
+        if node == "n2":
+            return OK
+        return {"node": "n1", **next(answers_of_n1)}
+
+    ops, requests = run_client(answer, ops=3)
     assert [(op.type, op.error) for op in ops] == [("ok", None), ("fail", "not-leader: n3"), ("ok", None)]
     assert [node for node, _ in requests] == ["n1", "n1", "n2"]
 
@@ -53,7 +56,8 @@ def test_with_the_planted_bug_a_client_follows_a_redirect_loop_until_it_times_ou
     redirects = {"n1": refused("not-leader", "n3"), "n3": refused("not-leader", "n1"), "n2": OK}
     (op,), requests = run_client(redirects, "read", None, options={"bug": "stale-hints"})
     assert op.error.startswith("timeout")
-    assert len(requests) > 10 and {node for node, _ in requests} == {"n1", "n3"}
+    assert len(requests) > 10
+    assert {node for node, _ in requests} == {"n1", "n3"}
 
 
 def test_clients_fence_in_random_schedules_and_every_promise_is_kept():

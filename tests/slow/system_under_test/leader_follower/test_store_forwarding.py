@@ -1,7 +1,4 @@
-"""Followers forward commands to the leader, which appends each of them once.
-
-These tests start a process, open a socket or take long; the others are in tests/fast.
-"""
+"""Followers forward commands to the leader, under random schedules and over real sockets."""
 
 from splitbrain.system_under_test.leader_follower.connection import ask_once
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
@@ -26,10 +23,14 @@ def test_every_node_accepts_writes_and_the_leader_executes_them():
             for number, name in enumerate(cluster.nodes, 1):
                 client = cluster.client(name)
                 completion = await do(client, "increment", value=1)
-                assert (completion.type, completion.value, completion.node) == ("ok", number, leader)
+                assert completion.type == "ok"
+                assert completion.value == number
+                assert completion.node == leader
                 await client.close()
             other = next(name for name in cluster.nodes if name != leader)
             answer = await ask_once(cluster.address(other), {"f": "dequeue", "key": "x"}, 2)
-            assert (answer["status"], answer["error"], answer["node"]) == ("failed", "wrong-type", leader)
+            assert answer["status"] == "failed"
+            assert answer["error"] == "wrong-type"
+            assert answer["node"] == leader
 
     idle_time.run(run())

@@ -1,7 +1,4 @@
-"""Leases and the read modes lease, leader-local and bounded: single rules and random schedules.
-
-These tests start a process, open a socket or take long; the others are in tests/fast.
-"""
+"""Leases and bounded reads under random schedules, with clocks that drift and jump."""
 
 import pytest
 
@@ -44,4 +41,5 @@ def test_bounded_reads_are_served_and_refused_and_never_beyond_the_bound():
         pump = Pump(seed, max_lag_ms=150, modes=("write", "write", "bounded")).run()
         pump.check_end()
         answers += [reply.get("error", reply["status"]) for reply in pump.replies if reply["mode"] == "bounded"]
-    assert answers.count("ok") > 200 < answers.count("too-stale")
+    assert answers.count("ok") > 200
+    assert answers.count("too-stale") > 200

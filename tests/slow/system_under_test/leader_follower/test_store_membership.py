@@ -1,11 +1,9 @@
-"""Membership changes, leadership transfer, and the status of a node.
-
-These tests start a process, open a socket or take long; the others are in tests/fast.
-"""
+"""Membership changes under random schedules, and proof that these schedules would notice a mistake."""
 
 import pytest
 
 from splitbrain.system_under_test.leader_follower.core import membership
+from splitbrain.system_under_test.leader_follower.core.state import State
 from tests.support.leader_follower.store_pump import Pump
 
 
@@ -34,7 +32,6 @@ def change_takes_hold_when_committed(patch):
 
 
 def two_changes_at_once(patch):
-    from splitbrain.system_under_test.leader_follower.core.state import State
 
     patch.setattr(State, "is_changing", lambda state: False)
 

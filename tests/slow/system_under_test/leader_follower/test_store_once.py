@@ -28,12 +28,14 @@ def run_client(*script, f="increment", value=1, ops=1, wait_ms=400, up=("n1", "n
 
     Opening a session succeeds. The nth other request gets `script[n]`, and the last answer repeats.
     """
-    left = list(script)
+    unused_answers = list(script)
 
     def answer(name, request):
         if request["f"] == "open":
             return OK | {"value": 12}
-        return left.pop(0) if len(left) > 1 else left[0]
+        if len(unused_answers) > 1:
+            return unused_answers.pop(0)
+        return unused_answers[0]
 
     async def run():
         async with ScriptedNodes(answer, up) as nodes:
@@ -74,7 +76,9 @@ def test_a_request_stays_indeterminate_if_no_node_accepts_the_retry_in_time():
 
 def test_a_request_that_is_indeterminate_twice_is_not_sent_a_third_time():
     (op,), requests = run_client(INDETERMINATE, INDETERMINATE, OK)
-    assert (op.type, op.error, len(requests)) == ("info", "leader-changed", 3)
+    assert op.type == "info"
+    assert op.error == "leader-changed"
+    assert len(requests) == 3
 
 
 def test_a_refused_retry_leaves_the_first_attempt_indeterminate():
@@ -84,12 +88,16 @@ def test_a_refused_retry_leaves_the_first_attempt_indeterminate():
 
 def test_a_rejection_by_the_state_machine_settles_an_indeterminate_request():
     (op,), requests = run_client(INDETERMINATE, EMPTY, f="dequeue", value=None)
-    assert (op.type, op.error, len(requests)) == ("fail", "empty", 3)
+    assert op.type == "fail"
+    assert op.error == "empty"
+    assert len(requests) == 3
 
 
 def test_a_refusal_of_the_first_attempt_is_final():
     (op,), requests = run_client({"status": "refused", "error": "busy", "leader": None})
-    assert (op.type, op.error, len(requests)) == ("fail", "busy", 2)
+    assert op.type == "fail"
+    assert op.error == "busy"
+    assert len(requests) == 2
 
 
 def test_after_a_session_expired_another_is_opened():
@@ -100,7 +108,9 @@ def test_after_a_session_expired_another_is_opened():
 
 def test_without_a_session_nothing_is_asked():
     (op,), requests = run_client(OK, up=())
-    assert (op.type, op.error, requests) == ("fail", "no-session: unreachable: n1", [])
+    assert op.type == "fail"
+    assert op.error == "no-session: unreachable: n1"
+    assert requests == []
 
 
 def test_a_read_needs_no_session():
@@ -128,9 +138,10 @@ async def ask_leader(cluster, request):
     async with asyncio.timeout(5):
         while True:
             leader = await SYSTEM.leader(cluster)
-            answer = leader and await ask_once(cluster.address(leader), request, 2)
-            if answer and answer["status"] != "refused":
-                return answer
+            if leader:
+                answer = await ask_once(cluster.address(leader), request, 2)
+                if answer and answer["status"] != "refused":
+                    return answer
             await asyncio.sleep(0.02)
 
 
@@ -145,26 +156,29 @@ class CountingPump(Pump):
     def __init__(self, seed, **options):
         super().__init__(seed, **options)
         self.sessions = [None] * self.CLIENTS
-        self.numbers = [0] * self.CLIENTS
-        self.origins = {}
-        self.answers = {}
-        self.repeated = 0
+        self.numbers = [0] * self.CLIENTS  # of each client's current request; request 0 opens the session
+        self.origins = {}  # reference → (client, number)
+        self.answers = {}  # (client, number) → the first (value, version)
+        self.repeated = 0  # how often an increment was answered again
 
     def client(self, end):
         for client_id in range(self.CLIENTS):
             self.step(client_id, end)
 
     def step(self, client_id, end):
-        if self.now >= end and (client_id, self.numbers[client_id]) in self.answers:
-            return
         if (client_id, self.numbers[client_id]) in self.answers:
+            if self.now >= end:
+                return
             self.numbers[client_id] += 1
+        number = self.numbers[client_id]
+
         self.next_reference += 1
-        self.origins[self.next_reference] = (client_id, self.numbers[client_id])
-        session = (self.sessions[client_id], self.numbers[client_id]) if self.numbers[client_id] else None
-        request = Request((0, self.next_reference), "increment" if session else "open", session=session)
-        if session:
-            request = request._replace(key="n", value=1)
+        self.origins[self.next_reference] = (client_id, number)
+        reference = (0, self.next_reference)
+        if number == 0:
+            request = Request(reference, "open")
+        else:
+            request = Request(reference, "increment", key="n", value=1, session=(self.sessions[client_id], number))
         self.handle(self.random.choice(self.names), request)
         self.after(self.random.randrange(1, 120) * MS, self.step, client_id, end)
 
@@ -172,14 +186,18 @@ class CountingPump(Pump):
         if answer["status"] != "ok":
             return
         client_id, number = self.origins[reference]
-        known = (client_id, number) in self.answers
-        self.repeated += known and number > 0
-        if number == 0 and not known:
-            self.sessions[client_id] = answer["value"]
-        first = self.answers.setdefault((client_id, number), (answer["value"], answer["version"]))
-        assert number == 0 or first == (answer["value"], answer["version"]), "answered otherwise than the first time"
+        is_repeat = (client_id, number) in self.answers
+        result = (answer["value"], answer["version"])
+        if not is_repeat:
+            self.answers[client_id, number] = result
+            if number == 0:
+                self.sessions[client_id] = answer["value"]
+        elif number > 0:
+            self.repeated += 1
+            assert result == self.answers[client_id, number], "a retry got another answer than the first attempt"
 
     def check_counted(self):
+        """Check that the increments returned 1, 2, 3, … and that every node ends at the last. Returns their number."""
         values = sorted(value for (_, number), (value, _) in self.answers.items() if number)
         assert values == list(range(1, len(values) + 1))
         assert {host.node.state.store.read("n")[0] for host in self.hosts.values()} == {len(values) or None}

@@ -1,7 +1,4 @@
-"""Election by Paxos: the acceptor's and the proposer's rules one by one, and whole schedules.
-
-These tests start a process, open a socket or take long; the others are in tests/fast.
-"""
+"""Election by Paxos under random schedules, and proof that these schedules would notice a mistake."""
 
 import pytest
 
@@ -11,22 +8,27 @@ from tests.support.leader_follower.store_pump import Pump
 
 @pytest.mark.parametrize("lease", ["off", "monotonic"])
 def test_paxos_keeps_every_promise(lease):
-    led = set()
+    generations_with_a_leader = set()
     for seed in range(80):
-        pump = Pump(seed, nodes=5 if seed % 8 == 0 else 3, election="paxos", lease=lease).run()
+        nodes = 5 if seed % 8 == 0 else 3
+        pump = Pump(seed, nodes=nodes, election="paxos", lease=lease).run()
         pump.check_end()
-        led |= {(seed, generation) for generation in pump.leaders}
-    assert len(led) > 160
+        generations_with_a_leader |= {(seed, generation) for generation in pump.leaders}
+    assert len(generations_with_a_leader) > 160
 
 
 def test_the_proposer_need_not_become_the_leader():
-    named = 0
+    third_nodes_elected = 0
     for seed in range(30):
         pump = Pump(seed, election="paxos").run()
         for name, host in pump.hosts.items():
-            proposer, leader = host.vote[3:] if host.vote else ("", "")
-            named += leader not in ("", proposer, name) and pump.leaders.get(host.generation) == leader
-    assert named > 3
+            if not host.vote:
+                continue
+            proposer, leader = host.vote[3:]  # of the ballot that this node accepted
+            is_third_node = leader not in ("", proposer, name)
+            if is_third_node and pump.leaders.get(host.generation) == leader:
+                third_nodes_elected += 1
+    assert third_nodes_elected > 3
 
 
 def names_the_shortest_log(patch):

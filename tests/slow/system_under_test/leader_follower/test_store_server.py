@@ -31,24 +31,31 @@ def test_three_nodes_write_compare_and_set_and_read_in_every_mode(tmp_path):
             for number, home in enumerate(cluster.nodes):
                 client = cluster.client(home)
                 assert (await do(client, "read", key=home)).value is None
-                wrote = await do(client, "write", key=home, value=number)
+                write = await do(client, "write", key=home, value=number)
                 swapped = await do(client, "cas", key=home, value=[number, number + 10])
                 missed = await do(client, "cas", key=home, value=[number, 99])
                 read = await do(client, "read", key=home)
-                assert [op.type for op in (wrote, swapped, missed, read)] == ["ok", "ok", "fail", "ok"]
+                assert [op.type for op in (write, swapped, missed, read)] == ["ok", "ok", "fail", "ok"]
                 assert (missed.error, missed.value) == ("mismatch", [number, 99, number + 10])
-                assert (read.value, read.version) == (number + 10, swapped.version) == (number + 10, missed.version)
-                assert {op.node for op in (wrote, swapped, missed, read)} == {leader}
-                versions += [wrote.version, swapped.version]
+                assert read.value == number + 10
+                assert read.version == swapped.version == missed.version
+                assert {op.node for op in (write, swapped, missed, read)} == {leader}
+                versions += [write.version, swapped.version]
                 await client.close()
             assert versions == sorted(set(versions))
+
+            # A session reads its own writes from every node.
             session = cluster.client("n1", read="session")
             for number in range(30):
-                wrote = await do(session, "write", key="s", value=number)
-                assert wrote.type == "ok", wrote
+                write = await do(session, "write", key="s", value=number)
+                assert write.type == "ok", write
                 node = cluster.nodes[number % 3]
                 read = await do(session, "read", key="s", node=node)
-                assert (read.type, read.value, read.node) == ("ok", number, node)
+                assert read.type == "ok"
+                assert read.value == number
+                assert read.node == node
+
+            # Every node serves follower reads.
             stale = cluster.client("n1", read="follower")
             for node in cluster.nodes:
                 read = await do(stale, "read", key="s", node=node)
@@ -71,31 +78,34 @@ def test_a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost(tmp_path):
                     assert op.type == "ok", op
                     acknowledged[op.key] = (number, op.version)
                 await cluster.kill(leader)
-                await until_leader(cluster, other_than=leader)
+                await wait_for_leader(cluster, other_than=leader)
                 await client.close()
-                client = cluster.client("n2" if leader != "n2" else "n3")
+                survivor = "n3" if leader == "n2" else "n2"
+                client = cluster.client(survivor)
                 for key, (value, version) in acknowledged.items():
                     read = await do(client, "read", key=key)
                     assert (read.value, read.version) == (value, version)
                 cluster.start(leader)
                 await SYSTEM.wait_ready(cluster, cluster.options, 10)
+
+            # The writes also survive a restart of all nodes.
             await cluster.kill(*cluster.nodes)
             cluster.start()
             await SYSTEM.wait_ready(cluster, cluster.options, 10)
             await client.close()
             client = cluster.client("n3")
-            assert [(await do(client, "read", key=key)).value for key in acknowledged] == [
-                value for value, _ in acknowledged.values()
-            ]
+            for key, (value, _) in acknowledged.items():
+                assert (await do(client, "read", key=key)).value == value
             await client.close()
 
     idle_time.run(run())
 
 
-async def until_leader(cluster, other_than=None, timeout_s=5):
+async def wait_for_leader(cluster, other_than=None, timeout_s=5):
     async with asyncio.timeout(timeout_s):
         while True:
-            if (leader := await SYSTEM.leader(cluster)) not in (None, other_than):
+            leader = await SYSTEM.leader(cluster)
+            if leader not in (None, other_than):
                 return leader
             await asyncio.sleep(0.02)
 
@@ -109,7 +119,8 @@ def test_writes_that_wait_for_the_disk_together_share_a_sync():
             before = cluster.machines[leader].disk.syncs
             for number in range(4):
                 await asyncio.gather(*(do(client, "write", value=number) for client in clients))
-            assert 0 < cluster.machines[leader].disk.syncs - before < 100
+            syncs = cluster.machines[leader].disk.syncs - before
+            assert 0 < syncs < 100  # for 200 writes
             for client in clients:
                 await client.close()
 
@@ -183,11 +194,8 @@ def test_a_malformed_frame_closes_the_connection_that_it_came_on_and_no_other(no
             bad._transport.write(nonsense)
             with pytest.raises(ConnectionLost):
                 await bad.ask({"f": "dequeue", "key": "x"})
-            assert [(await good.ask({"f": "dequeue", "key": "x"}))["status"] for _ in range(3)] == [
-                "ok",
-                "ok",
-                "failed",
-            ]
+            answers = [await good.ask({"f": "dequeue", "key": "x"}) for _ in range(3)]
+            assert [answer["status"] for answer in answers] == ["ok", "ok", "failed"]
             for connection in (good, bad):
                 connection.close()
             await asyncio.sleep(0.01)
@@ -204,6 +212,7 @@ def test_the_largest_object_and_the_largest_transaction_fit_into_an_answer():
                 pass
             assert answer["error"] == "too-large"
             held = (await connection.ask({"f": "read", "key": "x"}))["value"]
+            # Less room is left than one more element needs: 2,000 characters of twelve bytes each.
             assert OBJECT_BYTES_MAX - 24_010 < len(json.dumps(held)) <= OBJECT_BYTES_MAX + len(held)
             transaction = {"f": "txn", "value": [["r", "x", None]]}
             answer = await connection.ask(transaction | {"value": [["r", "x", None]] * 2})
@@ -265,7 +274,7 @@ def test_a_missing_node_is_named_and_a_hung_node_does_not_stall_the_leader_query
             await cluster.kill(victim)
             with pytest.raises(SetupError, match=f"not ready after 0.2 s: no answer from {victim}"):
                 await SYSTEM.wait_ready(cluster, cluster.options, 0.2)
-            silent = await asyncio.start_server(swallow, *cluster.address(victim))
+            silent = await asyncio.start_server(never_answer, *cluster.address(victim))
             before = idle_time.now_ns()
             assert await SYSTEM.leader(cluster) == leader
             assert idle_time.now_ns() - before < 900_000_000
@@ -274,24 +283,24 @@ def test_a_missing_node_is_named_and_a_hung_node_does_not_stall_the_leader_query
     idle_time.run(run())
 
 
-async def swallow(reader, writer):
+async def never_answer(reader, writer):
     with contextlib.suppress(OSError):
         await reader.read()
     writer.close()
 
 
 def test_an_isolated_leader_goes_on_acknowledging_in_async_mode_only():
-    """Both followers die: what is left is a leader on its own."""
+    """Both followers are killed, so the leader is alone."""
 
     async def run(replication):
         async with LoopCluster(replication=replication, wait_ms=200) as cluster:
             leader = await SYSTEM.leader(cluster)
             await cluster.kill(*(node for node in cluster.nodes if node != leader))
             client = cluster.client(leader)
-            wrote = await do(client, "write", value=1)
+            write = await do(client, "write", value=1)
             read = await do(client, "read")
             await client.close()
-            return wrote.type, read.type
+            return write.type, read.type
 
     assert idle_time.run(run("async")) == ("ok", "ok")
     for replication in ("quorum", "sync"):
@@ -305,15 +314,20 @@ PATIENT = FAST | {"election_timeout_ms": 2000, "wait_ms": 2500, "fsync": "never"
 """In real time, one slow fsync would look like a dead leader. Unsynced data survives SIGKILL."""
 
 
-class Processes(Cluster):
+class ProcessCluster(Cluster):
     """Three nodes as processes on the packaged files, with a Python that finds no other package."""
 
     def __init__(self, folder, addresses):
-        self.folder, self.nodes, self.addresses = folder, tuple(addresses), addresses
+        self.folder = folder
+        self.nodes = tuple(addresses)
+        self.addresses = addresses
         for name, content in SYSTEM.recipe().files.items():
             path = folder / "code" / name
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_bytes(content if isinstance(content, bytes) else content.read_bytes())
+            if isinstance(content, bytes):
+                path.write_bytes(content)
+            else:
+                path.write_bytes(content.read_bytes())
         self.running = {}
 
     def address(self, node):
@@ -345,22 +359,24 @@ def addresses():
 
 @pytest.mark.real_time
 def test_packaged_nodes_survive_sigkill_without_any_package_installed(tmp_path, addresses):
-    cluster = Processes(tmp_path, addresses)
+    cluster = ProcessCluster(tmp_path, addresses)
 
     async def run():
         await SYSTEM.wait_ready(cluster, PATIENT, 120)
-        leader = await until_leader(cluster, timeout_s=120)
+        leader = await wait_for_leader(cluster, timeout_s=120)
         client = SYSTEM.client(cluster, leader, PATIENT, 0)
         for number in range(50):
             assert (await do(client, "write", key=f"k{number}", value=number)).type == "ok"
         cluster.kill(leader)
-        await until_leader(cluster, other_than=leader, timeout_s=120)
+        await wait_for_leader(cluster, other_than=leader, timeout_s=120)
         cluster.start(leader)
         await SYSTEM.wait_ready(cluster, PATIENT, 120)
         other = SYSTEM.client(cluster, leader, PATIENT | {"read": "session"}, 0)
         last = await do(other, "write", key="last", value=1)
-        assert last.version[0] > 1
-        assert [(await do(other, "read", key=f"k{n}", node=leader)).value for n in range(50)] == list(range(50))
+        generation, _ = last.version
+        assert generation > 1
+        for number in range(50):
+            assert (await do(other, "read", key=f"k{number}", node=leader)).value == number
         await client.close()
         await other.close()
 
@@ -386,8 +402,8 @@ def test_a_server_that_cannot_start_says_why_in_one_sentence(tmp_path):
             str(tmp_path),
             *arguments,
         ]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
-        return done.returncode, done.stderr.strip()
+        process = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+        return process.returncode, process.stderr.strip()
 
     status, stderr = run_server("--node", "n9", "--peers", "n1=127.0.0.1:1")
     assert (status, stderr) == (1, "n9: node 'n9' must be one of the distinct nodes n1")
@@ -414,7 +430,9 @@ def test_the_memory_disk_behaves_like_the_real_one(tmp_path):
         disk.write("b", b"x")
         disk.sync("b")
         disk.rename("b", "c")
-        assert (disk.read("a"), disk.read("c"), disk.list()) == (b"1234", b"x", ["a", "c"])
+        assert disk.read("a") == b"1234"
+        assert disk.read("c") == b"x"
+        assert disk.list() == ["a", "c"]
         disk.remove("a")
         with pytest.raises(FileNotFoundError):
             disk.read("a")

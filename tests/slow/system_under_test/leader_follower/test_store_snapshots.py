@@ -1,7 +1,4 @@
-"""Snapshots survive a crash at any disk operation, and reach followers that are behind.
-
-These tests start a process, open a socket or take long; the others are in tests/fast.
-"""
+"""Snapshots reach followers that are behind, under random schedules and with a full disk."""
 
 import asyncio
 
@@ -21,10 +18,10 @@ def test_clusters_with_small_snapshots_keep_every_promise(options):
     for seed in range(40):
         pump = Pump(seed, snapshot_entries=4, **options).run()
         pump.check_end()
-        taken = taken + pump.snapshots
-        installed = installed + pump.installed
+        taken += pump.snapshots
+        installed += pump.installed
     assert taken > 100
-    assert installed > 5 or options == {"replication": "sync"}  # where nobody is left behind
+    assert installed > 5 or options == {"replication": "sync"}  # sync leaves no follower behind
 
 
 def test_a_snapshot_arrives_although_parts_are_lost_and_duplicated(monkeypatch):
