@@ -3,6 +3,8 @@
 from collections import Counter
 from random import Random
 
+from msgspec.structs import replace
+
 from splitbrain.checkers.durability import Durability
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
@@ -12,14 +14,21 @@ from tests.support.oracle import durability as oracle
 from tests.support.oracle.rechecked import verify
 
 BUNDLE = 40
+"""Small histories are checked together, as the keys of one history. That spreads the fixed cost of a check."""
 VALID_AGAIN = 5
-"""How often the valid histories of a bundle are judged once more by themselves, for their certificate."""
+"""In every fifth bundle, the valid histories are judged again by themselves, so that they get a certificate."""
+FUNCTIONS = ("read",) * 5 + ("write",) * 4 + ("cas",)
+OUTCOMES = ("ok",) * 8 + ("info", "fail")
 
 
-class Maker:
-    """Generates random operations on one key at a time, with consecutive event indices."""
+class RegisterEventMaker:
+    """Generates random operations on one key at a time, with consecutive event indices.
 
-    def __init__(self, random, new_value=lambda number: number):
+    In its methods, `written` lists the values that the key was given so far. `version_of` maps a value to its version,
+    and is None for a key without versions.
+    """
+
+    def __init__(self, random, new_value):
         self.random = random
         self.events = []
         self.key = 0
@@ -29,55 +38,77 @@ class Maker:
     def below(self, number):
         return int(self.random.random() * number)
 
-    def emit(self, process, type_, f, value=None, version=None, session=None):
-        self.events.append(Op(len(self.events), None, process, type_, f, self.key, value, None, session, version))
+    def choose(self, options):
+        return options[self.below(len(options))]
 
-    def main_phase(self, versions, operations, written, choose):
-        """Interleaved reads, writes and cas by one to three processes; `written` collects the values."""
+    def add_main_phase(self, version_of, operations, written):
+        """Add interleaved reads, writes and compare-and-sets by one to three processes."""
         first = self.free_process
-        processes = list(range(first, first + (1, 2, 2, 3)[self.below(4)]))
+        processes = list(range(first, first + self.choose((1, 2, 2, 3))))
         self.free_process += 10
-        shared = first if self.random.random() < 0.2 else None
+        shared_session = first if self.random.random() < 0.2 else None
         running = {}
         while (operations and processes) or running:
             candidates = processes if operations else list(running)
-            process = candidates[self.below(len(candidates))]
+            process = self.choose(candidates)
             if process not in running:
                 operations -= 1
-                running[process] = self._invoke(process, written, shared)
-            elif self._complete(running.pop(process), process, versions, written, choose) == "info":
+                running[process] = self._invoke(process, written, shared_session)
+                continue
+            completion = self._complete(running.pop(process), version_of, written)
+            if completion.type == "info":
                 processes.remove(process)
 
-    def final_reads(self, versions, written, choose):
-        """One to three reads by processes of their own, mostly of the same value."""
+    def add_final_reads(self, version_of, written):
+        """Add one to three reads by new processes. They usually agree, and the first one always succeeds."""
         self.free_process += 10
-        same = choose(self, written)
-        for process in range(self.free_process, self.free_process + 1 + self.below(3)):
-            value = same if self.random.random() < 0.7 else choose(self, written)
-            end = "ok" if process == self.free_process or self.random.random() < 0.8 else "fail"
-            self.emit(process, "invoke", "read")
-            self.emit(process, end, "read", value, versions(value) if versions and end == "ok" else None)
+        first = self.free_process
+        common_value = self._draw_read_value(written)
+        for process in range(first, first + 1 + self.below(3)):
+            value = common_value if self.random.random() < 0.7 else self._draw_read_value(written)
+            succeeds = process == first or self.random.random() < 0.8
+            self._emit(process, "invoke", "read")
+            if succeeds:
+                version = version_of(value) if version_of else None
+                self._emit(process, "ok", "read", value, version=version)
+            else:
+                self._emit(process, "fail", "read", value)
+
+    def _draw_read_value(self, written):
+        """Usually return the latest write, so that many histories are valid."""
+        if not written:
+            return None
+        if self.random.random() < 0.6:
+            return written[-1]
+        return self.choose([*written, None])
 
     def _invoke(self, process, written, session):
-        f = ("read", "read", "read", "read", "read", "write", "write", "write", "write", "cas")[self.below(10)]
+        f = self.choose(FUNCTIONS)
         value = None
         if f != "read":
-            value = self.new_value(len(written) + 1)
+            value = self.new_value(self, len(written) + 1)
             written.append(value)
-            value = [self.below(value), value] if f == "cas" else value
-        self.emit(process, "invoke", f, value, None, session)
-        return f, value, session
+        if f == "cas":
+            expected = self.below(value)
+            value = [expected, value]
+        return self._emit(process, "invoke", f, value, session=session)
 
-    def _complete(self, started, process, versions, written, choose):
-        f, value, session = started
-        end = ("ok", "ok", "ok", "ok", "ok", "ok", "ok", "ok", "info", "fail")[self.below(10)]
-        if f == "read" and end == "ok":
-            value = choose(self, written)
+    def _complete(self, invocation, version_of, written):
+        f = invocation.f
+        outcome = self.choose(OUTCOMES)
+        value = invocation.value
+        if f == "read" and outcome == "ok":
+            value = self._draw_read_value(written)
         version = None
-        if versions and end == "ok":
-            version = versions(value[1] if f == "cas" else value)
-        self.emit(process, end, f, value, version, session)
-        return end
+        if version_of and outcome == "ok":
+            value_afterwards = value[1] if f == "cas" else value
+            version = version_of(value_afterwards)
+        return self._emit(invocation.process, outcome, f, value, version=version, session=invocation.session)
+
+    def _emit(self, process, type_, f, value=None, **fields):
+        op = Op(index=len(self.events), process=process, type=type_, f=f, key=self.key, value=value, **fields)
+        self.events.append(op)
+        return op
 
 
 def judge(checker, history):
@@ -88,78 +119,86 @@ def judge(checker, history):
     return verdict
 
 
-def judge_valid_ones(checker, history, broken):
-    """The histories of a bundle that lose nothing make a bundle that loses nothing."""
-    valid_events = [op for op in history.events if op.key not in broken]
-    moved = [renumbered(op, index) for index, op in enumerate(valid_events)]
-    verdict = judge(checker, History(history.header, moved))
-    assert verdict.answer == ("unknown" if verdict.counts["missed_writes"] else "valid")
+def judge_valid_ones(checker, history, broken_keys):
+    """Check that a bundle loses nothing once its broken keys are removed."""
+    valid_events = [op for op in history.events if op.key not in broken_keys]
+    renumbered = [replace(op, index=index) for index, op in enumerate(valid_events)]
+    verdict = judge(checker, History(history.header, renumbered))
+    expected = "unknown" if verdict.counts["missed_writes"] else "valid"
+    assert verdict.answer == expected
 
 
-def renumbered(op, index):
-    return Op(index, op.time, op.process, op.type, op.f, op.key, op.value, op.node, op.session, op.version, op.error)
+def draw_noisy_versions(maker):
+    """Return a function from one key's values to their versions, or None for a key without versions.
 
-
-def recent(maker, written):
-    """Choose the result of a read: usually the latest write, so that many histories are valid."""
-    if not written:
-        return None
-    if maker.random.random() < 0.6:
-        return written[-1]
-    place = maker.below(len(written) + 1)
-    return written[place] if place < len(written) else None
-
-
-def some_versions(maker):
-    """Versions of one key's values: absent, in order of invocation, nearly so, or contradicting each other."""
-    kind = ("none", "sorted", "shuffled", "shuffled", "colliding")[maker.below(5)]
+    The versions follow the order of invocation exactly or nearly, or several values share one.
+    """
+    kind = maker.choose(("none", "sorted", "shuffled", "shuffled", "colliding"))
     if kind == "none":
         return None
     noise = {"sorted": 0, "shuffled": 15, "colliding": 30}[kind]
-    numbers = [30 + number * 10 + maker.below(2 * noise + 1) - noise for number in range(9)]
+    numbers = []  # by value
+    for value in range(9):
+        offset = maker.below(2 * noise + 1) - noise
+        numbers.append(30 + value * 10 + offset)  # 30 is the most noise, so no number is negative
     if kind == "colliding":
         numbers = [number // 10 for number in numbers]
-    return lambda value: (1, 0 if value is None else numbers[value])
+
+    def version_of(value):
+        if value is None:
+            return (1, 0)
+        return (1, numbers[value])
+
+    return version_of
 
 
 def bundles_with_final_reads(seeds, draw_versions, new_value):
-    """Main phases of a bundle one after another, then the final reads of all."""
+    """Yield a bundle for each seed: the main phases of all keys, one after another, and then their final reads.
+
+    Args:
+        draw_versions: A function like `draw_noisy_versions`.
+        new_value: Takes the maker and the number of a write within its key, and returns the value to write.
+
+    Yields:
+        The seed, the events of each key, the index after the last event of any write, and the whole history.
+    """
     for seed in seeds:
-        maker = Maker(Random(seed))
-        maker.new_value = lambda number, maker=maker: new_value(maker, number)
+        maker = RegisterEventMaker(Random(seed), new_value)
         written = [[] for _ in range(BUNDLE)]
         versions = [draw_versions(maker) for _ in range(BUNDLE)]
-        parts = []
-        for maker.key in range(BUNDLE):
-            start = len(maker.events)
-            maker.main_phase(versions[maker.key], 1 + maker.below(5), written[maker.key], recent)
-            parts.append(maker.events[start:])
+        for key in range(BUNDLE):
+            maker.key = key
+            maker.add_main_phase(versions[key], operations=1 + maker.below(5), written=written[key])
         final_from = 1 + max(op.index for op in maker.events if op.f != "read")
-        for maker.key in range(BUNDLE):
-            start = len(maker.events)
-            maker.final_reads(versions[maker.key], written[maker.key], recent)
-            parts[maker.key] += maker.events[start:]
-        yield seed, parts, final_from, History(Header(1, "register"), maker.events)
+        for key in range(BUNDLE):
+            maker.key = key
+            maker.add_final_reads(versions[key], written[key])
+        parts = [[] for _ in range(BUNDLE)]
+        for op in maker.events:
+            parts[op.key].append(op)
+        yield seed, parts, final_from, History(Header(splitbrain=1, model="register"), maker.events)
 
 
 def compare_lost_writes(seeds):
-    lost = Counter()
+    lost_by_proof = Counter()
     broken = 0
-    for seed, parts, final_from, history in bundles_with_final_reads(
-        seeds, some_versions, lambda _maker, number: number
-    ):
+    bundles = bundles_with_final_reads(seeds, draw_noisy_versions, new_value=lambda _maker, number: number)
+    for seed, parts, final_from, history in bundles:
         verdict = judge(Durability(), history)
-        anomalies = verdict.anomalies
-        assert verdict.counts["verified_writes"] == sum(len(oracle.verified_writes(part, final_from)) for part in parts)
-        expected = [oracle.lost_writes(part, final_from) for part in parts]
-        assert {anomaly.ops[0] for anomaly in anomalies} == set().union(*expected), seed
-        lost.update(anomaly.certificate["by"] for anomaly in anomalies)
-        broken += sum(map(bool, expected))
+        verified = sum(len(oracle.verified_writes(part, final_from)) for part in parts)
+        assert verdict.counts["verified_writes"] == verified
+        lost_by_key = [oracle.lost_writes(part, final_from) for part in parts]
+        reported = {anomaly.ops[0] for anomaly in verdict.anomalies}
+        assert reported == set().union(*lost_by_key), seed
+
+        lost_by_proof.update(anomaly.certificate["by"] for anomaly in verdict.anomalies)
+        broken_keys = {key for key, writes in enumerate(lost_by_key) if writes}
+        broken += len(broken_keys)
         if seed % VALID_AGAIN == 0:
-            judge_valid_ones(Durability(), history, {key for key, writes in enumerate(expected) if writes})
+            judge_valid_ones(Durability(), history, broken_keys)
     seeds.note(broken)
-    assert lost["versions"] > len(seeds)
-    assert lost["real-time"] > len(seeds)
+    assert lost_by_proof["versions"] > len(seeds)
+    assert lost_by_proof["real-time"] > len(seeds)
 
 
 def history_of_two_nodes(random):
@@ -177,7 +216,10 @@ def history_of_two_nodes(random):
         process = random.choice([0, 0, 0, 1]) if left else next(iter(running))
         if process in running:
             f, value = running.pop(process)
-            emit(process, "ok", f, value or random.choice([None, *written][-3:]), random.choice(nodes))
+            if f == "read":
+                last_three_values = [None, *written][-3:]
+                value = random.choice(last_three_values)
+            emit(process, "ok", f, value, node=random.choice(nodes))
             continue
         left -= 1
         if len(written) < 4 and random.random() < 0.5:
@@ -190,7 +232,7 @@ def history_of_two_nodes(random):
     emit(0, "ok", "write", 9, nodes[0])
     emit(0, "invoke", "read")
     emit(0, "ok", "read", 9, nodes[0])
-    return History(Header(1, "register"), events)
+    return History(Header(splitbrain=1, model="register"), events)
 
 
 def compare_missed_writes(seeds):
@@ -200,11 +242,14 @@ def compare_missed_writes(seeds):
         for _ in range(5):
             history = history_of_two_nodes(random)
             verdict = judge(Durability(), history)
-            expected = oracle.missed_writes(history.events, len(history.events) - 2)
+            final_read = len(history.events) - 2
+            expected = oracle.missed_writes(history.events, final_read)
             assert verdict.counts["missed_writes"] == len(expected), seed
             answers[verdict.answer] += 1
             if expected:
-                final = {"key": "k", "by": "real-time", "final": len(history.events) - 2}
-                assert verify(history, Verdict("durability", "valid", certificate={"keys": [final]})), seed
+                # The verifier must reject a claim that this history is valid.
+                claim = {"key": "k", "by": "real-time", "final": final_read}
+                false_verdict = Verdict("durability", "valid", certificate={"keys": [claim]})
+                assert verify(history, false_verdict), seed
     seeds.note(answers["unknown"], answers.total())
     assert min(answers["valid"], answers["unknown"]) > len(seeds) // 2

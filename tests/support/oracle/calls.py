@@ -7,6 +7,8 @@ from typing import Any
 
 @dataclass(eq=False)
 class Call:
+    """An invocation with its completion. `begin` and `end` are event indices; `end` is infinite until it completes."""
+
     process: int
     f: str
     key: Any
@@ -19,12 +21,18 @@ class Call:
 
 
 def calls(events):
+    """Return the operations in the order of their invocations."""
     operations = []
+    latest_by_process = {}
     for op in events:
         if op.type == "invoke":
-            operations.append(Call(op.process, op.f, op.key, op.value, op.index))
+            call = Call(process=op.process, f=op.f, key=op.key, asked=op.value, begin=op.index)
+            operations.append(call)
+            latest_by_process[op.process] = call
         else:
-            call = [call for call in operations if call.process == op.process][-1]
-            call.end, call.outcome, call.answer = op.index, op.type, op.value
-            call.revision = op.version and op.version[1]
+            call = latest_by_process[op.process]
+            call.end = op.index
+            call.outcome = op.type
+            call.answer = op.value
+            call.revision = op.version[1] if op.version else None
     return operations

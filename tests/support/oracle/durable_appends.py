@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from itertools import combinations, count
 from random import Random
+from typing import NamedTuple
 
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
 
@@ -16,37 +17,55 @@ LEADER = "n1"
 NODES = (LEADER, "n2", "n3")
 
 
+class CommittedAppend(NamedTuple):
+    invoke_index: int
+    key: str
+    element: int
+
+
+FinalAnswers = dict[tuple[str | None, str], list[set[int]]]
+"""The elements that each final read returned, by node and key."""
+
+
 def judge_appends(events: list[Op]) -> tuple[set[tuple[int, str]], bool]:
     """Return the lost appends, as invocation and key, and whether the final reads show all that they could."""
-    start = next(op.index for op in events if op.f == FINAL_READS)
+    committed, answers = _collect_appends_and_final_answers(events)
+    serving_nodes = {node for node, _ in answers}
+    lost = set()
+    are_shown = []
+    for append in committed:
+        elements = [other.element for other in committed if other.key == append.key]
+        any_content = [set(part) for size in range(len(elements) + 1) for part in combinations(elements, size)]
+        returned = []
+        possible = []
+        for node in serving_nodes:
+            returned += answers.get((node, append.key), [])
+            possible += answers.get((node, append.key), any_content)
+        if not returned:
+            continue
+        if all(append.element not in content for content in possible):
+            lost.add((append.invoke_index, append.key))
+        are_shown.append(any(append.element in content for content in returned))
+    return lost, bool(are_shown) and all(are_shown)
+
+
+def _collect_appends_and_final_answers(events: list[Op]) -> tuple[list[CommittedAppend], FinalAnswers]:
+    """Return the appends that committed before the final reads began, and the answers of those reads."""
+    final_phase_start = next(op.index for op in events if op.f == FINAL_READS)
     running = {}
     committed = []
-    answers: dict[tuple[str | None, str], list[set[int]]] = {}
+    answers: FinalAnswers = {}
     for op in events:
         if op.type == "invoke":
             running[op.process] = op
         elif op.type == "ok":
             invoke = running[op.process]
             for f, key, value in op.value:
-                if f == "append" and op.index < start:
-                    committed.append((invoke.index, key, value))
-                elif f == "r" and invoke.index > start:
+                if f == "append" and op.index < final_phase_start:
+                    committed.append(CommittedAppend(invoke_index=invoke.index, key=key, element=value))
+                elif f == "r" and invoke.index > final_phase_start:
                     answers.setdefault((invoke.node, key), []).append(set(value or ()))
-
-    serving = {node for node, _ in answers}
-    lost = set()
-    are_shown = []
-    for invoke_index, key, element in committed:
-        returned = [content for node in serving for content in answers.get((node, key), [])]
-        if not returned:
-            continue
-        elements = [other for _, other_key, other in committed if other_key == key]
-        anything = [set(part) for size in range(len(elements) + 1) for part in combinations(elements, size)]
-        possible = [content for node in serving for content in answers.get((node, key), anything)]
-        if all(element not in content for content in possible):
-            lost.add((invoke_index, key))
-        are_shown.append(any(element in content for content in returned))
-    return lost, bool(are_shown) and all(are_shown)
+    return committed, answers
 
 
 class Cluster:
@@ -70,17 +89,17 @@ class Cluster:
             self._end_some(0.7)
         self._end_some(0.7)
         self._record(NEMESIS, "info", None, f=FINAL_READS)
-        # The leader answers at least once. If it never does, nothing tells its followers from a cluster that forgot.
-        self._read_finally(LEADER, self.random.choice(KEYS), failure=0.0)
-        failure = self.random.choice((0.0, 0.0, 0.4))
+        # The leader answers at least once. Otherwise lagging followers would look like a cluster that lost data.
+        self._read_finally(LEADER, self.random.choice(KEYS), failure_rate=0.0)
+        failure_rate = self.random.choice((0.0, 0.0, 0.4))
         questions = [(node, key) for node in NODES for key in KEYS]
         for node, key in self.random.sample(questions, len(questions)):
-            self._read_finally(node, key, failure)
+            self._read_finally(node, key, failure_rate)
             self._end_some(0.2)
         return self.events
 
     def _record(self, process, type_, value, f="txn", node=None) -> None:
-        self.events.append(Op(len(self.events), None, process, type_, f, None, value, node))
+        self.events.append(Op(index=len(self.events), process=process, type=type_, f=f, value=value, node=node))
 
     def _begin(self) -> None:
         steps = []
@@ -107,20 +126,27 @@ class Cluster:
         for f, key, value in steps:
             if f == "r":
                 attempted = self.attempted[key]
-                results.append([f, key, self.random.sample(attempted, self.random.randint(0, len(attempted)))])
+                length = self.random.randint(0, len(attempted))
+                results.append([f, key, self.random.sample(attempted, length)])
                 continue
             results.append([f, key, value])
             if commits and self.random.random() >= self.loss:
                 self.lists[key].append(value)
-        self._record(process, outcome, results if outcome == "ok" else steps)
+        reported = results if outcome == "ok" else steps
+        self._record(process, outcome, reported)
 
-    def _read_finally(self, node: str, key: str, failure: float) -> None:
+    def _read_finally(self, node: str, key: str, failure_rate: float) -> None:
         process = next(self.numbers)
         question = [["r", key, None]]
         self._record(process, "invoke", question, node=node)
-        if self.random.random() < failure:
+        if self.random.random() < failure_rate:
             self._record(process, self.random.choice(("fail", "info")), question, node=node)
             return
         elements = self.lists[key]
-        length = len(elements) if node == LEADER else self.random.randint(0, len(elements))
-        self._record(process, "ok", [["r", key, elements[:length] or self.random.choice((None, []))]], node=node)
+        if node == LEADER:
+            visible = list(elements)
+        else:
+            visible = elements[: self.random.randint(0, len(elements))]
+        if not visible:
+            visible = self.random.choice((None, []))  # both mean an empty list
+        self._record(process, "ok", [["r", key, visible]], node=node)

@@ -17,9 +17,17 @@ from typing import Any
 
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op
 
+OUTCOMES = ("ok", "info", "fail")
+ADD_OUTCOME_WEIGHTS = (8, 2, 1)
+READ_OUTCOME_WEIGHTS = (20, 1, 1)
+CHANCE_TO_STORE = {"ok": 0.95, "info": 0.5, "fail": 0.2}
+"""By the outcome of an addition. The fake store loses a few acknowledged additions, and keeps a few failed ones."""
+
 
 @dataclass(eq=False)
-class Call:
+class AddOrRead:
+    """An addition or a read. `start` and `end` are event indices; an indeterminate operation never ends."""
+
     f: str
     argument: Any
     start: int
@@ -30,15 +38,17 @@ class Call:
 
 
 def list_calls(events):
+    """Return the operations in the order of their invocations."""
     calls = []
     running = {}
-    has_ended = False
+    in_final_phase = False
     for op in events:
         if op.f == FINAL_READS:
-            has_ended = True
+            in_final_phase = True
         elif op.type == "invoke":
-            running[op.process] = Call(op.f, op.value, op.index, op.final or has_ended)
-            calls.append(running[op.process])
+            call = AddOrRead(f=op.f, argument=op.value, start=op.index, is_final=op.final or in_final_phase)
+            running[op.process] = call
+            calls.append(call)
         elif op.type != "info":
             call = running[op.process]
             call.end = op.index
@@ -50,7 +60,9 @@ def list_calls(events):
 def is_eventually_consistent(events, *, is_counter):
     calls = list_calls(events)
     adds = [call for call in calls if call.f == "add" and call.outcome != "fail"]
-    reads = [call for call in calls if call.f == "read" and call.outcome == "ok" and (call.is_final or not is_counter)]
+    reads = [call for call in calls if call.f == "read" and call.outcome == "ok"]
+    if is_counter:
+        reads = [read for read in reads if read.is_final]
     subsets = [set(chosen) for size in range(len(adds) + 1) for chosen in combinations(adds, size)]
 
     def explains(seen, read):
@@ -59,23 +71,43 @@ def is_eventually_consistent(events, *, is_counter):
         if read.is_final and any(add.end < read.start and add not in seen for add in adds):
             return False
         arguments = [add.argument for add in seen]
-        return sum(arguments) == read.result if is_counter else set(arguments) == set(read.result)
+        if is_counter:
+            return sum(arguments) == read.result
+        return set(arguments) == set(read.result)
 
-    for choice in product(*([seen for seen in subsets if explains(seen, read)] for read in reads)):
-        sees = dict(zip(reads, choice, strict=True))
-        pairs = [(one, other) for one in reads for other in reads if one.end < other.start]
-        if all(sees[one] <= sees[other] for one, other in pairs if other.is_final and not one.is_final):
+    explanations = []  # for each read, the sets of additions that it may have seen
+    for read in reads:
+        explanations.append([seen for seen in subsets if explains(seen, read)])
+    for choice in product(*explanations):
+        seen_by_read = dict(zip(reads, choice, strict=True))
+        if _final_reads_see_what_earlier_reads_saw(seen_by_read):
             return True
     return False
 
 
+def _final_reads_see_what_earlier_reads_saw(seen_by_read):
+    final_reads = [read for read in seen_by_read if read.is_final]
+    ordinary_reads = [read for read in seen_by_read if not read.is_final]
+    for ordinary, final in product(ordinary_reads, final_reads):
+        if ordinary.end < final.start and not seen_by_read[ordinary] <= seen_by_read[final]:
+            return False
+    return True
+
+
 def make_history(seed, *, is_counter):
-    """A few overlapping additions and reads, mostly with final reads at the end. Reads miss a few elements."""
+    """Return the events of a few overlapping additions and reads. The final reads usually come last.
+
+    Either each final read has the `final` flag, or one marker event precedes them all.
+    """
     random = Random(seed)
     plan = [random.choice(("add", "add", "read")) for _ in range(random.randint(1, 5))]
     has_marker = random.random() < 0.3
     for _ in range(random.randint(0, 3)):
-        plan.insert(len(plan) if has_marker or random.random() < 0.8 else random.randint(0, len(plan)), "final")
+        if has_marker or random.random() < 0.8:
+            plan.append("final")
+        else:
+            plan.insert(random.randint(0, len(plan)), "final")
+    smallest_argument = -3 if is_counter else 1
     events = []
     running = []
     stored = []
@@ -83,27 +115,37 @@ def make_history(seed, *, is_counter):
     def record(**fields):
         events.append(Op(index=len(events), time=len(events), **fields))
 
-    def complete(op):
-        outcome = random.choices(("ok", "info", "fail"), (8, 2, 1) if op.f == "add" else (20, 1, 1))[0]
-        value = op.value
-        if op.f == "add" and random.random() < {"ok": 0.95, "info": 0.5, "fail": 0.2}[outcome]:
-            stored.append(op.value)
-        elif op.f == "read":
-            shown = [item for item in stored if random.random() < 0.88]
-            shown += [random.randint(1, 4)] * (random.random() < 0.05)
-            value = sum(shown) if is_counter else shown
+    def read_store():
+        """Return what is stored. Some elements go missing, and now and then one is invented."""
+        elements = [element for element in stored if random.random() < 0.88]
+        invented = random.randint(1, 4)
+        if random.random() < 0.05:
+            elements.append(invented)
+        return sum(elements) if is_counter else elements
+
+    def complete_any():
+        op = running.pop(random.randrange(len(running)))
+        if op.f == "add":
+            [outcome] = random.choices(OUTCOMES, ADD_OUTCOME_WEIGHTS)
+            value = op.value
+            if random.random() < CHANCE_TO_STORE[outcome]:
+                stored.append(value)
+        else:
+            [outcome] = random.choices(OUTCOMES, READ_OUTCOME_WEIGHTS)
+            value = read_store()
         record(process=op.process, type=outcome, f=op.f, value=value)
 
     for process, kind in enumerate(plan):
         while running and random.random() < 0.65:
-            complete(running.pop(random.randrange(len(running))))
-        if kind == "final" and has_marker and "final" not in plan[:process]:
+            complete_any()
+        is_first_final_read = kind == "final" and "final" not in plan[:process]
+        if has_marker and is_first_final_read:
             record(process=NEMESIS, type="info", f=FINAL_READS)
         if kind == "add":
-            record(process=process, f="add", value=random.randint(-3, 4) if is_counter else random.randint(1, 4))
+            record(process=process, f="add", value=random.randint(smallest_argument, 4))
         else:
             record(process=process, f="read", final=kind == "final" and not has_marker)
         running.append(events[-1])
     while running:
-        complete(running.pop(random.randrange(len(running))))
+        complete_any()
     return events

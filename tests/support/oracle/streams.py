@@ -2,152 +2,218 @@
 
 from __future__ import annotations
 
+from math import inf
 from random import Random
+from typing import NamedTuple
 
 from splitbrain.harness.history.op import Op
+
+FIRST_SPARE_PROCESS = 100
+"""A process that replaces another one gets this number plus the number of events, which no other process has."""
+
+
+class _Response(NamedTuple):
+    succeeded: bool
+    observed: object
 
 
 def register_events(seed: int, most: int = 30) -> list[Op]:
     """A register used by few clients; now and then an answer is old, or a refused operation took effect."""
-    random = Random(seed)
-    error_rate = random.choice((0, 0, 0.03, 0.15))
-    timeout_rate = random.choice((0, 0, 0.1, 0.2))
-    cas = random.choice((0, 0.3, 0.6))
-    events: list[Op] = []
-    processes = list(range(random.choice((1, 2, 3, 4, 6))))
-    running: dict[int, tuple[str, object, object]] = {}
-    values: list[object] = [None]
-    late: list[tuple[str, object]] = []
-    fresh = 0
-    left = random.choice((6, most // 2, most))
+    return _FaultyRegister(seed).generate(most)
 
-    def emit(process: int, kind: str, f: str, value: object, error: str | None = None) -> None:
-        events.append(Op(len(events), None, process, kind, f, None, value, error=error))
 
-    def take_effect(f: str, value: object) -> bool:
-        if f == "cas" and value[0] != values[-1]:
-            return False
-        values.append(value[1] if f == "cas" else value)
-        return True
+class _FaultyRegister:
+    def __init__(self, seed: int) -> None:
+        self.random = Random(seed)
+        self.error_rate = self.random.choice((0, 0, 0.03, 0.15))
+        self.timeout_rate = self.random.choice((0, 0, 0.1, 0.2))
+        self.cas_share = self.random.choice((0, 0.3, 0.6))  # of the operations that are not reads
+        self.processes = list(range(self.random.choice((1, 2, 3, 4, 6))))
+        self.events: list[Op] = []
+        self.values: list[object] = [None]  # all that the register has held; the last one is current
+        self.late: list[Op] = []  # operations that timed out and may still take effect
 
-    while (left and processes) or running:
-        process = random.choice(processes if left and processes else list(running))
-        if process not in running:
-            left = left - 1
-            fresh = fresh + 1
-            share = random.random()
-            f = "read" if share < 0.4 else "cas" if share < 0.4 + 0.6 * cas else "write"
-            old = random.choice(values[-2:]) if random.random() < 0.2 else values[-1]
-            value = None if f == "read" else [old, fresh] if f == "cas" else fresh
-            running[process] = f, value, None
-            emit(process, "invoke", f, value)
-            continue
-        f, value, answer = running[process]
-        if answer is None and random.random() < 0.6:  # takes effect, and is answered later
-            if f == "read":
-                observed = random.choice(values) if random.random() < error_rate else values[-1]
-                running[process] = f, value, ("ok", observed)
+    def generate(self, most: int) -> list[Op]:
+        operations = self.random.choice((6, most // 2, most))
+        invoked = 0
+        running: dict[int, Op] = {}
+        responses: dict[int, _Response] = {}  # of the running operations that have taken effect
+        while invoked < operations or running:
+            candidates = self.processes if invoked < operations else list(running)
+            process = self.random.choice(candidates)
+            if process not in running:
+                invoked += 1
+                running[process] = self._invoke(process, new_value=invoked)
+            elif process not in responses and self.random.random() < 0.6:
+                responses[process] = self._execute_early(running[process])
             else:
-                running[process] = f, value, ("ok" if take_effect(f, value) else "mismatch", values[-1])
-            continue
-        if late and random.random() < 0.3:
-            take_effect(*late.pop(0))
-        del running[process]
-        if random.random() < timeout_rate:
-            if answer is None and f != "read" and random.random() < 0.5:
-                late.append((f, value))
-            emit(process, "info", f, value)
-            processes.remove(process)
-            fresh_process = 100 + len(events)
-            processes.append(fresh_process)
-            continue
-        if answer is None:
-            answer = (("ok" if f == "read" or take_effect(f, value) else "mismatch"), values[-1])
-        kind, observed = answer
-        if f == "read":
-            emit(process, "ok", f, observed)
-        elif kind == "ok":
-            failed = random.random() < error_rate * 0.3
-            emit(process, "fail" if failed else "ok", f, value, "not-leader" if failed else None)
+                if self.late and self.random.random() < 0.3:
+                    self._execute(self.late.pop(0))
+                self._complete(running.pop(process), responses.pop(process, None))
+        return self.events
+
+    def _invoke(self, process: int, new_value: int) -> Op:
+        roll = self.random.random()
+        expected = self.values[-1]
+        if self.random.random() < 0.2:
+            expected = self.random.choice(self.values[-2:])
+        if roll < 0.4:
+            return self._emit(process, "invoke", "read", None)
+        if roll < 0.4 + 0.6 * self.cas_share:
+            return self._emit(process, "invoke", "cas", [expected, new_value])
+        return self._emit(process, "invoke", "write", new_value)
+
+    def _execute(self, op: Op) -> _Response:
+        if op.f == "write":
+            self.values.append(op.value)
+        elif op.f == "cas":
+            expected, new_value = op.value
+            if expected != self.values[-1]:
+                return _Response(succeeded=False, observed=self.values[-1])
+            self.values.append(new_value)
+        return _Response(succeeded=True, observed=self.values[-1])
+
+    def _execute_early(self, op: Op) -> _Response:
+        """Execute an operation that completes later. Such a read may be stale."""
+        if op.f == "read" and self.random.random() < self.error_rate:
+            return _Response(succeeded=True, observed=self.random.choice(self.values))
+        return self._execute(op)
+
+    def _complete(self, op: Op, response: _Response | None) -> None:
+        if self.random.random() < self.timeout_rate:
+            if response is None and op.f != "read" and self.random.random() < 0.5:
+                self.late.append(op)
+            self._emit(op.process, "info", op.f, op.value)
+            self.processes.remove(op.process)
+            self.processes.append(FIRST_SPARE_PROCESS + len(self.events))
+            return
+        if response is None:
+            response = self._execute(op)
+        observed = response.observed
+        if op.f == "read":
+            self._emit(op.process, "ok", op.f, observed)
+        elif not response.succeeded:
+            if self.random.random() < self.error_rate:
+                observed = self.random.choice(self.values)
+            self._emit(op.process, "fail", op.f, [*op.value, observed], error="mismatch")
+        elif self.random.random() < self.error_rate * 0.3:  # refused, although it took effect
+            self._emit(op.process, "fail", op.f, op.value, error="not-leader")
         else:
-            if random.random() < error_rate:
-                observed = random.choice(values)
-            emit(process, "fail", f, [*value, observed], "mismatch")
-    return events
+            self._emit(op.process, "ok", op.f, op.value)
+
+    def _emit(self, process: int, type_: str, f: str, value: object, error: str | None = None) -> Op:
+        op = Op(index=len(self.events), process=process, type=type_, f=f, value=value, error=error)
+        self.events.append(op)
+        return op
 
 
 def counter_events(seed: int, returns_value: bool, most: int = 9) -> list[Op]:
-    """A counter used by few clients; now and then an answer is off by a little."""
+    """A counter used by few clients; now and then an answer is off by one."""
     random = Random(seed)
     error_rate = random.choice((0, 0.1, 0.3))
     timeout_rate = random.choice((0, 0, 0.2))
     events: list[Op] = []
     processes = list(range(random.choice((1, 2, 3, 4))))
-    running: dict[int, tuple[str, int | None]] = {}
+    running: dict[int, str] = {}  # the function that each process has invoked
+    answers: dict[int, int] = {}  # of the running operations that have taken effect
     number = 0
     left = random.choice((3, most - 2, most))
-    while (left and processes) or running:
-        process = random.choice(processes if left and processes else list(running))
+
+    def emit(process: int, type_: str, f: str, value: int | None) -> None:
+        events.append(Op(index=len(events), process=process, type=type_, f=f, value=value))
+
+    while left or running:
+        candidates = processes if left else list(running)
+        process = random.choice(candidates)
         if process not in running:
             left -= 1
             f = "read" if random.random() < 0.5 else "increment"
-            running[process] = f, None
-            events.append(Op(len(events), None, process, "invoke", f, None, None if f == "read" else 1))
+            running[process] = f
+            amount = 1 if f == "increment" else None
+            emit(process, "invoke", f, amount)
             continue
-        f, answer = running[process]
-        if answer is None and random.random() < 0.6:
-            number += f == "increment"
-            running[process] = f, number
-            continue
+
+        # The operation takes effect, and may complete in a later turn.
+        f = running[process]
+        if process not in answers:
+            if f == "increment":
+                number += 1
+            answers[process] = number
+            if random.random() < 0.6:
+                continue
+
         del running[process]
-        if answer is None:
-            number += f == "increment"
-            answer = number
+        answer = answers.pop(process)
         if random.random() < error_rate:
             answer = max(0, answer + random.choice((-1, 1)))
-        kind = "info" if random.random() < timeout_rate else "fail" if random.random() < 0.1 else "ok"
-        if kind != "ok":
-            if f == "increment" and kind == "fail":
-                number -= 1
-            processes.remove(process)
-            processes.append(100 + len(events))
-            answer = None
-        result = answer if f == "read" or returns_value else None
-        events.append(Op(len(events), None, process, kind, f, None, result))
+        outcome = _draw_outcome(random, timeout_rate)
+        if outcome == "ok":
+            result = answer if f == "read" or returns_value else None
+            emit(process, "ok", f, result)
+            continue
+        if f == "increment" and outcome == "fail":
+            number -= 1
+        processes.remove(process)
+        processes.append(FIRST_SPARE_PROCESS + len(events))
+        emit(process, outcome, f, None)
     return events
 
 
-def countable(events: list[Op], initial: int = 0) -> bool:
-    """Whether some order of increments and reads explains every number (Wing and Gong)."""
-    ends = {}
+def _draw_outcome(random: Random, timeout_rate: float) -> str:
+    if random.random() < timeout_rate:
+        return "info"
+    if random.random() < 0.1:
+        return "fail"
+    return "ok"
+
+
+class _CounterOperation(NamedTuple):
+    """`begin` and `end` are event indices. An indeterminate increment never ends, and has no result."""
+
+    begin: int
+    end: float
+    f: str
+    result: int | None
+
+
+def _list_counter_operations(events: list[Op]) -> list[_CounterOperation]:
+    """Return the operations that succeeded, and the increments that may have."""
+    completions = {}  # by the index of the invocation
     running = {}
     for op in events:
         if op.type == "invoke":
             running[op.process] = op
         else:
-            ends[running[op.process].index] = op
-    done = []
+            completions[running[op.process].index] = op
+    operations = []
     for op in events:
-        if op.type == "invoke":
-            end = ends.get(op.index)
-            kind = end.type if end else "info"
-            if kind == "ok" or (kind == "info" and op.f == "increment"):
-                done.append((op.index, end.index if kind == "ok" else 10**9, op.f, end.value if kind == "ok" else None))
-    seen = set()
+        if op.type != "invoke":
+            continue
+        completion = completions.get(op.index)
+        outcome = completion.type if completion else "info"
+        if outcome == "ok":
+            operations.append(_CounterOperation(begin=op.index, end=completion.index, f=op.f, result=completion.value))
+        elif outcome == "info" and op.f == "increment":
+            operations.append(_CounterOperation(begin=op.index, end=inf, f=op.f, result=None))
+    return operations
 
-    def extend(placed: int, number: int) -> bool:
-        left = [place for place in range(len(done)) if not placed >> place & 1]
-        if all(done[place][1] == 10**9 for place in left):
+
+def countable(events: list[Op], initial: int = 0) -> bool:
+    """Whether some order of increments and reads explains every number (Wing and Gong)."""
+    visited = set()
+
+    def can_order(remaining: frozenset[_CounterOperation], number: int) -> bool:
+        earliest_end = min((operation.end for operation in remaining), default=inf)
+        if earliest_end == inf:  # only indeterminate increments remain, and they need not take effect
             return True
-        if placed in seen:
+        if remaining in visited:
             return False
-        seen.add(placed)
-        soonest = min(done[place][1] for place in left)
-        for place in left:
-            begin, _, f, result = done[place]
-            after = number + (f == "increment")
-            if begin <= soonest and (result is None or result == after) and extend(placed | 1 << place, after):
+        visited.add(remaining)
+        for operation in remaining:
+            after = number + 1 if operation.f == "increment" else number
+            can_be_next = operation.begin <= earliest_end and operation.result in (None, after)
+            if can_be_next and can_order(remaining - {operation}, after):
                 return True
         return False
 
-    return extend(0, initial)
+    return can_order(frozenset(_list_counter_operations(events)), initial)
