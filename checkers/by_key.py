@@ -25,10 +25,10 @@ from splitbrain.checkers.compose import run_checker
 from splitbrain.checkers.facts import build_failure_verdict, with_facts
 from splitbrain.checkers.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.wording import format_key
-from splitbrain.harness.base.workers import workers
+from splitbrain.harness.base.workers import open_pool
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Verdict, worst
+from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Verdict, pick_worst_answer
 
 PARTS: Final = 16
 """The maximum number of parts into which a history is divided."""
@@ -82,7 +82,7 @@ class Divided:
         return self.checker.info
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        with workers(self.processes) as pool:
+        with open_pool(self.processes) as pool:
             return check_by_key(history, self.checker, budget, pool)
 
 
@@ -144,7 +144,7 @@ def _build_part(history: History, rows: Iterable[int], fault_events: Iterable[Op
 
 def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
     """Merge the verdicts on the parts into one."""
-    answer = worst(verdict.answer for verdict in verdicts)
+    answer = pick_worst_answer(verdict.answer for verdict in verdicts)
     anomalies = [anomaly for verdict in verdicts for anomaly in verdict.anomalies]
     anomalies.sort(key=lambda anomaly: (len(anomaly.ops), anomaly.ops))  # the smallest witness first
     undecided_keys = [key for verdict in verdicts for key in verdict.undecided_keys]

@@ -49,7 +49,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates.durability import verify_durability
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.checkers.missed_writes import KeyAccess, MissedWrite, MissedWrites, Rank, Sighting
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain, format_version
@@ -189,7 +189,7 @@ class _LossFinder:
 
     def judge(self, budget: Budget) -> Verdict:
         operations = self.history.operations
-        initial = token_of(self.history.header.initial)
+        initial = to_token(self.history.header.initial)
         were_reads_cut_short = any(op.f == READS_CUT for op in self.history.fault_events)
         keys_tried_at_end = set(operations.key[operations.invoke >= self.start].tolist())
         search = MissedWrites(self.history, self.start)
@@ -306,18 +306,18 @@ def _parse_accesses(history: History) -> dict[int, list[KeyAccess]]:
         result = values[result_code]
         version = (generation, log_index) if generation >= 0 else None
         if f == "read" and status == OK:
-            accesses[key].append(KeyAccess(row, invoke, response, version, _READ, OK, result, token_of(result)))
+            accesses[key].append(KeyAccess(row, invoke, response, version, _READ, OK, result, to_token(result)))
         elif f == "write":
-            token = token_of(argument)
+            token = to_token(argument)
             accesses[key].append(KeyAccess(row, invoke, response, version, _WRITE, status, argument, token))
         elif f == "cas" and isinstance(argument, list) and len(argument) == 2:
             # A failed compare-and-set may return [expected, new, current value]. Then it is also a read.
             if status == FAIL and isinstance(result, list) and len(result) == 3 and history.returns_state(row):
                 current = result[2]
-                accesses[key].append(KeyAccess(row, invoke, response, version, _READ, OK, current, token_of(current)))
+                accesses[key].append(KeyAccess(row, invoke, response, version, _READ, OK, current, to_token(current)))
             expected, new = argument
-            before = (token_of(expected),) if status == OK else ()
-            accesses[key].append(KeyAccess(row, invoke, response, version, _WRITE, status, new, token_of(new), before))
+            before = (to_token(expected),) if status == OK else ()
+            accesses[key].append(KeyAccess(row, invoke, response, version, _WRITE, status, new, to_token(new), before))
     return accesses
 
 

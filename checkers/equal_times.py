@@ -18,7 +18,7 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.ties import Ties
 from splitbrain.harness.history.validate import MODELS
-from splitbrain.harness.history.verdict import Verdict, as_unknown
+from splitbrain.harness.history.verdict import Verdict, withdraw_answer
 
 ORDERS_MAX: Final = 200
 EVENTS_MAX: Final = 400_000
@@ -81,5 +81,5 @@ def _withdraw(result: Result) -> Result:
 def _withdraw_verdict(verdict: Verdict) -> Verdict:
     if verdict.answer != "invalid":
         return verdict
-    unknown = as_unknown(verdict, "another order of simultaneous events may be valid.")
+    unknown = withdraw_answer(verdict, "another order of simultaneous events may be valid.")
     return replace(unknown, summary=_ADVICE, anomalies=(), counts={}, certificate={}, parts=(), kinds=())

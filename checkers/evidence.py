@@ -43,7 +43,7 @@ from splitbrain.harness.history.final_answers import (
     find_lapsed,
     served_side_by_side,
 )
-from splitbrain.harness.history.functions import CONSUMING
+from splitbrain.harness.history.functions import CONSUMER_FUNCTIONS
 from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
 from splitbrain.harness.history.operations import INFO, NEVER, OK
 from splitbrain.harness.history.profile import learn_profile
@@ -134,7 +134,7 @@ class RecordedRun:
     @cached_property
     def need_a_server(self) -> Rows:
         """The operations that cannot succeed without a server."""
-        consumer_codes = [code for code, f in enumerate(self.operations.fs) if f in CONSUMING]
+        consumer_codes = [code for code, f in enumerate(self.operations.fs) if f in CONSUMER_FUNCTIONS]
         return ~np.isin(self.operations.f, consumer_codes)
 
     @cached_property

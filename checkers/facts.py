@@ -12,13 +12,13 @@ import msgspec
 from splitbrain.checkers.kinds import COMMON_KINDS
 from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict, flat
+from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict, flatten_verdicts
 
 
 def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
     """Add to a verdict what the judge and the reports need to know about its checker."""
     kinds_by_name = {kind.name: kind for kind in (*COMMON_KINDS, *info.kinds, *verdict.kinds)}
-    anomaly_names = dict.fromkeys(anomaly.name for part in flat([verdict]) for anomaly in part.anomalies)
+    anomaly_names = dict.fromkeys(anomaly.name for part in flatten_verdicts([verdict]) for anomaly in part.anomalies)
     return msgspec.structs.replace(
         verdict,
         checker=info.name,
@@ -32,7 +32,7 @@ def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
 
 def _answer_each_guarantee(verdict: Verdict, guarantees: Sequence[str]) -> dict[str, Answer]:
     """If the anomalies name some of the guarantees, nothing is known of the others. Else all share one answer."""
-    named = {anomaly.guarantee for part in flat([verdict]) for anomaly in part.anomalies}
+    named = {anomaly.guarantee for part in flatten_verdicts([verdict]) for anomaly in part.anomalies}
     if verdict.answer != "invalid" or named.isdisjoint(guarantees):
         return dict.fromkeys(guarantees, verdict.answer)
     return {guarantee: "invalid" if guarantee in named else "unknown" for guarantee in guarantees}

@@ -1,6 +1,6 @@
 """Makes JSON values comparable and hashable: 1, 1.0 and true are three different values, and a list can be a key.
 
->>> token_of(1) == token_of(1.0), token_of([1]) == token_of([1])
+>>> to_token(1) == to_token(1.0), to_token([1]) == to_token([1])
 (False, True)
 
 Models work with the values themselves, so they get them `frozen`: hashable, and with an == that distinguishes them as
@@ -14,20 +14,20 @@ from __future__ import annotations
 
 from typing import Any
 
-from splitbrain.harness.history.op import canonical
+from splitbrain.harness.history.op import encode_canonical
 
 Token = Any
 """A hashable form of a JSON value. Tokens are equal exactly if the values are, ignoring the order of fields."""
 
 
-def token_of(value: Any) -> Token:
+def to_token(value: Any) -> Token:
     """Convert a JSON value, frozen or not, to its `Token`."""
     kind = type(value)
     if kind is str or kind is int or value is None:
         return value
     if kind in _FROZEN_TYPES:
         value = thawed(value)
-    return canonical(value)
+    return encode_canonical(value)
 
 
 class Truth(int):

@@ -27,7 +27,7 @@ from splitbrain.checkers.protocol import Budget, Checker
 from splitbrain.checkers.statistics import Statistics
 from splitbrain.checkers.unknown_writes import drop_explained_anomalies
 from splitbrain.checkers.wording import format_count
-from splitbrain.harness.base.output import encodable
+from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history import History
@@ -36,9 +36,9 @@ from splitbrain.harness.history.effects import assess_faults
 from splitbrain.harness.history.faults import FaultWindow, fault_windows, name_fault
 from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED, Op
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
-from splitbrain.harness.history.result import Claim, Counts, ErrorCount, FaultHits, FaultProof, Result
+from splitbrain.harness.history.result import Claim, Counts, ErrorCount, FaultEvidence, FaultHits, Result
 from splitbrain.harness.history.servers import Servers
-from splitbrain.harness.history.verdict import Outcome, Verdict, flat
+from splitbrain.harness.history.verdict import Outcome, Verdict, flatten_verdicts
 from splitbrain.harness.plan import Plan, Thresholds
 
 _EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
@@ -129,7 +129,7 @@ def judge_run(
     )
 
 
-def stream_result(
+def build_stream_result(
     verdicts: Sequence[Verdict],
     title: str,
     counts: Counts,
@@ -152,17 +152,17 @@ def stream_result(
     return Result(
         outcome=decision.outcome,
         headline=f"{decision.clause}.",
-        title=encodable(title),
+        title=escape_unencodable(title),
         counts=counts,
         verdicts=tuple(verdicts),
         reason=decision.reason,
         duration_ns=duration_ns,
-        faults=_list_fault_proofs(fault_windows(faults)),
+        faults=_list_fault_evidence(fault_windows(faults)),
         truncated=truncated,
     )
 
 
-def failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Result:
+def build_failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Result:
     """Build the result of a run that recorded nothing to judge. `repeat` is the command that repeats it."""
     return Result(
         outcome=outcome,
@@ -263,12 +263,12 @@ def _build_result(
     return Result(
         outcome=decision.outcome,
         headline=f"{decision.clause}.",
-        title=encodable(title),
+        title=escape_unencodable(title),
         counts=count_outcomes(history.operations),
         verdicts=tuple(verdicts),
         reason=decision.reason,
         duration_ns=_get_last_event_ns(history),
-        faults=_list_fault_proofs(faults, measure_faults(history, faults)),
+        faults=_list_fault_evidence(faults, measure_faults(history, faults)),
         coverage=_count_fault_hits(faults, planned_kinds),
         truncated=history.truncated or " ".join(caveats),
         interrupted=interrupted,
@@ -306,14 +306,14 @@ def _count_fault_hits(faults: Sequence[FaultWindow], planned_kinds: Sequence[str
     )
 
 
-def _list_fault_proofs(
+def _list_fault_evidence(
     faults: Sequence[FaultWindow], measures: Sequence[Mapping[str, Any]] = ()
-) -> tuple[FaultProof, ...]:
+) -> tuple[FaultEvidence, ...]:
     """`measures` has one entry for each fault, or none at all; see `availability.measure_faults`."""
     proofs = []
     for index, fault in enumerate(faults):
         measured = measures[index] if measures else _EMPTY
-        proof = FaultProof(
+        proof = FaultEvidence(
             fault=fault.id,
             kind=fault.kind,
             nodes=tuple(fault.nodes),
@@ -376,7 +376,7 @@ def _describe_outcome(decision: _Decision, faults: Sequence[FaultWindow]) -> str
 
 def _describe_broken_guarantees(invalid: Sequence[Verdict]) -> str:
     names: list[str] = []
-    for verdict in flat(invalid):
+    for verdict in flatten_verdicts(invalid):
         for anomaly in verdict.anomalies:
             names += anomaly.guarantee.split("+")  # session guarantees can be violated in combination: "a+b"
     guarantees = list(dict.fromkeys(names))

@@ -3,7 +3,7 @@
     if TYPE_CHECKING:
         from splitbrain.checkers.datatypes.counter import LinearizableCounter
     else:
-        __getattr__ = names_on_demand(__name__, {"LinearizableCounter": "counter"})
+        __getattr__ = build_lazy_getattr(__name__, {"LinearizableCounter": "counter"})
 
 Then `from splitbrain.checkers.datatypes import LinearizableCounter` loads only the modules that the counter needs. This
 matters because a command that checks a small file spends most of its time on imports.
@@ -19,7 +19,7 @@ from importlib import import_module
 from typing import Any
 
 
-def names_on_demand(package: str, submodule_of: Mapping[str, str]) -> Callable[[str], Any]:
+def build_lazy_getattr(package: str, submodule_of: Mapping[str, str]) -> Callable[[str], Any]:
     """Build a `__getattr__` for a package (PEP 562). `submodule_of` maps each name to the submodule that defines it."""
 
     def import_name(name: str) -> Any:

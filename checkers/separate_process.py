@@ -227,7 +227,7 @@ class _ParentsModules:
 
 def serve(connection: Connection, _argument: str) -> None:
     """Run one task after another."""
-    output.guard()
+    output.guard_streams()
     modules = _ParentsModules()
     sys.meta_path.append(modules)
     while True:

@@ -11,14 +11,14 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.history import History
-from splitbrain.harness.history.op import Op, canonical
+from splitbrain.harness.history.op import Op, encode_canonical
 from splitbrain.harness.history.operations import NEVER
-from splitbrain.harness.history.verdict import Anomaly, Verdict, as_unknown, flat
+from splitbrain.harness.history.verdict import Anomaly, Verdict, flatten_verdicts, withdraw_answer
 
 
 def drop_explained_anomalies(history: History, verdict: Verdict) -> Verdict:
     """Drop the anomalies that a write of an unknown value may explain. If none is left, the answer is "unknown"."""
-    anomalies = [anomaly for part in flat([verdict]) for anomaly in part.anomalies]
+    anomalies = [anomaly for part in flatten_verdicts([verdict]) for anomaly in part.anomalies]
     if not history.unknown or not anomalies:
         return verdict
     unexplained = tuple(anomaly for anomaly in anomalies if _find_explaining_write(history, verdict, anomaly) is None)
@@ -33,7 +33,7 @@ def drop_explained_anomalies(history: History, verdict: Verdict) -> Verdict:
         f" {anomalies[0].sentence}"
     )
     return msgspec.structs.replace(
-        as_unknown(verdict, reason),
+        withdraw_answer(verdict, reason),
         summary="The value of a write is not known.",
         anomalies=(),
         counts={},
@@ -53,6 +53,6 @@ def _find_explaining_write(history: History, verdict: Verdict, anomaly: Anomaly)
         write = history.events[index]
         if not verdict.per_key:
             return write  # any write may matter
-        if index < witness_end and canonical(write.key) == canonical(anomaly.key):
+        if index < witness_end and encode_canonical(write.key) == encode_canonical(anomaly.key):
             return write
     return None

@@ -13,7 +13,7 @@ from splitbrain.harness.history.verdict import Anomaly
 APPLIED_TWICE: Final = "Either the system applied it twice, or a client that retries by itself sent it twice."
 
 
-def maybe_retried(anomaly: Anomaly) -> Anomaly:
+def add_retry_caveat(anomaly: Anomaly) -> Anomaly:
     """Add a caveat to an anomaly in which something happened twice: a client's retry may be the cause."""
     return msgspec.structs.replace(anomaly, sentence=f"{anomaly.sentence} {APPLIED_TWICE}", other_cause=APPLIED_TWICE)
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, Literal, NamedTuple
 
-from splitbrain.harness.history.verdict import Verdict, answers_by_guarantee, flat
+from splitbrain.harness.history.verdict import Verdict, answers_by_guarantee, flatten_verdicts
 from splitbrain.reports.text import format_count, format_number
 
 State = Literal["held", "broken", "unknown"]
@@ -306,13 +306,13 @@ def _find_broken_by_shared_order(verdicts: Sequence[Verdict]) -> set[str]:
     The levels above ask less of that order, and may still hold. If p0 writes 1, then p1 writes 2, and p2 reads 2 and 1,
     reads are not monotonic in real time, yet the history is sequentially consistent.
     """
-    failed = [verdict for verdict in flat(verdicts) if verdict.answer == "invalid" and verdict.shared_order]
+    failed = [verdict for verdict in flatten_verdicts(verdicts) if verdict.answer == "invalid" and verdict.shared_order]
     return set(answers_by_guarantee(failed)) - {"causal-convergent"}
 
 
 def _list_object_states(verdicts: Sequence[Verdict]) -> Iterator[tuple[str, LevelState]]:
     """Yield the state of each level that has a verdict of its own. If it has several, the last one yielded counts."""
-    for verdict in flat(verdicts[::-1]):
+    for verdict in flatten_verdicts(verdicts[::-1]):
         for guarantee, answer in verdict.guarantees.items():
             if answer == "unknown":
                 yield guarantee, LevelState("unknown", "not decided")

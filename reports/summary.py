@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import zip_longest
 from typing import Final, NamedTuple
 
-from splitbrain.harness.history.result import FaultProof, Result
+from splitbrain.harness.history.result import FaultEvidence, Result
 from splitbrain.harness.history.verdict import Anomaly, Answer, Outcome, Verdict
 from splitbrain.reports.text import format_count, format_duration, format_name, format_number, sanitize
 
@@ -123,7 +123,7 @@ def summarize_faults(result: Result) -> str:
     return text
 
 
-def format_fault_name(fault: FaultProof) -> str:
+def format_fault_name(fault: FaultEvidence) -> str:
     """Name a fault by its kind, and its shape or its nodes: "partition {n1 n2} | {n3 n4 n5}", "kill n2"."""
     where = sanitize(fault.detail, 80) or " ".join(format_name(node, 20) for node in fault.nodes)
     return f"{sanitize(fault.kind, 24)} {where}".strip()

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.base.output import one_line
+from splitbrain.harness.base.output import escape_line
 
 _ASCII: Final = str.maketrans(
     {"→": "->", "—": "-", "–": "-", "−": "-", "…": "~", "←": "<-", "µ": "u", "·": "-", "×": "x", "⋯": "~"}
@@ -28,7 +28,7 @@ _UNITS: Final = ((_SECOND_NS, "s"), (1_000_000, "ms"), (1_000, "µs"), (1, "ns")
 
 def sanitize(text: str, limit: int = 300) -> str:
     """Escape control characters, and truncate the text at `limit` characters."""
-    short = one_line(text[:limit])
+    short = escape_line(text[:limit])
     if len(text) <= limit:
         return short
     return f"{short}… ({format_number(len(text))} characters)"
@@ -46,7 +46,7 @@ def format_json(value: Any) -> str:
     except (TypeError, ValueError, msgspec.MsgspecError):
         encodable = repr(value).encode("utf-8", "replace").decode()  # replaces lone surrogates
         text = msgspec.json.encode(encodable).decode()
-    return one_line(text)
+    return escape_line(text)
 
 
 def format_value(value: Any, limit: int = 60) -> str:

@@ -74,7 +74,7 @@ def count_commits(position: str) -> int:
     return sum(int(count) for count in counts)
 
 
-async def operate(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
+async def run_fail_over_step(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
     """Run one step of a fail-over on a node, and return its rows."""
     # One second more, so that a statement that waits for `OPERATOR_S` itself can still answer.
     return await asyncio.to_thread(ask, node, *statements, timeout_s=OPERATOR_S + 1)
@@ -160,17 +160,17 @@ class SemiSynchronous(family.MysqlClients):
 
         stop_following = ["STOP REPLICA", "RESET REPLICA ALL"]
         promote = [UNREPLICATED, self._record_promotion(), *self._assume_role(cluster)]
-        await operate(successor, *stop_following, *promote)
+        await run_fail_over_step(successor, *stop_following, *promote)
         for replica in replicas:
             if replica is not successor:
-                await operate(replica, "STOP REPLICA", *self._follow(successor))
+                await run_fail_over_step(replica, "STOP REPLICA", *self._follow(successor))
         return f"{successor.name} was promoted with {most_commits} commits"
 
     async def rejoin(self, cluster: sb.Members, node: sb.Node) -> str:
         """Rebuild the old primary from the new one's binary log, since it may have commits that no other node has."""
         others = [other for other in cluster.nodes if other is not node]
         if await self.wait_for_primary(others) is None:  # the fail-over has failed
-            await asyncio.gather(*(operate(other, "START REPLICA") for other in others))
+            await asyncio.gather(*(run_fail_over_step(other, "START REPLICA") for other in others))
             return "it is still the primary"
         await node.restart(wipe=True)
         async with asyncio.timeout(OPERATOR_S):
@@ -194,8 +194,8 @@ class SemiSynchronous(family.MysqlClients):
 
     async def _drain(self, replica: sb.Node) -> int:
         """Let a replica apply all that it has acknowledged, and return how many commits it has then."""
-        [source] = await operate(replica, "STOP REPLICA IO_THREAD", "SHOW REPLICA STATUS")
-        waited, applied = await operate(
+        [source] = await run_fail_over_step(replica, "STOP REPLICA IO_THREAD", "SHOW REPLICA STATUS")
+        waited, applied = await run_fail_over_step(
             replica,
             f"SELECT {self.wait_for}('{source[self.received]}', {OPERATOR_S}) AS code",
             f"SELECT @@global.{self.applied} AS position",

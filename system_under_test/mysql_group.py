@@ -91,7 +91,7 @@ async def operate(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
     return await asyncio.to_thread(family.ask, node, *statements, timeout_s=JOIN_S)
 
 
-async def found_group(founder: sb.Node, cluster: sb.Members) -> None:
+async def bootstrap_group(founder: sb.Node, cluster: sb.Members) -> None:
     """Found the group on one node, and let the others join, one by one. None of them may be in a group."""
     bootstrap = "SET GLOBAL group_replication_bootstrap_group"
     await operate(founder, f"{bootstrap} = ON", "START GROUP_REPLICATION", f"{bootstrap} = OFF")
@@ -194,7 +194,7 @@ class MysqlGroup(family.MysqlClients):
         )
 
     async def form(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
-        await found_group(cluster.nodes[0], cluster)
+        await bootstrap_group(cluster.nodes[0], cluster)
 
     def status(self, node: sb.Node) -> sb.Status:
         """Report the number of the member's view as its term. A node outside the majority has term 0."""
@@ -256,7 +256,7 @@ class MysqlGroup(family.MysqlClients):
         await asyncio.gather(*(node.restart() for node in outside))
         if len(outside) == len(cluster.nodes):
             founder = await find_most_advanced(cluster)
-            await found_group(founder, cluster)
+            await bootstrap_group(founder, cluster)
             return
         for node in outside:
             await operate(node, "START GROUP_REPLICATION")

@@ -25,7 +25,7 @@ import numpy as np
 
 from splitbrain.harness.history import History
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.result import Counts, FaultProof, Result
+from splitbrain.harness.history.result import Counts, FaultEvidence, Result
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.runs.pages import write_history_page
 from splitbrain.reports.story import StorySources, build_story
@@ -103,7 +103,7 @@ def invent_result(history: History) -> Result:
     count = len(operations)
     end_ns = int(operations.invoke_ns[-1])
     faults = tuple(
-        FaultProof(
+        FaultEvidence(
             fault=f"partition-{number}",
             kind="partition",
             nodes=(f"n{number}",),

@@ -17,12 +17,12 @@ import msgspec
 
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
-from splitbrain.harness.history.op import NEMESIS, Op, Version, canonical
+from splitbrain.harness.history.op import NEMESIS, Op, Version, encode_canonical
 
 NEVER: Final = (1 << 63) - 1
 """The response of an operation that may still take effect."""
 
-json_of = canonical
+json_of = encode_canonical
 """Encodes a value as JSON; equal values give equal text."""
 
 

@@ -8,7 +8,7 @@ order the operations directly, and then check that real time agrees with that or
 
 from typing import TYPE_CHECKING
 
-from splitbrain.checkers.lazy_imports import names_on_demand
+from splitbrain.checkers.lazy_imports import build_lazy_getattr
 
 if TYPE_CHECKING:
     from splitbrain.checkers.datatypes.counter import LinearizableCounter
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from splitbrain.checkers.datatypes.grow_only import AppendOnly, SetFull
     from splitbrain.checkers.datatypes.total_queue import TotalQueue
 else:
-    __getattr__ = names_on_demand(
+    __getattr__ = build_lazy_getattr(
         __name__,
         {
             "LinearizableCounter": "counter",

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.checkers.datatypes.calls import Call, group_by_key, select_anomalies
 from splitbrain.checkers.datatypes.decision import BrokenRule, Decision
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
 from splitbrain.checkers.proven import record_proven
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
@@ -126,12 +126,12 @@ class ObjectResults:
         """Decide an object by search. A violation is recorded at once, and replaced when a better witness is found."""
         from splitbrain.checkers.datatypes.models import model
         from splitbrain.checkers.linearizability.by_model import decide_object
-        from splitbrain.checkers.linearizability.objects import object_of
+        from splitbrain.checkers.linearizability.objects import build_object
 
         decided_before = self.decided
         anomalies_before = self.anomalies
         try:
-            target = object_of(model(self.model), calls, header)
+            target = build_object(model(self.model), calls, header)
             for decision in decide_object(target, budget.spent):
                 if isinstance(decision, list):
                     order = [target.calls[step].invoke for step in decision]
@@ -150,9 +150,11 @@ class ObjectResults:
         """Combine the results for all objects. `counts` are added to the numbers of anomalies and keys."""
         counts = {"anomalies": len(self.anomalies), "keys": len(self.calls_by_key), **counts}
         if self.anomalies:
-            from splitbrain.checkers.linearizability.entering import entered
+            from splitbrain.checkers.linearizability.prior_states import add_prior_states
 
-            anomalies = entered(select_anomalies(self.anomalies), self.calls_by_key.values(), self.model, header)
+            anomalies = add_prior_states(
+                select_anomalies(self.anomalies), self.calls_by_key.values(), self.model, header
+            )
             return Verdict(
                 checker=checker,
                 answer="invalid",
@@ -175,7 +177,7 @@ class ObjectResults:
         )
 
     def _list_undecided_keys(self) -> tuple[Any, ...]:
-        decided = {token_of(entry["key"]) for entry in self.orders}
-        decided |= {token_of(anomaly.key) for anomaly in self.anomalies}
-        keys = [calls[0].key for calls in self.calls_by_key.values() if token_of(calls[0].key) not in decided]
+        decided = {to_token(entry["key"]) for entry in self.orders}
+        decided |= {to_token(anomaly.key) for anomaly in self.anomalies}
+        keys = [calls[0].key for calls in self.calls_by_key.values() if to_token(calls[0].key) not in decided]
         return tuple(keys[:UNDECIDED_KEYS_MAX])

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
@@ -73,7 +73,7 @@ def group_by_key(history: History, fs: frozenset[str] | None = None) -> dict[Has
     for key_code, call in zip(history.operations.key.tolist(), iterate_calls(history), strict=True):
         if fs is None or call.f in fs:
             calls_by_code.setdefault(key_code, []).append(call)
-    return {token_of(calls[0].key): calls for calls in calls_by_code.values()}
+    return {to_token(calls[0].key): calls for calls in calls_by_code.values()}
 
 
 def _build_chunks(history: History) -> Iterator[Sequence[Call]]:

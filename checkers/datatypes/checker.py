@@ -42,7 +42,7 @@ class FastPathChecker:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        from splitbrain.checkers.linearizability.entering import entered
+        from splitbrain.checkers.linearizability.prior_states import add_prior_states
 
         decide = FAST_PATHS[self.model]
         anomalies: list[Anomaly] = []
@@ -66,7 +66,7 @@ class FastPathChecker:
         decided = len(orders) + len(anomalies)
         counts = {"anomalies": len(anomalies), "keys": len(keys), "keys_decided": decided}
         if anomalies:
-            listed = entered(select_anomalies(anomalies), keys.values(), self.model, history.header)
+            listed = add_prior_states(select_anomalies(anomalies), keys.values(), self.model, history.header)
             return Verdict(
                 checker=self.info.name,
                 answer="invalid",

@@ -34,7 +34,7 @@ from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order, 
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
-from splitbrain.checkers.wording import format_name, format_value, maybe_retried
+from splitbrain.checkers.wording import add_retry_caveat, format_name, format_value
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
@@ -143,7 +143,7 @@ class CounterBounds:
                     sentence = _explain_range(call, number, least, most)
                     anomaly = record_anomaly("out-of-bounds", "counter-bounds", [], call, sentence)
                     if number > most:
-                        anomaly = maybe_retried(anomaly)
+                        anomaly = add_retry_caveat(anomaly)
                     anomalies.append(anomaly)
 
         if read_count:
@@ -357,7 +357,7 @@ class _NumberedCounter:
                 anomalies.append(self._build_anomaly("lost-increment", "counter-bounds", [call], sentence))
             else:
                 anomaly = self._build_anomaly("counted-twice", "counter-bounds", [call], sentence)
-                anomalies.append(maybe_retried(anomaly))
+                anomalies.append(add_retry_caveat(anomaly))
         return anomalies
 
     def _build_anomaly(self, name: str, rule: str, calls: Sequence[Call], sentence: str, **certificate: int) -> Anomaly:
@@ -402,7 +402,9 @@ class _NumberedCounter:
             f"p{call.process} got {_get_number(call, self.start)} from {self.name}, but there were "
             f"too few increments by then to take the counter to {unreachable}."
         )
-        return maybe_retried(self._build_anomaly("counted-twice", "counter-many", [call], sentence, value=unreachable))
+        return add_retry_caveat(
+            self._build_anomaly("counted-twice", "counter-many", [call], sentence, value=unreachable)
+        )
 
 
 # ── adds return nothing ──────────────────────────────────────────────────────────────────────────────────────────────
@@ -427,7 +429,7 @@ def _judge_unnumbered(calls: Sequence[Call], start: int) -> Decision:
         if not least <= number <= most:
             sentence = _explain_range(read, number, least, most)
             violation = build_broken_rule("out-of-bounds", "counter-range", [], read, sentence)
-            return violation.maybe_retried() if number > most else violation
+            return violation.add_retry_caveat() if number > most else violation
     return None
 
 
@@ -580,7 +582,7 @@ class _UnnumberedCounter:
             f"been at most {adds} of {self.amount}."
         )
         between = [add for add in self.adds if baseline.invoke < add.response and add.invoke < read.response]
-        return _blame_interval("counted-twice", "counter-excess", baseline, read, between, sentence).maybe_retried()
+        return _blame_interval("counted-twice", "counter-excess", baseline, read, between, sentence).add_retry_caveat()
 
     def _describe_impossible_number(self, read: Call) -> BrokenRule:
         sentence = (

@@ -22,9 +22,9 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Any, Final
 
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.checkers.protocol import CheckerInfo
-from splitbrain.checkers.wording import format_key, maybe_retried
+from splitbrain.checkers.wording import add_retry_caveat, format_key
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict
@@ -54,7 +54,7 @@ class StreamingCounter:
         if op.process == NEMESIS:
             return ()
         if op.type == "invoke":
-            token = token_of(op.key)
+            token = to_token(op.key)
             if token not in self._counters:
                 self._counters[token] = _StreamedCounter(op.key, self.initial)
             snapshot = self._counters[token].begin(op)
@@ -64,7 +64,7 @@ class StreamingCounter:
         if op.process not in self._running:
             return ()
         invocation, snapshot = self._running.pop(op.process)
-        counter = self._counters[token_of(invocation.key)]
+        counter = self._counters[to_token(invocation.key)]
         if counter.broken or counter.undecided:
             return ()
         problem = counter.end(invocation, op, snapshot)
@@ -121,7 +121,7 @@ def _describe_problem(invocation: Op, problem: str) -> Anomaly:
         ops=(invocation.index,),
         culprit=invocation.index,
     )
-    return maybe_retried(anomaly) if problem == TOO_HIGH else anomaly
+    return add_retry_caveat(anomaly) if problem == TOO_HIGH else anomaly
 
 
 class _StreamedCounter:

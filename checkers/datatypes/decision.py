@@ -42,8 +42,8 @@ class BrokenRule(NamedTuple):
     certificate: dict[str, Any]
     other_cause: str = ""
 
-    def maybe_retried(self) -> BrokenRule:
-        """See `checkers.wording.maybe_retried`."""
+    def add_retry_caveat(self) -> BrokenRule:
+        """See `checkers.wording.add_retry_caveat`."""
         return self._replace(sentence=f"{self.sentence} {APPLIED_TWICE}", other_cause=APPLIED_TWICE)
 
     def to_anomaly(self, key: Any) -> Anomaly:

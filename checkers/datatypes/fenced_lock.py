@@ -37,7 +37,7 @@ from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
 from splitbrain.checkers.datatypes.calls import Call, find_earliest_ends
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_name
 from splitbrain.harness.base.memory import gc_paused
@@ -112,7 +112,7 @@ class _LockCalls:
                 if call.error == _REFUSAL_ERRORS[call.f]:
                     self.refusals.append(call)
             elif call.f == "release":
-                self.releases.setdefault(token_of(call.argument), []).append(call)
+                self.releases.setdefault(to_token(call.argument), []).append(call)
             elif call.ok:
                 self.acquires.append(call)
             else:

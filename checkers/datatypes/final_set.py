@@ -25,10 +25,10 @@ from typing import Any
 
 from splitbrain.checkers.certificates.invariants import verify_final_set
 from splitbrain.checkers.datatypes.calls import Call, group_by_key, is_marked_final
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
-from splitbrain.checkers.wording import format_name, format_times, format_value, maybe_retried
+from splitbrain.checkers.wording import add_retry_caveat, format_name, format_times, format_value
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
@@ -74,7 +74,7 @@ class FinalSet:
             adds_of: dict[Hashable, list[Call]] = {}
             for call in calls:
                 if call.f == "add":
-                    adds_of.setdefault(token_of(call.argument), []).append(call)
+                    adds_of.setdefault(to_token(call.argument), []).append(call)
             anomalies += _compare_final_reads(final_reads, adds_of, counts)
 
         if counts["never_read"] and not undecided:
@@ -99,7 +99,7 @@ def _compare_final_reads(
     for read in reads:
         read_counts = counts if read is reads[-1] else dict(counts)
         for anomaly in _compare_final_read(read, adds_of, read_counts):
-            element = token_of(anomaly.certificate["element"])
+            element = to_token(anomaly.certificate["element"])
             anomalies.setdefault((anomaly.name, element), anomaly)
     counts["lost"] += sum(anomaly.name == "lost" for anomaly in anomalies.values())
     return list(anomalies.values())
@@ -107,8 +107,8 @@ def _compare_final_reads(
 
 def _compare_final_read(read: Call, adds_of: dict[Hashable, list[Call]], counts: dict[str, int]) -> Iterator[Anomaly]:
     elements = read.result or ()
-    shown: dict[Hashable, Any] = {token_of(element): element for element in elements}
-    times_shown = Counter(map(token_of, elements))
+    shown: dict[Hashable, Any] = {to_token(element): element for element in elements}
+    times_shown = Counter(map(to_token, elements))
     subject = f"The final read of set{format_name(read.key)}, by p{read.process},"
 
     # Does the read show what was added?
@@ -134,7 +134,7 @@ def _compare_final_read(read: Call, adds_of: dict[Hashable, list[Call]], counts:
     for token, element in shown.items():
         if times_shown[token] > 1:
             sentence = f"{subject} shows {format_value(element)} {format_times(times_shown[token])}."
-            yield maybe_retried(
+            yield add_retry_caveat(
                 record_anomaly("duplicated", "set-final:duplicated", [], read, sentence, element=element)
             )
         adds = adds_of.get(token, [])

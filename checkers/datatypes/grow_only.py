@@ -42,9 +42,9 @@ from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.json_values import parse_reported_change, thawed, token_of
+from splitbrain.checkers.json_values import parse_reported_change, thawed, to_token
 from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.wording import format_name, format_times, format_value, maybe_retried
+from splitbrain.checkers.wording import add_retry_caveat, format_name, format_times, format_value
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
@@ -141,7 +141,7 @@ class _IndexedRead:
         self.elements = list(call.result or ())
         positions: dict[Hashable, int] = {}
         for position, element in enumerate(self.elements):
-            positions.setdefault(token_of(element), position)
+            positions.setdefault(to_token(element), position)
         self.positions = positions
 
 
@@ -184,7 +184,7 @@ class GrowOnlyObject:
                 self._record_read(call)
 
     def _record_insert(self, call: Call) -> None:
-        token = token_of(call.argument)
+        token = to_token(call.argument)
         if call.status == FAIL:
             self.failed[token] = call
             return
@@ -284,7 +284,7 @@ class GrowOnlyObject:
         """Find the elements that a read shows more often than they can be there, and how often it shows them."""
         if len(read.positions) == len(read.elements):
             return {}
-        times_shown = Counter(map(token_of, read.elements))
+        times_shown = Counter(map(to_token, read.elements))
         return {token: times for token, times in times_shown.items() if times > 1 and times > self._count_copies(token)}
 
     def _count_copies(self, token: Hashable) -> int:
@@ -335,7 +335,7 @@ class GrowOnlyObject:
 
     def _is_part(self, smaller: _IndexedRead, larger: _IndexedRead) -> bool:
         if self.is_list:
-            return all(token_of(a) == token_of(b) for a, b in zip(smaller.elements, larger.elements, strict=False))
+            return all(to_token(a) == to_token(b) for a, b in zip(smaller.elements, larger.elements, strict=False))
         return smaller.positions.keys() <= larger.positions.keys()
 
     def _judge_order(self) -> Ruling:
@@ -363,14 +363,14 @@ class GrowOnlyObject:
         return Ruling(order=order_by_rank(ranked))
 
     def _has_ambiguous_rank(self, call: Call) -> bool:
-        return call.f == "read" or token_of(call.argument) in self.repeats
+        return call.f == "read" or to_token(call.argument) in self.repeats
 
     def _order_inserting_adds_first(self, ranked: Sequence[RankedCall]) -> list[int]:
         """Like `order_by_rank`, but the add that inserted an element precedes the adds that found it present."""
 
         def sort_key(entry: RankedCall) -> tuple[int, int, bool, int]:
             rank, call = entry
-            insert = call if call.f == "read" else self.inserts[token_of(call.argument)]
+            insert = call if call.f == "read" else self.inserts[to_token(call.argument)]
             earliest_effect = max(call.invoke, insert.invoke)
             is_repeat = call is not insert
             return rank, earliest_effect, is_repeat, call.invoke
@@ -395,7 +395,7 @@ class GrowOnlyObject:
         if not repeated_adds:
             return ranked
         repeated_adds.sort(key=attrgetter("invoke"))
-        repeats = [RankedCall(rank_of.get(token_of(add.argument), unseen_rank), add) for add in repeated_adds]
+        repeats = [RankedCall(rank_of.get(to_token(add.argument), unseen_rank), add) for add in repeated_adds]
         return ranked + _postpone_repeated_adds(repeats, others=[*ranked_reads, *ranked])
 
     def _rank_appends(self, ranked_reads: Sequence[RankedCall]) -> list[RankedCall]:
@@ -403,7 +403,7 @@ class GrowOnlyObject:
         longest = max((read.elements for read in self.reads), key=len, default=[])
         ranks_of: dict[Hashable, list[int]] = {}
         for position, element in enumerate(longest):
-            ranks_of.setdefault(token_of(element), []).append(2 * position + 1)
+            ranks_of.setdefault(to_token(element), []).append(2 * position + 1)
         unseen_rank = 2 * len(longest) + 1
 
         ranked = []
@@ -468,8 +468,8 @@ class GrowOnlyObject:
         )
 
     def _describe_unexpected(self, read: Call, element: Any) -> Anomaly:
-        insert = self.inserts.get(token_of(element))
-        failed = self.failed.get(token_of(element))
+        insert = self.inserts.get(to_token(element))
+        failed = self.failed.get(to_token(element))
         opening = f"p{read.process} read {format_value(element)} in {self.name}"
         if insert is not None:
             sentence = f"{opening} before p{insert.process} began to put it in."
@@ -511,17 +511,19 @@ class GrowOnlyObject:
         return self._build_anomaly("wrong-answer", "grown-told", calls, sentence, element=element)
 
     def _describe_duplicate(self, read: Call, element: Any, times: int) -> Anomaly:
-        token = token_of(element)
+        token = to_token(element)
         sentence = (
             f"p{read.process} read {format_value(element)} {format_times(times)} in {self.name}, where it can be "
             f"{format_times(self._count_copies(token))} at most."
         )
         calls = [self.inserts[token], read] if token in self.inserts else [read]
-        return maybe_retried(self._build_anomaly("duplicate-element", "grown-twice", calls, sentence, element=element))
+        return add_retry_caveat(
+            self._build_anomaly("duplicate-element", "grown-twice", calls, sentence, element=element)
+        )
 
     def _describe_missing(self, token: Hashable, proof: Call, read: Call) -> Anomaly:
         if proof.f == "read":
-            element = next(element for element in proof.result if token_of(element) == token)
+            element = next(element for element in proof.result if to_token(element) == token)
             opening = f"p{proof.process} read {format_value(element)} from {self.name}"
         else:
             element = proof.argument
@@ -537,8 +539,8 @@ class GrowOnlyObject:
 
     def _describe_inversion(self, earlier: Call, later: Call) -> Anomaly:
         """`earlier` ended before `later` began, yet some read shows the later element without the earlier one."""
-        first = token_of(earlier.argument)
-        second = token_of(later.argument)
+        first = to_token(earlier.argument)
+        second = to_token(later.argument)
 
         def shows_inversion(read: _IndexedRead) -> bool:
             if second not in read.positions:

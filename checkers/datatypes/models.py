@@ -16,7 +16,7 @@ from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.model import IMPOSSIBLE, UNKNOWN, Model, observation
 from splitbrain.checkers.json_values import frozen
 from splitbrain.checkers.wording import format_value
-from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, suggest_name
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
@@ -78,7 +78,7 @@ def _load_built_in_models() -> dict[str, Model]:
 def _load_plug_in(name: str) -> Model:
     entry = _find_entry_points().get(name)
     if entry is None:
-        raise PlanError(f"There is no model {name!r}.{nearest(name, model_names())}")
+        raise PlanError(f"There is no model {name!r}.{suggest_name(name, model_names())}")
     try:
         loaded = entry.load()
     except (ImportError, AttributeError) as error:

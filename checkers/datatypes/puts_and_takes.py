@@ -28,7 +28,7 @@ from typing import Final
 
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.decision import BrokenRule, build_broken_rule
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
 
@@ -135,7 +135,7 @@ def match_puts_and_takes(calls: Sequence[Call], noun: str, put: str, take: str) 
         if call.f == put:
             if status == FAIL:
                 continue
-            token = token_of(call.argument)
+            token = to_token(call.argument)
             if token is None or token in put_index_of:
                 return None
             put_index_of[token] = len(puts)
@@ -151,7 +151,7 @@ def match_puts_and_takes(calls: Sequence[Call], noun: str, put: str, take: str) 
 
     take_of_put: list[Call | None] = [None] * len(puts)
     for call in takes:
-        index = put_index_of.get(token_of(call.result))
+        index = put_index_of.get(to_token(call.result))
         if index is None:
             failed_puts = [other for other in calls if other.f == put and other.status == FAIL]
             return _describe_invented(noun, call, failed_puts)
@@ -275,8 +275,8 @@ def _describe_false_empty(matched: PutsAndTakes, take: Call, cover: Sequence[int
 
 
 def _describe_invented(noun: str, take: Call, failed_puts: Sequence[Call]) -> BrokenRule:
-    token = token_of(take.result)
-    failed_put = next((put for put in failed_puts if token_of(put.argument) == token), None)
+    token = to_token(take.result)
+    failed_put = next((put for put in failed_puts if to_token(put.argument) == token), None)
     if failed_put is None:
         name = "invented-element"
         why = "a value that was never put in"
@@ -295,7 +295,7 @@ def _describe_duplicate(noun: str, put: Call, first: Call, second: Call) -> Brok
     duplicate = build_broken_rule(
         "duplicate-element", f"{noun}-values", [put, first], second, sentence, values=[put.argument], observers=[]
     )
-    return duplicate.maybe_retried()
+    return duplicate.add_retry_caveat()
 
 
 def _describe_early_take(noun: str, put: Call, take: Call) -> BrokenRule:

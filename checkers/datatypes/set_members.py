@@ -28,7 +28,7 @@ from typing import Any, Final
 
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, build_broken_rule
-from splitbrain.checkers.json_values import Truth, is_false, parse_reported_change, token_of
+from splitbrain.checkers.json_values import Truth, is_false, parse_reported_change, to_token
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
 
@@ -53,7 +53,7 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
             return None
         if call.status == FAIL or (call.status == INFO and call.f == "contains"):
             continue
-        token = token_of(call.argument)
+        token = to_token(call.argument)
         element = elements.get(token)
         if element is None:
             element = elements[token] = _ElementCalls()

@@ -32,9 +32,9 @@ from typing import Any, Final
 
 from splitbrain.checkers.certificates.total_queue import verify_total_queue
 from splitbrain.checkers.datatypes.calls import Call, find_earliest_ends, group_by_key, select_anomalies
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.wording import format_count, format_name, format_times, format_value, maybe_retried
+from splitbrain.checkers.wording import add_retry_caveat, format_count, format_name, format_times, format_value
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.infer_model import DRAIN
@@ -149,11 +149,11 @@ class _QueueCalls:
         for call in calls:
             if call.f == "enqueue":
                 if call.status != FAIL:
-                    self.enqueues_of.setdefault(token_of(call.argument), []).append(call)
+                    self.enqueues_of.setdefault(to_token(call.argument), []).append(call)
             elif _found_empty(call):
                 empty_dequeues.append(call)
             elif call.status == OK:
-                self.dequeues_of.setdefault(token_of(call.result), []).append(call)
+                self.dequeues_of.setdefault(to_token(call.result), []).append(call)
             elif call.indeterminate:
                 self.indeterminate_starts.append(call.invoke)
 
@@ -270,7 +270,7 @@ class _QueueCalls:
         invocations = [call.invoke for call in shown]
         calls = [*enqueues, *shown]
         anomaly = self._build_anomaly("duplicate-element", "queue-twice", calls, sentence, dequeues=invocations)
-        return maybe_retried(anomaly)
+        return add_retry_caveat(anomaly)
 
     def _describe_loss(self, elements: Sequence[_MissingElement], taker_count: int) -> Anomaly:
         """Report that these elements, one more than there are takers, cannot all have been taken."""

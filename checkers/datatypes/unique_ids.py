@@ -13,7 +13,7 @@ from typing import Final
 
 from splitbrain.checkers.certificates.invariants import verify_unique_ids
 from splitbrain.checkers.datatypes.calls import Call, iterate_calls
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_plain, format_times, format_value
@@ -70,7 +70,7 @@ class UniqueIds:
             if not call.ok:
                 continue
             issued += 1
-            token = token_of(call.result)
+            token = to_token(call.result)
             if token in first_call_of:
                 repeats_of.setdefault(token, []).append(call)
             else:

@@ -20,7 +20,7 @@ from operator import itemgetter
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history.operations import FAIL, NEVER
 
@@ -190,9 +190,9 @@ class ConsumerGroups:
                 self._note_call(call, end, steps, subscriptions.get(call.process))
 
     def _get_log(self, group: Any, key: str) -> GroupLog:
-        if (token_of(group), key) not in self.logs:
-            self.logs[token_of(group), key] = GroupLog(group, key)
-        return self.logs[token_of(group), key]
+        if (to_token(group), key) not in self.logs:
+            self.logs[to_token(group), key] = GroupLog(group, key)
+        return self.logs[to_token(group), key]
 
     def _note_subscription(self, call: Call) -> None:
         """Note a subscription. Its argument is a list of keys, or maps each key to the offset to start from."""

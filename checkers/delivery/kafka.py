@@ -32,10 +32,10 @@ import msgspec
 from splitbrain.checkers.certificates.logs import verify_log
 from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.delivery.groups import ConsumerCall, ConsumerGroups, GroupLog, Skip
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
-from splitbrain.checkers.wording import format_count, format_plain, format_value, maybe_retried
+from splitbrain.checkers.wording import add_retry_caveat, format_count, format_plain, format_value
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
@@ -353,14 +353,14 @@ class _LogAnalysis:
                 continue
             key = step[1]
             message = _LogMessage(key, step[2], writer=call, committed=committed)
-            if self.logs[key].messages.setdefault(token_of(message.value), message) is not message:
+            if self.logs[key].messages.setdefault(to_token(message.value), message) is not message:
                 raise HistoryError(f"{message} is sent twice; the values of one log must differ.")
             sent.append(message)
         for step in answered_steps:
             if step[0] != "send":
                 continue
             offset, value = step[2]
-            known = self.logs[step[1]].messages.get(token_of(value))
+            known = self.logs[step[1]].messages.get(to_token(value))
             if known is not None and known.writer is call:
                 known.acknowledged_offset = offset
             elif call.status == OK:
@@ -376,10 +376,10 @@ class _LogAnalysis:
         for key, records in _walk_polled(steps):
             messages = self.logs[key].messages
             for offset, value in records:
-                message = messages.get(token_of(value))
+                message = messages.get(to_token(value))
                 if message is None:  # nobody sent it
                     message = _LogMessage(key, value)
-                    messages[token_of(value)] = message
+                    messages[to_token(value)] = message
                 message.reader = message.reader or call
                 if offset != message.offset:
                     self._place(message, offset, call)
@@ -426,7 +426,7 @@ class _LogAnalysis:
             message.is_duplicate = True
             sentence = f"{opening}, but it is also at offset {message.offset}."
             self._report("duplicate", [message.writer, message.witness, call], sentence, message)
-            self.anomalies[-1] = maybe_retried(self.anomalies[-1])
+            self.anomalies[-1] = add_retry_caveat(self.anomalies[-1])
 
     def _spread_commits(self) -> None:
         """When a message is committed, so are the others of its transaction, and all that the transaction read."""
@@ -564,7 +564,7 @@ class _LogAnalysis:
             jump = f"went from offset {last_offset} to offset {offset}"
 
         if offset <= last_offset:
-            message = log.messages[token_of(value)]
+            message = log.messages[to_token(value)]
             sentence = f"read {message} at offset {offset}, although it {start}."
             self._report(f"{prefix}nonmonotonic-poll", [previous, call], sentence, message)
             return
@@ -593,7 +593,7 @@ class _LogAnalysis:
             return
         for key in call.argument:
             log = self.logs[key]
-            drained = {log.messages[token_of(value)] for _, value in call.result.get(key, ())}
+            drained = {log.messages[to_token(value)] for _, value in call.result.get(key, ())}
             due = log.due[: bisect_left(log.due, call.invoke, key=_committed)]
             if not drained.issuperset(due):
                 missing = [message for message in due if message not in drained]

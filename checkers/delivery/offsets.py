@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from splitbrain.checkers.certificates.offsets import verify_offsets
 from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.delivery.groups import list_commits
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_plain
@@ -59,7 +59,7 @@ class OffsetConsistency:
         anomalies = tuple(
             _translate_anomaly(anomaly, registers.origins)
             for anomaly in verdict.anomalies
-            if token_of(anomaly.key) not in registers.uncertain
+            if to_token(anomaly.key) not in registers.uncertain
         )
         if verdict.anomalies and not anomalies:
             reason = "only an indeterminate transaction can explain a group's offsets, and its answer names none."
@@ -101,14 +101,14 @@ def _translate_history(history: History) -> _OffsetRegisters:
             if offsets:
                 translated += _split_by_log(history, call, end, group, "write", offsets)
             elif call.f == "txn" and call.indeterminate and any(step[0] == "commit" for step in call.argument):
-                uncertain_groups.add(token_of(group))
+                uncertain_groups.add(to_token(group))
 
     uncertain: set[Token] = set()
     for call, end, group in reads:
         offsets_read = {log: call.result.get(log) for log in call.argument}
         translated += _split_by_log(history, call, end, group, "read", offsets_read)
-        if token_of(group) in uncertain_groups:
-            uncertain.update(token_of(_name_register(group, log)) for log in call.argument)
+        if to_token(group) in uncertain_groups:
+            uncertain.update(to_token(_name_register(group, log)) for log in call.argument)
 
     translated.sort(key=itemgetter(0))
     events = [replace(event, index=index) for index, (_, event) in enumerate(translated)]

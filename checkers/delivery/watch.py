@@ -40,7 +40,7 @@ from splitbrain.checkers.delivery.store import (
     StoreSearch,
     Write,
 )
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_count, format_plain, format_value
@@ -383,7 +383,7 @@ class _WatchAnalysis:
         values = {}
         for kind, key, *rest in _list_steps(call):
             if kind == "put":
-                effects[key] = KeyEffect(token_of(rest[0]))
+                effects[key] = KeyEffect(to_token(rest[0]))
                 values[key] = rest[0]
             elif call.ok and rest and key not in effects:
                 effects[key] = KeyEffect(ABSENT, existed=rest[0])
@@ -497,7 +497,7 @@ class _WatchAnalysis:
                         self._facts[known, PRESENT] = Fact(change.key, (revision, AT), PRESENT, change)
                     if len(event) > _PREVIOUS_VALUE:
                         previous = event[_PREVIOUS_VALUE]
-                        state = token_of(previous)
+                        state = to_token(previous)
                         if (known, state) not in self._facts:
                             self._facts[known, state] = Fact(change.key, (revision, AT), state, change, previous)
             stream.progress.append(max(newest.revision, bookmark.revision))
@@ -716,14 +716,14 @@ def _parse_event(event: list[Any], call: Call) -> Change:
     revision = event[3]
     if event[0] == "put":
         value = event[2]
-        return Change(key, value, token_of(value), revision, call)
+        return Change(key, value, to_token(value), revision, call)
     return Change(key, None, ABSENT, revision, call)
 
 
 def _asks_for(call: Call, change: Change) -> bool:
     """Whether a write asks for this change."""
     for kind, key, *rest in _list_steps(call):
-        state = token_of(rest[0]) if kind == "put" else ABSENT
+        state = to_token(rest[0]) if kind == "put" else ABSENT
         if key == change.key and state == change.state:
             return True
     return False

@@ -14,7 +14,7 @@ from typing import Any
 
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.eventual.final_reads import describe_read
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.checkers.verdict_builders import record_anomaly
 from splitbrain.checkers.wording import format_count, format_value
 from splitbrain.harness.base.deadline import with_checkpoints
@@ -33,11 +33,11 @@ def find_anomalies(
         reads, final_reads: The reads that succeeded, and the final ones among them.
     """
     initial = _index_elements(history.header.initial)
-    attempted = {token_of(add.argument): add.argument for add in adds}
+    attempted = {to_token(add.argument): add.argument for add in adds}
     first_adds: dict[Token, Call] = {}  # of those that may have happened
     for add in adds:
         if add.ok or add.indeterminate:
-            first_adds.setdefault(token_of(add.argument), add)
+            first_adds.setdefault(to_token(add.argument), add)
 
     # Report invented elements. For each other one, find its *witness*: the first call to end that shows it is there.
     witnesses = _find_acknowledgements(adds)
@@ -85,14 +85,14 @@ def _index_elements(elements: Any) -> dict[Token, Any]:
     """Return the elements of a list by their tokens. Anything but a list has none."""
     if not isinstance(elements, list | tuple):
         return {}
-    return {token_of(element): element for element in elements}
+    return {to_token(element): element for element in elements}
 
 
 def _find_acknowledgements(adds: Sequence[Call]) -> dict[Token, Call]:
     """For each element, return the add that was acknowledged first."""
     acknowledgements: dict[Token, Call] = {}
     for add in sorted((add for add in adds if add.ok), key=lambda add: add.response):
-        acknowledgements.setdefault(token_of(add.argument), add)
+        acknowledgements.setdefault(to_token(add.argument), add)
     return acknowledgements
 
 

@@ -12,7 +12,7 @@ The definition is that of Herlihy and Wing, "Linearizability: A Correctness Cond
 
 `register`, `objects` and `batches` turn operations into the numbered `steps` that the searches work on. `search` lets
 `depth_first` (with `limits` and `visits`), `frontier` and `segments` take turns. A violation is made small by `witness`
-and put into words by `wording` and `entering`. `partial_orders` computes the orders that a report draws.
+and put into words by `wording` and `prior_states`. `partial_orders` computes the orders that a report draws.
 """
 
 from splitbrain.checkers.linearizability.checker import Linearizability

@@ -13,12 +13,12 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from splitbrain.checkers.linearizability.depth_first import Dead
-from splitbrain.checkers.linearizability.entering import Entering
 from splitbrain.checkers.linearizability.frontier import Cuts
 from splitbrain.checkers.linearizability.objects import STATE_LENGTH, ModelObject
+from splitbrain.checkers.linearizability.prior_states import PriorStateFinder
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.steps import ALTERED, Undecided
-from splitbrain.checkers.linearizability.witness import WindowProof, smallest_proof, whole_proof
+from splitbrain.checkers.linearizability.witness import WindowProof, build_whole_proof, find_small_proof
 from splitbrain.harness.history.op import process_name
 from splitbrain.harness.history.verdict import Anomaly
 
@@ -34,7 +34,7 @@ def decide_object(target: ModelObject, spent: Callable[[], bool]) -> Iterator[li
     """
     result = search(target.reduced, spent)
     if isinstance(result, Dead):
-        yield _anomaly(target, whole_proof(target.steps, result.step), states="")
+        yield _anomaly(target, build_whole_proof(target.steps, result.step), states="")
         yield _find_witness(target, result.step, spent)
     else:
         yield result
@@ -51,7 +51,7 @@ def _find_witness(target: ModelObject, step: int, spent: Callable[[], bool]) -> 
         index = bisect_right(cuts.moments, since) - 1
         return cuts.moments[index], cuts.states[index]
 
-    proof = smallest_proof(steps, step, spent, beginning)
+    proof = find_small_proof(steps, step, spent, beginning)
     ops = [target.calls[step].invoke for step in proof.shown or proof.steps]
     since, before = beginning(min(ops))
     states = [steps.rows.state(number) for number in before]
@@ -59,7 +59,7 @@ def _find_witness(target: ModelObject, step: int, spent: Callable[[], bool]) -> 
         # A merged state cannot be shown, so the real ones are computed from the start of the history.
         since = 0
         states = []
-    return _anomaly(target, proof, states=Entering().of(target, ops, since, states))
+    return _anomaly(target, proof, states=PriorStateFinder().describe(target, ops, since, states))
 
 
 def _anomaly(target: ModelObject, proof: WindowProof, states: str) -> Anomaly:

@@ -12,28 +12,28 @@ from splitbrain.checkers.linearizability.depth_first import Dead
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import RegisterSteps
 from splitbrain.checkers.linearizability.search import search
-from splitbrain.checkers.linearizability.stale import Stale, first_stale, possible_states
+from splitbrain.checkers.linearizability.stale import Stale, find_first_stale, find_possible_states
 from splitbrain.checkers.linearizability.steps import Undecided
-from splitbrain.checkers.linearizability.witness import WindowProof, smallest_proof, whole_proof
+from splitbrain.checkers.linearizability.witness import WindowProof, build_whole_proof, find_small_proof
 
 
 def decide_register(
     register: RegisterSteps, spent: Callable[[], bool]
 ) -> Iterator[list[int] | RegisterRefutation | Undecided]:
     """Yield a legal order, a refutation, or how far the search got. A smaller refutation may follow the first."""
-    stale = first_stale(register)
+    stale = find_first_stale(register)
     if stale is not None:
-        yield stale_witness(register, stale)
+        yield build_stale_witness(register, stale)
         return
     result = search(register.steps, spent)
     if isinstance(result, Dead):
-        yield _refutation(register, whole_proof(register.steps, result.step))
-        yield smallest_witness(register, result.step, spent)
+        yield _refutation(register, build_whole_proof(register.steps, result.step))
+        yield find_small_witness(register, result.step, spent)
     else:
         yield result
 
 
-def stale_witness(register: RegisterSteps, stale: Stale) -> RegisterRefutation:
+def build_stale_witness(register: RegisterSteps, stale: Stale) -> RegisterRefutation:
     """Build the refutation for a stale step: the step, and the write that overwrote its value."""
     step = stale.step
     if stale.overwrite is None:
@@ -47,18 +47,18 @@ def stale_witness(register: RegisterSteps, stale: Stale) -> RegisterRefutation:
         register=register,
         since=since,
         until=register.response[step],
-        states=possible_states(register, since),
+        states=find_possible_states(register, since),
     )
 
 
-def smallest_witness(register: RegisterSteps, step: int, spent: Callable[[], bool]) -> RegisterRefutation:
+def find_small_witness(register: RegisterSteps, step: int, spent: Callable[[], bool]) -> RegisterRefutation:
     """Find a small proof that no legal order gets past the response of `step`, until the budget is `spent`."""
 
     def beginning(since: int) -> tuple[int, tuple[int, ...]]:
         """A window of a register can start at any event, because its possible states are known without a search."""
-        return since, possible_states(register, since)
+        return since, find_possible_states(register, since)
 
-    return _refutation(register, smallest_proof(register.steps, step, spent, beginning))
+    return _refutation(register, find_small_proof(register.steps, step, spent, beginning))
 
 
 def _refutation(register: RegisterSteps, proof: WindowProof) -> RegisterRefutation:

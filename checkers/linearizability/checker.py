@@ -24,8 +24,8 @@ import msgspec
 import numpy as np
 
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
-from splitbrain.checkers.linearizability.register import MODELS, RegisterColumns, RegisterSteps, columns_of
-from splitbrain.checkers.linearizability.stale import possible_in_columns
+from splitbrain.checkers.linearizability.register import MODELS, RegisterColumns, RegisterSteps, build_columns
+from splitbrain.checkers.linearizability.stale import find_possible_states_in_columns
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_anomaly, describe_key
 from splitbrain.checkers.linearizability.zone_arrays import ZoneAnalysis
@@ -213,7 +213,7 @@ def _run_until_deadline(
 
 def _judge_registers(history: History, name: str, budget: Budget, tally: _ObjectTally) -> None:
     """Apply the zone rules to all registers, then search those that are left, the shortest first."""
-    columns = columns_of(history, name)
+    columns = build_columns(history, name)
     tally.total = columns.places
     analysis = ZoneAnalysis() if budget.spent() else ZoneAnalysis.of(columns)
     pending: dict[int, RegisterSteps] = {}
@@ -253,7 +253,7 @@ def _explain_conflict(history: History, columns: RegisterColumns, number: int, r
     refutation = decide(columns.register(np.union1d(rows, failed_writes)))
     if not isinstance(refutation, RegisterRefutation):
         return None
-    states_at = partial(possible_in_columns, columns, number)
+    states_at = partial(find_possible_states_in_columns, columns, number)
     return describe_anomaly(history, replace(refutation, states_at=states_at))
 
 
@@ -273,12 +273,12 @@ def _to_result(
 def _judge_objects(history: History, declared: Model, budget: Budget, tally: _ObjectTally) -> None:
     """Apply the fast rule of the model, if it has one, then search the objects that are left, the shortest first."""
     from splitbrain.checkers.linearizability.by_model import decide_object
-    from splitbrain.checkers.linearizability.entering import Entering
-    from splitbrain.checkers.linearizability.objects import objects
+    from splitbrain.checkers.linearizability.objects import build_objects
+    from splitbrain.checkers.linearizability.prior_states import PriorStateFinder
 
-    parts = objects(history, declared)
-    entering = Entering()
-    rule = fast_path(declared)
+    parts = build_objects(history, declared)
+    state_finder = PriorStateFinder()
+    rule = find_fast_path(declared)
     pending: list[tuple[int, ModelObject]] = []
     tally.total = len(parts)
     for number, target in enumerate(parts):
@@ -297,7 +297,7 @@ def _judge_objects(history: History, declared: Model, budget: Budget, tally: _Ob
         else:
             certificate = {"model": declared.name, **result.certificate}
             anomaly = result._replace(certificate=certificate).to_anomaly(target.key)
-            before = entering.of(target, result.ops)
+            before = state_finder.describe(target, result.ops)
             tally.record(number, target, msgspec.structs.replace(anomaly, before=before))
     for number, target in sorted(pending, key=lambda item: len(item[1])):
         if budget.spent():
@@ -309,7 +309,7 @@ def _judge_objects(history: History, declared: Model, budget: Budget, tally: _Ob
             tally.record(number, target, decision)
 
 
-def fast_path(declared: Model) -> Decide | None:
+def find_fast_path(declared: Model) -> Decide | None:
     """Look up the fast rule of a built-in model. A user's model may have the same name, and gets none."""
     from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
     from splitbrain.checkers.datatypes.models import model

@@ -25,9 +25,9 @@ A hasty search either finds an order or gives up. It uses an indeterminate step 
 nothing else does, a few choices back, and compares how many are used in total, not for each action. With many
 indeterminate steps, this is often ten times faster.
 
-    search = depth_first(steps)      a generator that pauses after every PAUSE placements and yields the event up to
+    search_depth_first(steps)        a generator that pauses after every PAUSE placements and yields the event up to
                                      which an order was found
-    result = its return value        list[int]: a legal order; Dead: none gets past this response; None: it gave up
+    its return value                 list[int]: a legal order; Dead: none gets past this response; None: it gave up
 
 Cost: without backtracking, O(n w) for n steps of which w are open at a time. At worst, each of the n limits is reached
 in every state, with each of the 2^w sets of placed open steps and every count of used indeterminate steps.
@@ -45,7 +45,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from splitbrain.checkers.linearizability.limits import Indeterminate, Lead, Limits, Mover, Option
-from splitbrain.checkers.linearizability.steps import NOWHERE, Steps, TransitionRow, order_of
+from splitbrain.checkers.linearizability.steps import NOWHERE, Steps, TransitionRow, insert_observers
 from splitbrain.checkers.linearizability.visits import Visits
 from splitbrain.harness.base.deadline import checkpoint
 
@@ -556,12 +556,12 @@ class _DepthFirst:
         known.append(used)
 
 
-def depth_first(steps: Steps, hasty: bool = False) -> Generator[int, None, list[int] | Dead | None]:
+def search_depth_first(steps: Steps, hasty: bool = False) -> Generator[int, None, list[int] | Dead | None]:
     """Search for a legal order; the module docstring describes what this generator yields and returns."""
     search = _DepthFirst(steps, hasty)
     succeeded = yield from search.run()
     if succeeded:
-        return order_of(steps, search.placed)
+        return insert_observers(steps, search.placed)
     if succeeded is None:
         return None
     return Dead(step=search.at.due[search.furthest])

@@ -31,14 +31,14 @@ from itertools import chain
 from typing import Final
 
 from splitbrain.checkers.linearizability.depth_first import Dead
-from splitbrain.checkers.linearizability.steps import NOWHERE, StepPath, Steps, order_of
+from splitbrain.checkers.linearizability.steps import NOWHERE, StepPath, Steps, insert_observers
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
 
 PAUSE: Final = 2_000
 MEMORY: Final = 300_000
 EFFORT: Final = 200_000
-"""Configurations that `states_reached` looks at."""
+"""Configurations that `list_end_states` looks at."""
 _WIDTH: Final = 24
 """Bits for one count; the highest of them stays clear, to compare all counts in one subtraction."""
 
@@ -67,13 +67,13 @@ class StepWindow:
     until: int = NEVER
 
 
-def whole(steps: Steps) -> StepWindow:
+def make_whole_window(steps: Steps) -> StepWindow:
     """The window that covers the whole history."""
     definite = {step for step, end in enumerate(steps.response) if end != NEVER}
     return StepWindow(states=(steps.initial,), steps=range(len(steps)), must=definite)
 
 
-def frontier(
+def search_frontier(
     steps: Steps, window: StepWindow | None = None, beam: int = 0
 ) -> Generator[int, None, list[int] | Dead | None]:
     """Search with all configurations at once; see the module docstring.
@@ -83,22 +83,22 @@ def frontier(
         window: The part to search; None: all of it.
         beam: How many counts each configuration keeps; 0: all minimal ones.
     """
-    search = _Frontier(steps, window or whole(steps), beam)
+    search = _Frontier(steps, window or make_whole_window(steps), beam)
     survived = yield from search.run()
     if not isinstance(survived, _Survived):
         return survived
     if window is not None:
         return []
-    return order_along(steps, survived.path)
+    return build_order_from_path(steps, survived.path)
 
 
-def states_reached(steps: Steps, window: StepWindow) -> tuple[int, ...]:
+def list_end_states(steps: Steps, window: StepWindow) -> tuple[int, ...]:
     """The states that are possible at the end of a window; () if there are too many."""
-    states, _ = reached(steps, window, EFFORT)
+    states, _ = search_end_states(steps, window, EFFORT)
     return states or ()
 
 
-def reached(steps: Steps, window: StepWindow, effort: int) -> tuple[tuple[int, ...] | None, int]:
+def search_end_states(steps: Steps, window: StepWindow, effort: int) -> tuple[tuple[int, ...] | None, int]:
     """Find the states that are possible at the end of a window, visiting about `effort` configurations at most.
 
     Returns:
@@ -119,9 +119,9 @@ def reached(steps: Steps, window: StepWindow, effort: int) -> tuple[tuple[int, .
     return None, search.work_done
 
 
-def exits(steps: Steps) -> Generator[int, None, list[tuple[int, StepPath]] | None]:
+def list_exits(steps: Steps) -> Generator[int, None, list[tuple[int, StepPath]] | None]:
     """List every state in which a legal order can end, each with a path to it; None if the search gives up."""
-    search = _Frontier(steps, whole(steps), beam=0)
+    search = _Frontier(steps, make_whole_window(steps), beam=0)
     outcome = yield from search.run()
     if outcome is None:
         return None
@@ -134,13 +134,13 @@ def exits(steps: Steps) -> Generator[int, None, list[tuple[int, StepPath]] | Non
     return ends
 
 
-def order_along(steps: Steps, path: StepPath) -> list[int]:
+def build_order_from_path(steps: Steps, path: StepPath) -> list[int]:
     """Turn a path of the frontier into a complete order of steps."""
     placed: list[tuple[int, int]] = []
     while path is not None:
         path, step, moment = path
         placed.append((step, moment))
-    return order_of(steps, placed[::-1])
+    return insert_observers(steps, placed[::-1])
 
 
 @dataclass(frozen=True)

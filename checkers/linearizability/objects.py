@@ -165,7 +165,7 @@ def _size_of(state: Any) -> int:
     return 1
 
 
-def object_of(model: Model, calls: Sequence[Call], header: Header) -> ModelObject:
+def build_object(model: Model, calls: Sequence[Call], header: Header) -> ModelObject:
     """Build one object from all calls on it, including failed ones.
 
     Raises:
@@ -176,7 +176,7 @@ def object_of(model: Model, calls: Sequence[Call], header: Header) -> ModelObjec
     return target
 
 
-def objects(history: History, model: Model) -> list[ModelObject]:
+def build_objects(history: History, model: Model) -> list[ModelObject]:
     """The objects of a history, in order of the first call on each.
 
     Raises:
@@ -215,7 +215,7 @@ def _prepared_calls(history: History, model: Model) -> Iterator[tuple[Call, Call
         yield call, prepared
 
 
-def states_text(words: Sequence[str]) -> str:
+def join_states(words: Sequence[str]) -> str:
     """Join descriptions of states: "1 or 2 or 3 or 4 or 7 more"."""
     texts = list(dict.fromkeys(map(_truncate, words)))
     named = texts[:STATES_NAMED]

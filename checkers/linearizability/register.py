@@ -107,10 +107,10 @@ class _RegisterTransitions(Transitions):
         self.effects = effects
 
     def leads(self, state: int, action: int) -> int:
-        return after(state, *self.effects[action])
+        return apply_step(state, *self.effects[action])
 
 
-def after(state: int, kind: int, expected: int, produced: int) -> int:
+def apply_step(state: int, kind: int, expected: int, produced: int) -> int:
     """The value of a register after a step, or NO_VALUE if the step is impossible in `state`. All values are codes."""
     if kind == WRITE:
         return produced
@@ -121,7 +121,7 @@ def after(state: int, kind: int, expected: int, produced: int) -> int:
     return produced if kind == CAS else state
 
 
-def columns_of(history: History, model: str) -> RegisterColumns:
+def build_columns(history: History, model: str) -> RegisterColumns:
     """All registers of a history, in columns.
 
     Raises:

@@ -26,7 +26,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain
 from splitbrain.harness.history.header import Header
@@ -162,7 +162,7 @@ class StreamingRegister:
         return len(self._running) + sum(len(key.blocks) + len(key.writes) for key in self._keys.values())
 
     def _key(self, op: Op) -> _LiveRegister:
-        token = token_of(op.key)
+        token = to_token(op.key)
         key = self._keys.get(token)
         if key is None:
             key = _LiveRegister(op.key, self.header)
@@ -183,7 +183,7 @@ class _LiveRegister:
         self.writes: dict[Token, _PendingWrite] = {}
         self.observers: dict[int, Op] = {}  # reads and compare-and-sets under way, by invocation
         self._since_sweep = 0
-        first = self._new_chain(token_of(header.initial), header.initial)
+        first = self._new_chain(to_token(header.initial), header.initial)
         first.finished = -1  # the initial value was written before the first event
         first.blocks[0].finished = -1
 
@@ -202,11 +202,11 @@ class _LiveRegister:
             self.undecided = f"{op.f!r} is not an operation of a register"
             return
         new = _written_value(op)
-        token = token_of(new)
+        token = to_token(new)
         if token in self.writes or token in self.blocks:
             self.undecided = f"the value {format_plain(new)} was written twice or is the initial one"
             return
-        old = token_of(op.value[0]) if is_cas else None
+        old = to_token(op.value[0]) if is_cas else None
         self.writes[token] = _PendingWrite(op=op, old=old, new=token, is_cas=is_cas)
 
     def end(self, begun: Op, ended: Op) -> None:
@@ -214,7 +214,7 @@ class _LiveRegister:
         self.observers.pop(begun.index, None)
         if begun.f == "read":
             if ended.type == "ok":
-                self._observe(token_of(ended.value), ended.value, begun, ended.index)
+                self._observe(to_token(ended.value), ended.value, begun, ended.index)
         else:
             self._end_write(begun, ended)
         self._since_sweep += 1
@@ -224,7 +224,7 @@ class _LiveRegister:
 
     def _end_write(self, begun: Op, ended: Op) -> None:
         new = _written_value(begun)
-        token = token_of(new)
+        token = to_token(new)
         write = self.writes.get(token)
         if write is None or ended.type == "info":
             return
@@ -249,8 +249,8 @@ class _LiveRegister:
         if self.header.fail_cas != "returned" or not isinstance(ended.value, list) or len(ended.value) != 3:
             self.undecided = "a compare-and-set was refused without returning the state"
             return
-        current = token_of(ended.value[2])
-        if current == token_of(begun.value[0]):
+        current = to_token(ended.value[2])
+        if current == to_token(begun.value[0]):
             text = f"p{begun.process} was refused because of {format_plain(ended.value[2])}, which it had expected"
             raise _BrokenError([begun.index], text)
         self._observe(current, ended.value[2], begun, ended.index)

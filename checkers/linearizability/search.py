@@ -33,17 +33,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from splitbrain.checkers.linearizability.depth_first import PAUSE, Dead, depth_first
-from splitbrain.checkers.linearizability.frontier import frontier
-from splitbrain.checkers.linearizability.segments import SearchResult, Segments, Turns, blocks_of
+from splitbrain.checkers.linearizability.depth_first import PAUSE, Dead, search_depth_first
+from splitbrain.checkers.linearizability.frontier import search_frontier
+from splitbrain.checkers.linearizability.segments import SearchResult, Segments, Turns, split_into_blocks
 from splitbrain.checkers.linearizability.steps import (
     NOWHERE,
     Steps,
     TooManyStatesError,
     Undecided,
-    end_of,
-    settled,
-    until,
+    compute_end_state,
+    settle_order,
+    truncate_steps,
 )
 from splitbrain.harness.history.operations import NEVER
 
@@ -54,15 +54,15 @@ WHOLE: Final = 4
 def search(steps: Steps, spent: Callable[[], bool]) -> list[int] | Dead | Undecided:
     """Return a legal order, the step that no order gets past, or how far the search got before its limits."""
     try:
-        order = canonical(steps)
+        order = try_simple_orders(steps)
     except TooManyStatesError:
         return Undecided(until=0)
     if order is not None:
-        return settled(steps, order)
+        return settle_order(steps, order)
     excess = steps.rows.excess(steps)
     if excess is not None:
         # No order gets past this step, but an earlier response may already be impossible.
-        prefix_result = search(until(steps, steps.response[excess]), spent)
+        prefix_result = search(truncate_steps(steps, steps.response[excess]), spent)
         if isinstance(prefix_result, list):
             return Dead(excess)
         return prefix_result
@@ -74,7 +74,7 @@ def search(steps: Steps, spent: Callable[[], bool]) -> list[int] | Dead | Undeci
         except StopIteration as stop:
             result: SearchResult = stop.value
             if isinstance(result, list):
-                return settled(steps, result)
+                return settle_order(steps, result)
             if isinstance(result, Dead):
                 return result
             break  # every search gave up
@@ -83,7 +83,7 @@ def search(steps: Steps, spent: Callable[[], bool]) -> list[int] | Dead | Undeci
 
 def _search_in_pieces(steps: Steps) -> Turns:
     """Search piece by piece if possible. If pieces can end in many states, also search the whole, in turns."""
-    blocks = blocks_of(steps) if steps.moves is None else []  # registers are always searched as a whole
+    blocks = split_into_blocks(steps) if steps.moves is None else []  # registers are always searched as a whole
     if len(blocks) <= 1:
         pieces = None
         searches = [_search_whole(steps)]
@@ -110,13 +110,13 @@ def _search_in_pieces(steps: Steps) -> Turns:
 
 
 def _search_piece(steps: Steps) -> Turns:
-    order = canonical(steps)
+    order = try_simple_orders(steps)
     if order is not None:
         return order
     return (yield from _search_whole(steps))
 
 
-def canonical(steps: Steps) -> list[int] | None:
+def try_simple_orders(steps: Steps) -> list[int] | None:
     """Try the definite steps in order of invocation, midpoint and response. Each of these respects real time."""
     invoke = steps.invoke
     response = steps.response
@@ -128,7 +128,7 @@ def canonical(steps: Steps) -> list[int] | None:
     keys: list[Callable[[int], int]] = [invoke.__getitem__, twice_the_midpoint, response.__getitem__]
     for key in keys:
         order = sorted(definite, key=key)
-        if end_of(steps, order) != NOWHERE:
+        if compute_end_state(steps, order) != NOWHERE:
             return order
     return None
 
@@ -149,9 +149,9 @@ def _take_turn(current: Turns, searches: list[Turns]) -> int | SearchResult:
 def _search_whole(steps: Steps) -> Turns:
     """Give the hasty search a head start, then let the other searches share every second turn."""
     head_start = (100_000 + 60 * len(steps)) // PAUSE  # in turns, of PAUSE placements each
-    searches: list[Turns] = [depth_first(steps, hasty=True), _frontiers(steps)]
+    searches: list[Turns] = [search_depth_first(steps, hasty=True), _frontiers(steps)]
     if NEVER in steps.response:  # otherwise the hasty search is exhaustive already
-        searches.insert(1, depth_first(steps))
+        searches.insert(1, search_depth_first(steps))
     turn = 0
     while searches:
         current = searches[0]
@@ -171,7 +171,7 @@ def _frontiers(steps: Steps) -> Turns:
     """Run the frontier with growing beams, and finally without one."""
     beams = (1, 2, 4, 0) if NEVER in steps.response else (0,)
     for beam in beams:
-        result = yield from frontier(steps, beam=beam)
+        result = yield from search_frontier(steps, beam=beam)
         if result is not None:
             return result
     return None

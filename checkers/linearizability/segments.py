@@ -9,7 +9,7 @@ remembered.
 
 A search of the whole history would go back through every configuration of all pieces, and keep them in memory.
 
-    blocks = blocks_of(steps)
+    blocks = split_into_blocks(steps)
     search = Segments(steps, blocks, solve)
     search.run()                                 a generator like those in `search`; `solve` searches one piece
 
@@ -26,8 +26,8 @@ from itertools import pairwise
 from typing import Final
 
 from splitbrain.checkers.linearizability.depth_first import Dead
-from splitbrain.checkers.linearizability.frontier import exits, order_along
-from splitbrain.checkers.linearizability.steps import StepPath, Steps, end_of
+from splitbrain.checkers.linearizability.frontier import build_order_from_path, list_exits
+from splitbrain.checkers.linearizability.steps import StepPath, Steps, compute_end_state
 from splitbrain.harness.history.operations import NEVER
 
 BLOCK: Final = 100
@@ -42,7 +42,7 @@ StepRange = tuple[int, int]
 """The half-open range of a piece's steps."""
 
 
-def blocks_of(steps: Steps) -> list[StepRange]:
+def split_into_blocks(steps: Steps) -> list[StepRange]:
     """Cut the steps into pieces where no operation is open."""
     begins = [0]
     latest = -1  # the latest response of the steps so far
@@ -103,7 +103,7 @@ class Segments:
                     furthest = failed
                 dead.add((len(done), state))
             else:
-                done.append(_Piece(state=state, order=result, end=end_of(part, result)))
+                done.append(_Piece(state=state, order=result, end=compute_end_state(part, result)))
             if not (yield from self._backtrack()):
                 return None
             if not done and (0, steps.initial) in dead:
@@ -123,7 +123,7 @@ class Segments:
             last = done.pop()
             part = self._part(len(done), last.state)
             if last.others is None:
-                ways = yield from exits(part)
+                ways = yield from list_exits(part)
                 if ways is None:
                     return False
                 if len(ways) > WAYS:
@@ -132,7 +132,7 @@ class Segments:
             for end, path in last.others:  # continues behind the end states that were tried before
                 if (len(done) + 1, end) not in dead:
                     last.end = end
-                    last.order = order_along(part, path)
+                    last.order = build_order_from_path(part, path)
                     done.append(last)
                     break
             else:

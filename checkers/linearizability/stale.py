@@ -35,7 +35,7 @@ class Stale:
     overwrite: int | None
 
 
-def first_stale(register: RegisterSteps) -> Stale | None:
+def find_first_stale(register: RegisterSteps) -> Stale | None:
     """The stale step with the earliest response, or None."""
     # int64, shape (steps,). A cas 1→2 from event 3 to event 6 has the row CAS, 1, 2, 3, 6.
     kind = np.array(register.kind)
@@ -105,7 +105,7 @@ class _WritesByValue:
         return np.where(is_written, self.so_far[index], _BEFORE_ALL)
 
 
-def possible_states(register: RegisterSteps, moment: int) -> tuple[int, ...]:
+def find_possible_states(register: RegisterSteps, moment: int) -> tuple[int, ...]:
     """A superset of the states that the register may be in just before an event."""
     latest = {register.initial: -1}  # value → the latest response of its writes so far
     overwrites: dict[int, int] = {}  # value → the latest invocation of its writes that had responded
@@ -127,8 +127,8 @@ def possible_states(register: RegisterSteps, moment: int) -> tuple[int, ...]:
     return tuple(value for value, end in latest.items() if possible(value, end))
 
 
-def possible_in_columns(columns: RegisterColumns, place: int, moment: int) -> tuple[int, ...]:
-    """Like `possible_states`, for the register with the number `place`, without turning its columns into lists."""
+def find_possible_states_in_columns(columns: RegisterColumns, place: int, moment: int) -> tuple[int, ...]:
+    """Like `find_possible_states`, for the register with the number `place`, without turning its columns into lists."""
     rows = columns.rows(place)
     invoke = columns.operations.invoke[rows]
     rows = rows[: int(np.searchsorted(invoke, moment))]
@@ -138,7 +138,7 @@ def possible_in_columns(columns: RegisterColumns, place: int, moment: int) -> tu
     ends = np.append(columns.operations.response[rows], -1)
     completed = np.flatnonzero(ends[:-1] < moment)
     possible = np.ones(len(values), dtype=np.bool_)
-    for _ in range(2):  # the two values written last, as in `possible_states`
+    for _ in range(2):  # the two values written last, as in `find_possible_states`
         if len(completed):
             newest = completed[-1]
             possible &= (values == values[newest]) | (ends >= columns.operations.invoke[rows[newest]])

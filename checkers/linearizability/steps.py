@@ -155,7 +155,7 @@ class Steps:
         return representatives
 
 
-def order_of(steps: Steps, placed: Sequence[tuple[int, int]]) -> list[int]:
+def insert_observers(steps: Steps, placed: Sequence[tuple[int, int]]) -> list[int]:
     """Complete an order of movers, given as (step, limit at which it was placed), by inserting the observers.
 
     Each observer goes into the first state that fits it while it was open.
@@ -191,14 +191,14 @@ def order_of(steps: Steps, placed: Sequence[tuple[int, int]]) -> list[int]:
     return order
 
 
-def until(steps: Steps, moment: int) -> Steps:
+def truncate_steps(steps: Steps, moment: int) -> Steps:
     """The steps as known before an event: those without a response by then become indeterminate."""
     end = bisect_left(steps.invoke, moment)
     response = [event if event < moment else NEVER for event in steps.response[:end]]
     return replace(steps, action=steps.action[:end], invoke=steps.invoke[:end], response=response)
 
 
-def stretches_of(steps: Steps, order: Sequence[int]) -> list[int]:
+def find_stretches(steps: Steps, order: Sequence[int]) -> list[int]:
     """For each position in an order, the stretch of the earliest response among the steps from there on."""
     stretches = []
     limit = NEVER
@@ -208,7 +208,7 @@ def stretches_of(steps: Steps, order: Sequence[int]) -> list[int]:
     return stretches[::-1]
 
 
-def end_of(steps: Steps, order: Sequence[int]) -> int:
+def compute_end_state(steps: Steps, order: Sequence[int]) -> int:
     """The state after an order of steps; NOWHERE if they are not legal in it."""
     state = steps.initial
     rows = steps.rows
@@ -220,7 +220,7 @@ def end_of(steps: Steps, order: Sequence[int]) -> int:
                 break
         return state
     last = -1
-    for step, stretch in zip(order, stretches_of(steps, order), strict=True):
+    for step, stretch in zip(order, find_stretches(steps, order), strict=True):
         if stretch != last:
             state = rows.closed(state)
             last = stretch
@@ -230,8 +230,8 @@ def end_of(steps: Steps, order: Sequence[int]) -> int:
     return rows.closed(state)
 
 
-def settled(steps: Steps, order: Sequence[int]) -> list[int]:
+def settle_order(steps: Steps, order: Sequence[int]) -> list[int]:
     """Turn the result of a search into a legal order, by fixing the order within stretches."""
     if not steps.rows.lazy:
         return list(order)
-    return steps.rows.arranged(order, steps.action, stretches_of(steps, order))
+    return steps.rows.arranged(order, steps.action, find_stretches(steps, order))

@@ -10,12 +10,12 @@ even so there is no legal order, there is none at all. Conceding more can only m
 Some proofs are long by nature: whether a mutex is held can only be counted from the start. Then the proof shows the
 steps that were open together with the failing one, and the states that were possible before them.
 
-Cost: each attempt is one run of `frontier` on the window. Removing steps in halves, quarters and so on is the idea of
+Cost: each attempt is one frontier search on the window. Removing steps in halves, quarters and so on is the idea of
 delta debugging (Zeller and Hildebrandt, IEEE TSE 2002), and takes O(n) attempts for a window of n steps.
 
 Limits: EFFORT pauses of the frontier per attempt, ATTEMPTS attempts, windows of WIDEST steps, and SHORTENING_S in all,
 because a user waits. What is left by then is a valid proof, but perhaps not the smallest. A single attempt can still
-take long, so callers end the search at a deadline and show `whole_proof`.
+take long, so callers end the search at a deadline and show `build_whole_proof`.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from itertools import accumulate
 from typing import Final
 
 from splitbrain.checkers.linearizability.depth_first import Dead
-from splitbrain.checkers.linearizability.frontier import StepWindow, frontier, states_reached
+from splitbrain.checkers.linearizability.frontier import StepWindow, list_end_states, search_frontier
 from splitbrain.checkers.linearizability.steps import Steps
 from splitbrain.harness.base import clock
 from splitbrain.harness.history.operations import NEVER
@@ -64,7 +64,7 @@ class WindowProof:
     shown: tuple[int, ...] = ()
 
 
-def smallest_proof(steps: Steps, step: int, spent: Callable[[], bool], beginning: Beginning) -> WindowProof:
+def find_small_proof(steps: Steps, step: int, spent: Callable[[], bool], beginning: Beginning) -> WindowProof:
     """Find a small proof that no legal order gets past the response of `step`, until the budget is `spent`."""
     search = _ProofSearch(steps, step, spent, beginning)
     since = search.latest_start()
@@ -79,7 +79,7 @@ def smallest_proof(steps: Steps, step: int, spent: Callable[[], bool], beginning
     return WindowProof(steps=tuple(must), culprit=must[-1], since=since, until=search.until, states=states)
 
 
-def whole_proof(steps: Steps, step: int) -> WindowProof:
+def build_whole_proof(steps: Steps, step: int) -> WindowProof:
     """Build the trivial proof: all steps that completed by the response of the failing one."""
     until = steps.response[step]
     happened = [number for number, end in enumerate(steps.response) if end <= until]
@@ -148,7 +148,9 @@ class _ProofSearch:
         certain = frozenset(must)
         optional = [number for number in self.scope if number not in certain and not observes[action[number]]]
         steps = sorted([*must, *self.steps.rows.needed(action, optional, must)])
-        attempt = frontier(self.steps, StepWindow(states=self.states, steps=steps, must=certain, until=self.until))
+        attempt = search_frontier(
+            self.steps, StepWindow(states=self.states, steps=steps, must=certain, until=self.until)
+        )
         try:
             for _ in range(EFFORT):
                 next(attempt)
@@ -218,7 +220,7 @@ class _ProofSearch:
         """The exact set of possible states just before an event."""
         certain = frozenset(number for number in range(self.end) if self.steps.response[number] < moment)
         window = StepWindow(states=(self.steps.initial,), steps=range(self.end), must=certain, until=moment - 1)
-        return states_reached(self.steps, window)
+        return list_end_states(self.steps, window)
 
     def _is_exhausted(self) -> bool:
         return self.attempts >= ATTEMPTS or clock.processor_ns() / 1e9 > self.deadline_s or self.spent()

@@ -21,7 +21,7 @@ Sequential consistency:
 
 from typing import TYPE_CHECKING
 
-from splitbrain.checkers.lazy_imports import names_on_demand
+from splitbrain.checkers.lazy_imports import build_lazy_getattr
 
 if TYPE_CHECKING:
     from splitbrain.checkers.sessions.checker import (
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from splitbrain.checkers.sessions.sequential import Sequential
     from splitbrain.checkers.sessions.token import Token
 else:
-    __getattr__ = names_on_demand(
+    __getattr__ = build_lazy_getattr(
         __name__,
         {
             "Causal": "checker",

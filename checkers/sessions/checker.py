@@ -45,12 +45,12 @@ from splitbrain.checkers.sessions.definition import (
     WFR,
     Definition,
     Rules,
-    part_verdict,
+    build_part_verdict,
 )
 from splitbrain.checkers.sessions.exact import Findings
 from splitbrain.checkers.sessions.explain import INTEGRITY, WRITE_ORDER, SessionExplainer
 from splitbrain.checkers.sessions.kinds import KINDS
-from splitbrain.checkers.sessions.trace import NOTHING, ReadTrace, trace_of
+from splitbrain.checkers.sessions.trace import NOTHING, ReadTrace, build_trace
 from splitbrain.checkers.wording import format_count, format_key, format_plain
 from splitbrain.harness.base.deadline import TimeIsUp, overtime
 from splitbrain.harness.history import History
@@ -91,7 +91,7 @@ class Sessions:
         return dataclasses.replace(_INFO, guarantees=self.guarantees)
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        trace = trace_of(history)
+        trace = build_trace(history)
         rules = Rules.of(self.guarantees, self.definition.known_by(history.header))
         return _SessionJudge(self.info, trace, rules, budget.spent).verdict()
 
@@ -213,7 +213,7 @@ class Causal:
 
     def check(self, history: History, budget: Budget) -> Verdict:
         # Versions show which write a read returned, but promise no order.
-        trace = trace_of(history).without_versions()
+        trace = build_trace(history).without_versions()
         return _CausalJudge(self.info, trace, Rules.of(GUARANTEES, CONVERGENT), budget.spent).verdict()
 
 
@@ -276,7 +276,7 @@ class _SessionJudge:
     ) -> Verdict:
         """Build the verdict. Unless `parts` is given, every guarantee gets the same answer."""
         if parts is None:
-            parts = tuple(part_verdict(name, answer, summary=summary, reason=reason) for name in self.part_names)
+            parts = tuple(build_part_verdict(name, answer, summary=summary, reason=reason) for name in self.part_names)
         of_parts = answers_by_guarantee(parts)
         guarantees = {name: of_parts.get(name, answer) for name in self.info.judged}
         return Verdict(
@@ -329,12 +329,12 @@ class _SessionJudge:
             # Every guarantee presupposes INTEGRITY and WRITE_ORDER, so it falls with them.
             broken = [other for other in by_guarantee if other in (INTEGRITY, WRITE_ORDER) or name in other.split("+")]
             if broken:
-                yield part_verdict(name, "invalid", summary=f"See {', '.join(broken)}.")
+                yield build_part_verdict(name, "invalid", summary=f"See {', '.join(broken)}.")
             else:
-                yield part_verdict(name, "valid", summary=f"It held; judged by {self.rules.definition}.")
+                yield build_part_verdict(name, "valid", summary=f"It held; judged by {self.rules.definition}.")
         for name, anomalies in by_guarantee.items():
             summary = f"{format_count(counts[name], 'violation')}."
-            yield part_verdict(
+            yield build_part_verdict(
                 name, "invalid", summary=summary, anomalies=tuple(anomalies), counts={"anomalies": counts[name]}
             )
 
@@ -372,7 +372,10 @@ class _CausalJudge(_SessionJudge):
         findings, certificate = super()._decide()
         if not findings or findings.undecided:
             return findings, certificate
-        return exact.overwritten(self.trace, self.rules, self.spent), {"asked": self.rules.asked(), "by": "closure"}
+        return exact.find_overwritten_reads(self.trace, self.rules, self.spent), {
+            "asked": self.rules.asked(),
+            "by": "closure",
+        }
 
     def _describe_valid(self, obliged: int) -> str:
         return f"None of {self.counts['reads']:,} reads returned a value that its session knew to be overwritten."
@@ -401,10 +404,10 @@ def judge(trace: ReadTrace, rules: Rules, spent: Spent) -> tuple[Findings, dict[
     """
     certificate: dict[str, Any] = {"asked": rules.asked()}
     has_versions = bool(trace.believed[trace.keys].all())
-    rank = trace.version if has_versions else likely_order.by_time(trace)
-    obliged = likely_order.serves(trace, rules, rank)
+    rank = trace.version if has_versions else likely_order.rank_writes_by_time(trace)
+    obliged = likely_order.explains_all_reads(trace, rules, rank)
     if obliged is None:
-        stale = likely_order.stale(trace, rules)
+        stale = likely_order.find_stale_reads(trace, rules)
         if len(stale):
             return Findings(stale=stale.tolist()), certificate
         findings = exact.judge(trace, rules, spent)

@@ -70,7 +70,7 @@ CONVERGENT: Final = Definition(order="convergent")
 WEAK: Final = Definition(order="weak")
 
 
-def part_verdict(guarantee: str, answer: Answer, **fields: Any) -> Verdict:
+def build_part_verdict(guarantee: str, answer: Answer, **fields: Any) -> Verdict:
     """Build the part of a verdict that is about one guarantee."""
     return Verdict(guarantee, answer, guarantees={guarantee: answer}, **fields)
 

@@ -28,7 +28,7 @@ from numpy.typing import NDArray
 
 from splitbrain.checkers.sessions.arrange import Lists, OrderConditions, Wait, arrange
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
-from splitbrain.checkers.sessions.likely_order import by_time
+from splitbrain.checkers.sessions.likely_order import rank_writes_by_time
 from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, Column, ReadTrace
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
@@ -277,7 +277,7 @@ def judge(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Findings
     return findings
 
 
-def overwritten(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Findings:
+def find_overwritten_reads(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Findings:
     """Find reads of a write that their session knew to be overwritten. Gives up when `spent` returns True.
 
     Such a read had to see another write of its key, which in turn implies the write that the read returned.
@@ -386,7 +386,7 @@ def _arrange(
     trace: ReadTrace, rules: Rules, seen: Sequence[OrderConditions], findings: Findings, spent: Callable[[], bool]
 ) -> None:
     """Search for one order for all reads. If there is none and the definition allows it, search per session."""
-    rank = by_time(trace)
+    rank = rank_writes_by_time(trace)
     writes = trace.writes[rank[trace.writes] > NOTHING]  # without those that may not have happened
     fixed = list(_base_conditions(trace, rules, writes))
     result = arrange([*fixed, *seen], writes, rank, spent)

@@ -20,7 +20,7 @@ from typing import Any, Final
 
 from splitbrain.checkers.sessions.arrange import Wait
 from splitbrain.checkers.sessions.definition import GUARANTEES, Rules
-from splitbrain.checkers.sessions.paths import RETURNED, Hop, path, reader
+from splitbrain.checkers.sessions.paths import RETURNED, Hop, find_earlier_read, find_path
 from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, ImpossibleRead, ReadTrace
 from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.history.op import process_name
@@ -71,10 +71,10 @@ class SessionExplainer:
             return bool(trace.key[write] == trace.key[read]) and self._why_later(source, write) != ""
 
         if overwriter >= 0:
-            hops = path(trace, self.rules, read, wanted=overwriter)
+            hops = find_path(trace, self.rules, read, wanted=overwriter)
             why = "causal"
         else:
-            hops = path(trace, self.rules, read, wanted=is_later)
+            hops = find_path(trace, self.rules, read, wanted=is_later)
             why = self._why_later(source, hops[-1].write)
         newer = hops[-1].write
         old = f"the older {self._format_access(read)}"
@@ -97,7 +97,7 @@ class SessionExplainer:
         before = None if source == INITIAL else self._invoke(source)
         back: dict[str, Any] = {"before": before, "after": self._invoke(newer), "rule": why}
         if why == "causal":
-            causal_path = path(trace, self.rules, newer, source)
+            causal_path = find_path(trace, self.rules, newer, source)
             sentence += f" Before writing {self._format_value(newer)}, {self._describe_path(newer, causal_path)}."
             shown += [newer, *self._ops_on_path(causal_path)]
             back["path"] = self._encode_path(causal_path)
@@ -115,14 +115,14 @@ class SessionExplainer:
             before, after, rule, read = wait
             step: dict[str, Any] = {"before": self._invoke(before), "after": self._invoke(after), "rule": rule}
             if rule == "sees":
-                hops = path(self.trace, self.rules, read, before)
+                hops = find_path(self.trace, self.rules, read, before)
                 step |= self._sees_step(read, hops)
                 parts.append(self._describe_read(wait, hops))
                 shown += [read, *self._ops_on_path(hops)]
                 reads.append(read)
             else:
                 if rule == "read-before":
-                    read = reader(self.trace, after, before)
+                    read = find_earlier_read(self.trace, after, before)
                     step["read"] = self._invoke(read)
                     shown += [read, after]
                 else:

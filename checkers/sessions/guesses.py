@@ -7,9 +7,9 @@ Given an order of the writes of each key, everything else follows:
 
 Any order with these properties explains the history, and one exists unless they form a cycle. Two guesses are tried:
 
-    by_time            the writes of a key by the moments at which each value was certainly the current one
-                       (`checkers.linearizability.zones` explains this); correct for every linearizable history
-    by_what_follows    as the known edges require, and otherwise in order of completion
+    guess_by_time         the writes of a key by the moments at which each value was certainly the current one
+                          (`checkers.linearizability.zones` explains this); correct for every linearizable history
+    guess_by_known_edges  as the known edges require, and otherwise in order of completion
 
 Cost: O(n log n) for each guess.
 Source: orders tried before a search, as in Ozkan, Majumdar and Niksic (PPoPP 2019).
@@ -33,13 +33,13 @@ Versions = Mapping[int, Sequence[int]]
 
 def guess_order(moves: Moves, known: Saturation) -> list[int] | None:
     """Try both guesses. Returns an order of all moves that respects the known edges, or None."""
-    order = by_time(moves, known)
+    order = guess_by_time(moves, known)
     if order is not None:
         return order
-    return by_what_follows(moves, known)
+    return guess_by_known_edges(moves, known)
 
 
-def by_time(moves: Moves, known: Saturation) -> list[int] | None:
+def guess_by_time(moves: Moves, known: Saturation) -> list[int] | None:
     """Guess that the writes of each key are ordered as in a linearizable store; None if that fails."""
     chains: dict[int, list[_Chain]] = {}
     for chain in _find_chains(moves, known.source):
@@ -49,7 +49,7 @@ def by_time(moves: Moves, known: Saturation) -> list[int] | None:
     return _complete_order(moves, known, versions)
 
 
-def by_what_follows(moves: Moves, known: Saturation) -> list[int] | None:
+def guess_by_known_edges(moves: Moves, known: Saturation) -> list[int] | None:
     """Guess that the writes follow the known edges, and otherwise their completions; None if that fails."""
     versions: dict[int, list[int]] = {}
     order = _sort_topologically(known.followers(), [move.response for move in moves.moves])

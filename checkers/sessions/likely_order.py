@@ -7,8 +7,8 @@ keys; for them, T considers only writes of the read's key, which is exact.
 
     wrote a=1 (version 4), read b=2 (version 9), read a=1 (version 4)      correct if versions 5 to 9 did not write a
 
-This confirms most valid histories. `stale` finds most violations: reads that are older than what their own session had
-written or read. `checkers.sessions.exact` decides the rest.
+This confirms most valid histories. `find_stale_reads` finds most violations: reads that are older than what their own
+session had written or read. `checkers.sessions.exact` decides the rest.
 
 An order of writes is given as a rank: an int64 array of the shape (operations,). [1, NOTHING, 0] says that write 2
 precedes write 0, and that operation 1 is a read, or a write that need not have happened.
@@ -26,7 +26,7 @@ from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, UNKNOWN, Column
 from splitbrain.harness.history.operations import NEVER
 
 
-def by_time(trace: ReadTrace) -> Column:
+def rank_writes_by_time(trace: ReadTrace) -> Column:
     """Rank the writes by when they had certainly happened: at their response, or that of their first read."""
     happened = np.where(trace.reads, NEVER, trace.response)
     reads = np.flatnonzero(trace.source >= 0)
@@ -38,7 +38,7 @@ def by_time(trace: ReadTrace) -> Column:
     return rank
 
 
-def serves(trace: ReadTrace, rules: Rules, rank: Column) -> int | None:
+def explains_all_reads(trace: ReadTrace, rules: Rules, rank: Column) -> int | None:
     """Try to confirm that the order of writes given by `rank` explains every read.
 
     Returns:
@@ -55,11 +55,13 @@ def serves(trace: ReadTrace, rules: Rules, rank: Column) -> int | None:
 
     def newest_written(group: Column, ops: Column) -> Column:
         """For each operation, the newest write of its group that had ended before it began."""
-        return newest(group[finished], trace.response[finished], rank[finished], group[ops], trace.invoke[ops])
+        return find_newest_ranks(
+            group[finished], trace.response[finished], rank[finished], group[ops], trace.invoke[ops]
+        )
 
     def newest_read(group: Column, ops: Column) -> Column:
         """For each operation, the newest write that its group had read before it began."""
-        return newest(group[reads], trace.response[reads], returned_rank, group[ops], trace.invoke[ops])
+        return find_newest_ranks(group[reads], trace.response[reads], returned_rank, group[ops], trace.invoke[ops])
 
     # Every write must be newer than all that has to precede it.
     if rules.definition.order == "real-time":
@@ -86,7 +88,7 @@ def serves(trace: ReadTrace, rules: Rules, rank: Column) -> int | None:
     return int(np.count_nonzero(must_see > NOTHING))
 
 
-def stale(trace: ReadTrace, rules: Rules) -> Column:
+def find_stale_reads(trace: ReadTrace, rules: Rules) -> Column:
     """Find the reads that returned something older than their own session had written or read on that key.
 
     For read-your-writes and monotonic reads, this finds every read that a single write proves stale.
@@ -107,7 +109,9 @@ def stale(trace: ReadTrace, rules: Rules) -> Column:
         """Mark the reads whose session knew a newer write. It knows writes[i] once shown_by[i] has ended."""
         is_newer = np.zeros(len(reads), np.bool_)
         for age, of_source in ((trace.invoke, source_ended), (trace.version, source_version)):
-            known = newest(group[shown_by], trace.response[shown_by], age[writes], group[reads], trace.invoke[reads])
+            known = find_newest_ranks(
+                group[shown_by], trace.response[shown_by], age[writes], group[reads], trace.invoke[reads]
+            )
             is_newer |= known > of_source
         return is_newer
 
@@ -138,7 +142,7 @@ def _keeps_versions(trace: ReadTrace, writes: Column, rank: Column) -> bool:
     return bool(np.all(np.diff(rank[order])[together] > 0))
 
 
-def newest(group: Column, ended: Column, rank: Column, query_group: Column, begun: Column) -> Column:
+def find_newest_ranks(group: Column, ended: Column, rank: Column, query_group: Column, begun: Column) -> Column:
     """For each query, find the highest rank that its group had learned before its event. Takes O(events).
 
     If group 0 learns rank 7 at event 3, then its query at event 2 gives NOTHING, and its query at event 4 gives 7.

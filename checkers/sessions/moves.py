@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
@@ -54,7 +54,7 @@ class Moves:
 
     def __init__(self, history: History) -> None:
         self.history = history
-        self.initial = token_of(history.header.initial)
+        self.initial = to_token(history.header.initial)
         parsed = list(_parse_moves(history))
         moves = [move for move in parsed if move is not None]
         self.informative = len(moves)
@@ -143,15 +143,15 @@ def _parse_moves(history: History) -> Iterator[RegisterMove | None]:
 def _parse_effect(f: str, status: int, argument: Any, result: Any, fail_cas: str) -> tuple[Token, Token] | None:
     """Return (value read, value written), or None if the operation neither changes nor reveals the state."""
     if f == "read" and status == OK:
-        return token_of(result), NOTHING
+        return to_token(result), NOTHING
     if f == "write" and status != FAIL:
-        return NOTHING, token_of(argument)
+        return NOTHING, to_token(argument)
     if f != "cas" or not isinstance(argument, list) or len(argument) != 2:
         return None
     if status != FAIL:
-        return token_of(argument[0]), token_of(argument[1])
+        return to_token(argument[0]), to_token(argument[1])
     if fail_cas == "returned" and isinstance(result, list) and len(result) == 3:
-        return token_of(result[2]), NOTHING
+        return to_token(result[2]), NOTHING
     return None
 
 

@@ -35,7 +35,7 @@ class Hop(NamedTuple):
     read: int = -1
 
 
-def path(trace: ReadTrace, rules: Rules, start: int, wanted: int | Callable[[int], bool]) -> list[Hop]:
+def find_path(trace: ReadTrace, rules: Rules, start: int, wanted: int | Callable[[int], bool]) -> list[Hop]:
     """Find the shortest explanation why the operation `start` had to see or follow a write; [] if there is none.
 
     `wanted` is the number of that write, or a function that selects it.
@@ -54,7 +54,7 @@ def path(trace: ReadTrace, rules: Rules, start: int, wanted: int | Callable[[int
     return find_shortest_path(start, hops_from, is_goal=lambda write: write == wanted)
 
 
-def reader(trace: ReadTrace, write: int, source: int) -> int:
+def find_earlier_read(trace: ReadTrace, write: int, source: int) -> int:
     """Find a read that returned the write `source`, and that the session of `write` had finished before it wrote."""
     earlier = _earlier_in_session(trace, write, rule="read-before", since=0, scanned={})
     return next(other for other in earlier if trace.source[other] == source)

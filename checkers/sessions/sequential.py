@@ -31,7 +31,7 @@ from typing import Any, Final
 from splitbrain.checkers.certificates.sequential import verify_sequential
 from splitbrain.checkers.json_values import Token
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
-from splitbrain.checkers.sessions.guesses import by_what_follows, guess_order
+from splitbrain.checkers.sessions.guesses import guess_by_known_edges, guess_order
 from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.checkers.sessions.saturation import MoveEdge, Saturation
 from splitbrain.checkers.wording import format_key, format_plain
@@ -92,7 +92,7 @@ class Sequential:
         if saturation.cycle:
             return self._invalid(moves, _cycle_anomaly(moves, saturation), counts)
         if moves.unique:
-            order = by_what_follows(moves, saturation)  # the derived edges may have improved this guess
+            order = guess_by_known_edges(moves, saturation)  # the derived edges may have improved this guess
             if order is not None:
                 return self._verdict_for_order(moves, order, counts)
         search = OrderSearch(moves, saturation)

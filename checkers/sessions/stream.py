@@ -27,9 +27,9 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.checkers.protocol import CheckerInfo
-from splitbrain.checkers.sessions.definition import GUARANTEES, MR, MW, REAL_TIME, RYW, WFR, part_verdict
+from splitbrain.checkers.sessions.definition import GUARANTEES, MR, MW, REAL_TIME, RYW, WFR, build_part_verdict
 from splitbrain.checkers.sessions.explain import IMPOSSIBLE, INTEGRITY, WRITE_ORDER
 from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.wording import format_key, format_plain, format_version
@@ -117,7 +117,7 @@ class StreamingSessions:
         self._monotonic_reads = MR in guarantees
         self._writes_follow_reads = WFR in guarantees
         self._across_keys = WFR in guarantees or MW in guarantees
-        self._initial = token_of(header.initial)
+        self._initial = to_token(header.initial)
         self._header = header
         self._keys: dict[Token, _KeyVersions] = {}
         self._sessions: dict[Any, _SessionVersions] = {}
@@ -159,7 +159,7 @@ class StreamingSessions:
         if session is None:
             session = _SessionVersions()
             self._sessions[name] = session
-        token = op.key if type(op.key) is str else token_of(op.key)  # a string is its own token; this saves a call
+        token = op.key if type(op.key) is str else to_token(op.key)  # a string is its own token; this saves a call
         key = self._keys.get(token)
         if key is None:
             key = _KeyVersions(op.key)
@@ -186,13 +186,13 @@ class StreamingSessions:
         self._running[op.process] = begun
         if op.f != "read":
             value = _written_value(op)
-            new = token_of(value)
+            new = to_token(value)
             if new in key.open or new in key.values or new == self._initial:
                 key.undecided = key.undecided or f"{format_plain(value)} was written twice or is the initial value"
             key.open[new] = begun
 
     def _on_read(self, ended: Op, begun: _Begun, value: Any) -> Sequence[Anomaly]:
-        token = token_of(value)
+        token = to_token(value)
         key = begun.key
         if not self._require_version(key, ended, begun):
             return ()
@@ -224,7 +224,7 @@ class StreamingSessions:
     def _on_write(self, ended: Op, begun: _Begun) -> Sequence[Anomaly]:
         key = begun.key
         value = _written_value(begun.op)
-        new = token_of(value)
+        new = to_token(value)
         key.open.pop(new, None)
         early = key.read_early.pop(new, None)
         if not self._require_version(key, ended, begun):
@@ -257,8 +257,8 @@ class StreamingSessions:
     def _on_failure(self, ended: Op, begun: _Begun) -> Sequence[Anomaly]:
         key = begun.key
         value = _written_value(begun.op)
-        key.open.pop(token_of(value), None)
-        if key.read_early.pop(token_of(value), None) is not None and not key.undecided:
+        key.open.pop(to_token(value), None)
+        if key.read_early.pop(to_token(value), None) is not None and not key.undecided:
             return [self._report_impossible("aborted-read", begun, value)]
         returns_state = begun.op.f == "cas" and self._header.returns_state(ended.error)
         if returns_state and isinstance(ended.value, list) and len(ended.value) == 3:
@@ -377,19 +377,21 @@ class StreamingSessions:
             summary = f"{str(REAL_TIME).capitalize()} explains all {self.reads:,} reads and {self.writes:,} writes."
         if counts["anomalies"]:
             return self._invalid_verdict(counts, answer_of_others=answer, reason=reason)
-        parts = [part_verdict(name, answer, summary=summary, reason=reason) for name in self.guarantees]
+        parts = [build_part_verdict(name, answer, summary=summary, reason=reason) for name in self.guarantees]
         return Verdict(self.info.name, answer, summary, counts=counts, reason=reason, parts=tuple(parts))
 
     def _invalid_verdict(self, counts: dict[str, int], answer_of_others: Answer, reason: str) -> Verdict:
         """`answer_of_others` and `reason` are for the guarantees that have no anomaly of their own."""
         violations = ", ".join(f"{number:,} violations of {name}" for name, number in self.counts.items())
         summary = f"Judged by {REAL_TIME}, while streaming: {violations} in {self.reads:,} reads."
-        parts = [part_verdict(name, "invalid", anomalies=tuple(listed)) for name, listed in self.anomalies_of.items()]
+        parts = [
+            build_part_verdict(name, "invalid", anomalies=tuple(listed)) for name, listed in self.anomalies_of.items()
+        ]
         others = [name for name in self.guarantees if name not in self.anomalies_of]
         if INTEGRITY in self.anomalies_of or WRITE_ORDER in self.anomalies_of:  # every guarantee presupposes these
-            parts += [part_verdict(name, "invalid", summary="See the others.") for name in others]
+            parts += [build_part_verdict(name, "invalid", summary="See the others.") for name in others]
         else:
-            parts += [part_verdict(name, answer_of_others, reason=reason) for name in others]
+            parts += [build_part_verdict(name, answer_of_others, reason=reason) for name in others]
         answers = answers_by_guarantee(parts)
         guarantees = {name: answers[name] for name in self.guarantees}
         verdict = Verdict(self.info.name, "invalid", summary, counts=counts, parts=tuple(parts), guarantees=guarantees)

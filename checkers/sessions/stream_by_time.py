@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.checkers.sessions.definition import RYW
 from splitbrain.checkers.wording import format_key, format_plain
@@ -61,16 +61,16 @@ class StreamingSessionsByTime:
     def event(self, op: Op) -> Sequence[Anomaly]:
         if op.process == NEMESIS:
             return ()
-        key = token_of(op.key)
+        key = to_token(op.key)
         if op.type == "invoke":
             self._running[op.process] = op
             if op.f == "write":
-                _remember(self._writes, (key, token_of(op.value)), _TimedWrite(value=op.value, invoke=op.index))
+                _remember(self._writes, (key, to_token(op.value)), _TimedWrite(value=op.value, invoke=op.index))
             return ()
         begun = self._running.pop(op.process, None)
         if begun is None or op.type != "ok":
             return ()
-        value = token_of(begun.value if op.f == "write" else op.value)
+        value = to_token(begun.value if op.f == "write" else op.value)
         write = self._find_write(key, value)
         if write is None:
             return ()
@@ -99,7 +99,7 @@ class StreamingSessionsByTime:
         return len(self._running) + len(self._writes) + len(self._newest)
 
     def _find_write(self, key: Token, value: Token) -> _TimedWrite | None:
-        if value == token_of(self._initial.value):
+        if value == to_token(self._initial.value):
             return self._initial
         return self._writes.get((key, value))
 

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.token import verify_token
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.base.deadline import with_checkpoints
@@ -110,7 +110,7 @@ class _TokenJudge:
     def _collect_reads(self) -> list[tuple[int, Op]]:
         """List the reads that report an applied version, and record every version of each key."""
         operations = self.history.operations
-        initial = token_of(self.history.header.initial)
+        initial = to_token(self.history.header.initial)
         reads = []
         rows = zip(
             operations.f.tolist(),
@@ -124,9 +124,9 @@ class _TokenJudge:
                 continue
             op = self.history.events[completion]
             is_read = operations.fs[f] == "read"
-            shows_write = not is_read or token_of(op.value) != initial
+            shows_write = not is_read or to_token(op.value) != initial
             if op.version is not None and shows_write:
-                known = self.writes.setdefault(token_of(op.key), {})
+                known = self.writes.setdefault(to_token(op.key), {})
                 known.setdefault((op.version[0], op.version[1]), invoke)
                 self.servers[invoke] = op.node
             if is_read and op.applied is not None:
@@ -145,7 +145,7 @@ class _TokenJudge:
             self._add("token-ignored", sentence, read, rule="token-ignored", certificate={"read": invoke})
 
     def _check_honest(self, invoke: int, read: Op, ordered: dict[Any, list[Version]]) -> None:
-        key = token_of(read.key)
+        key = to_token(read.key)
         versions = ordered.get(key, [])
         assert read.applied is not None
         position = bisect_right(versions, (read.applied[0], read.applied[1]))

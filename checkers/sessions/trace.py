@@ -33,7 +33,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, NEVER, OK, Operations
 
@@ -164,7 +164,7 @@ class ReadTrace:
         return argument[1] if is_cas else argument
 
 
-def trace_of(history: History) -> ReadTrace:
+def build_trace(history: History) -> ReadTrace:
     """Trace every read of a history to its write; see the module docstring."""
     operations = history.operations
     real_time = history.header.order != "session"
@@ -248,14 +248,14 @@ def _parse_effects(history: History) -> _Effects:
     is_read = calls_read & (operations.status == OK)
     is_write = _calls(operations, "write") & (operations.status != FAIL)
     value = np.where(calls_read, operations.result, operations.argument).astype(np.int64)
-    initial = token_of(history.header.initial)
+    initial = to_token(history.header.initial)
     if "cas" not in operations.fs:
         return _Effects(is_read=is_read, is_write=is_write, value=value, initial=_find_code(operations, initial))
 
     # The values of a compare-and-set are inside a list, so they may have no code yet.
     codes: dict[Token, int] = {}
     for known in operations.values:
-        codes.setdefault(token_of(known), len(codes))
+        codes.setdefault(to_token(known), len(codes))
     for row in np.flatnonzero(_calls(operations, "cas")).tolist():
         argument = operations.values[operations.argument[row]]
         result = operations.values[operations.result[row]]
@@ -263,10 +263,10 @@ def _parse_effects(history: History) -> _Effects:
             continue
         if operations.status[row] != FAIL:
             is_write[row] = True
-            value[row] = codes.setdefault(token_of(argument[1]), len(codes))
+            value[row] = codes.setdefault(to_token(argument[1]), len(codes))
         elif isinstance(result, list) and len(result) == 3 and history.returns_state(row):
             is_read[row] = True
-            value[row] = codes.setdefault(token_of(result[2]), len(codes))
+            value[row] = codes.setdefault(to_token(result[2]), len(codes))
     return _Effects(is_read=is_read, is_write=is_write, value=value, initial=codes.get(initial, -1))
 
 
@@ -283,7 +283,7 @@ def _find_code(operations: Operations, token: Token) -> int:
     if token is None:
         return 0  # null has this code in every history
     for code, value in enumerate(operations.values):
-        if token_of(value) == token:
+        if to_token(value) == token:
             return code
     return -1
 
@@ -458,16 +458,16 @@ def _classify_impossible(history: History, row: Column, reads: Column, late: Col
         key = int(operations.key[failed])
         argument = operations.values[operations.argument[failed]]
         if f == "write":
-            failed_writes.add((key, token_of(argument)))
+            failed_writes.add((key, to_token(argument)))
         elif f == "cas" and isinstance(argument, list) and len(argument) == 2:
-            failed_writes.add((key, token_of(argument[1])))
+            failed_writes.add((key, to_token(argument[1])))
     problems = []
     for read, write in zip(reads.tolist(), late.tolist(), strict=True):
         key = int(operations.key[row[read]])
         value = _returned_value(operations, int(row[read]))
         if write >= 0:
             rule = "future-read"
-        elif (key, token_of(value)) in failed_writes:
+        elif (key, to_token(value)) in failed_writes:
             rule = "aborted-read"
         else:
             rule = "garbage-read"

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.sessions.likely_order import newest
+from splitbrain.checkers.sessions.likely_order import find_newest_ranks
 
 Column = NDArray[np.int64]
 
@@ -80,7 +80,7 @@ def count_missed(reads: ReadsToJudge, writes: FinishedWrites) -> MissedCounts:
     _, ranks = np.unique(np.concatenate([writes.rank, reads.rank]), return_inverse=True)
     write_rank = ranks[:write_count]
     read_rank = ranks[write_count:]
-    highest_finished = newest(writes.key, writes.ended, write_rank, reads.key, reads.began)
+    highest_finished = find_newest_ranks(writes.key, writes.ended, write_rank, reads.key, reads.began)
     stale = np.flatnonzero(highest_finished > read_rank)
     if not len(stale):
         return missed

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, Column, ReadTrace, trace_of
+from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, Column, ReadTrace, build_trace
 from splitbrain.checkers.staleness.missed import FinishedWrites, MissedCounts, ReadsToJudge, count_missed
 from splitbrain.checkers.staleness.zones import FOREVER, KeyOperations
 from splitbrain.harness.history import History
@@ -56,7 +56,7 @@ class Samples:
 
 def collect_samples(history: History) -> Samples:
     """Collect the reads and writes of a history, and count what each read missed."""
-    trace = trace_of(history)
+    trace = build_trace(history)
     # These arrays have an entry for each operation of the trace, but only those of writes mean something.
     first_read_end = np.full(len(trace), NEVER)
     reads_of_writes = np.flatnonzero(trace.source >= 0)

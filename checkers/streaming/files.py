@@ -18,7 +18,7 @@ import msgspec
 from splitbrain.checkers.coverage import STATUSES, Activity
 from splitbrain.checkers.datatypes.counter_stream import StreamingCounter
 from splitbrain.checkers.facts import with_facts
-from splitbrain.checkers.judge import stream_result
+from splitbrain.checkers.judge import build_stream_result
 from splitbrain.checkers.linearizability.register_stream import StreamingRegister
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions.stream import StreamingSessions
@@ -28,7 +28,7 @@ from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.history.streaming import EventStream, StreamError
-from splitbrain.harness.history.verdict import Answer, Verdict, as_unknown
+from splitbrain.harness.history.verdict import Answer, Verdict, withdraw_answer
 
 ERRORS_MAX: Final = 1000
 """How many different errors are counted."""
@@ -72,7 +72,7 @@ def check_stream(path: Path, changes: Mapping[str, Any] | None = None, budget: B
     verdicts = _collect_verdicts(checker, stream.header)
     if why_stopped:
         verdicts = [_mark_incomplete(verdict, why_stopped) for verdict in verdicts]
-    return stream_result(
+    return build_stream_result(
         verdicts,
         path.name,
         summary.count_operations(),
@@ -105,7 +105,7 @@ def _mark_incomplete(verdict: Verdict, why: str) -> Verdict:
     verdict = msgspec.structs.replace(verdict, parts=parts, guarantees=guarantees)
     if verdict.answer != "valid":
         return verdict
-    return as_unknown(verdict, f"{why}; nothing was wrong so far.")
+    return withdraw_answer(verdict, f"{why}; nothing was wrong so far.")
 
 
 class _FileSummary:

@@ -17,11 +17,11 @@ lost appends, which most levels allow.
 
 from typing import TYPE_CHECKING
 
-from splitbrain.checkers.lazy_imports import names_on_demand
+from splitbrain.checkers.lazy_imports import build_lazy_getattr
 
 if TYPE_CHECKING:
     from splitbrain.checkers.transactions.checker import Transactions
 else:
-    __getattr__ = names_on_demand(__name__, {"Transactions": "checker"})
+    __getattr__ = build_lazy_getattr(__name__, {"Transactions": "checker"})
 
 __all__ = ["Transactions"]

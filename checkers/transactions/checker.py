@@ -38,7 +38,7 @@ from splitbrain.checkers.transactions.phantoms import allow_phantoms
 from splitbrain.checkers.transactions.reading import LongHistory
 from splitbrain.checkers.transactions.registers import RegisterJudge
 from splitbrain.checkers.transactions.strong import StrongJudge, StrongResult
-from splitbrain.checkers.transactions.table import Ints, TransactionTable, table_of
+from splitbrain.checkers.transactions.table import Ints, TransactionTable, tabulate_history
 from splitbrain.checkers.transactions.uncommitted import UncommittedOrder
 from splitbrain.checkers.transactions.weak import WeakJudge, WeakResult
 from splitbrain.checkers.transactions.witness import WitnessShrinker
@@ -61,10 +61,10 @@ from splitbrain.harness.history.levels import (
     STRONG_SESSION,
     UNCOMMITTED,
     Level,
-    broken_by,
     describe_unknown,
     level_of,
-    weakest,
+    list_broken_levels,
+    select_weakest,
 )
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict
@@ -124,12 +124,12 @@ class Transactions:
     def check(self, history: History, budget: Budget) -> Verdict:
         level = self.choose_level(history.header)
         with gc_paused():
-            table = history.table if isinstance(history, LongHistory) else table_of(history)
+            table = history.table if isinstance(history, LongHistory) else tabulate_history(history)
             verdict = _IsolationJudge(self.info.name, history.header, table, level, budget).reach_verdict()
             if verdict.answer != "valid" or not (level.allows_phantoms and table.scans):
                 return verdict
             # That judged only the rows that scans returned. What they did not return must still be read committed.
-            committed = broken_by(COMMITTED, level.order)[0]
+            committed = list_broken_levels(COMMITTED, level.order)[0]
             with_absences = _IsolationJudge(self.info.name, history.header, table, committed, budget).reach_verdict()
             return verdict if with_absences.answer == "valid" else with_absences
 
@@ -192,7 +192,7 @@ class _IsolationJudge:
         for finding in findings:
             guarantee = self._name_guarantee(finding.strength, NO_ORDER)
             result.anomalies.append(self.writer.report_finding(finding, guarantee))
-            result.broken += broken_by(finding.strength, NO_ORDER)
+            result.broken += list_broken_levels(finding.strength, NO_ORDER)
 
         if not result.why_not:
             result.why_not = TIME_IS_UP  # until the search says otherwise
@@ -291,7 +291,7 @@ class _IsolationJudge:
 
     def _name_guarantee(self, strength: int, order: int) -> str:
         """Name the weakest level that an anomaly breaks, among those that the requested level implies."""
-        for level in broken_by(strength, order):
+        for level in list_broken_levels(strength, order):
             if self.level.implies(level):
                 return level.name
         return self.level.name
@@ -371,7 +371,7 @@ class _IsolationJudge:
         for cycle in weak.cycles[:ANOMALIES_MAX]:
             result.anomalies.append(self.writer.report_weak_cycle(cycle, weak.visibility_paths, level, guarantee))
         if result.anomalies:
-            result.broken += broken_by(level.strength, level.order)
+            result.broken += list_broken_levels(level.strength, level.order)
         return result
 
     def _judge_strong(self, level: Level) -> _LevelResult:
@@ -384,7 +384,7 @@ class _IsolationJudge:
         result.why_not = strong.why_not
         if strong.proof is not None:
             result.anomalies.append(self.writer.report_proof(strong.proof, level.name))
-            result.broken += broken_by(level.strength, level.order)
+            result.broken += list_broken_levels(level.strength, level.order)
         return result
 
     def _certify_snapshots(self, strong: StrongResult) -> _LevelResult:
@@ -406,7 +406,7 @@ class _IsolationJudge:
             if any(self.table.status[link.source] != OK for link in cycle.links):
                 strength = max(strength, COMMITTED)  # it may have aborted, and read uncommitted may read it anyway
             result.anomalies.append(self.writer.report_cycle(cycle, self._name_guarantee(strength, cycle.order)))
-            result.broken += broken_by(strength, cycle.order)
+            result.broken += list_broken_levels(strength, cycle.order)
         return result
 
     def _judge_registers(self, level: Level) -> _LevelResult:
@@ -434,7 +434,7 @@ class _IsolationJudge:
 
         result = _LevelResult(anomalies=[WitnessWriter(self.writer, witness).report(weakest_broken[0])])
         for broken in weakest_broken:
-            result.broken += broken_by(broken.strength, broken.order)
+            result.broken += list_broken_levels(broken.strength, broken.order)
         return result
 
     # ── weaker levels ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -476,7 +476,7 @@ class _IsolationJudge:
 
 
 def _summarize_broken(levels: list[Level]) -> str:
-    weakest_names = [level.name for level in weakest(levels)]
+    weakest_names = [level.name for level in select_weakest(levels)]
     other_names = [level.name for level in levels if level.name not in weakest_names]
     summary = f"Weakest level broken: {', '.join(weakest_names)}."
     if other_names:

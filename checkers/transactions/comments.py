@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from splitbrain.checkers.certificates.invariants import verify_comments
 from splitbrain.checkers.datatypes.calls import Call, iterate_calls
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_value
@@ -46,7 +46,7 @@ class Comments:
         undecided = ""
         for call in iterate_calls(history):
             if call.f in ("write", "add", "insert") and (call.ok or call.indeterminate):
-                first_write = writes.setdefault(token_of(call.argument), call)
+                first_write = writes.setdefault(to_token(call.argument), call)
                 if first_write is not call:
                     undecided = f"{format_value(call.argument)} was written twice"
             elif call.f == "read" and call.ok and isinstance(call.result, list | tuple):
@@ -61,7 +61,7 @@ class Comments:
         if not undecided:
             for read in reads:
                 checkpoint()
-                seen_ids = {token_of(element) for element in read.result}
+                seen_ids = {to_token(element) for element in read.result}
                 unknown_count += sum(token not in writes for token in seen_ids)
                 anomalies += _check_read(read, seen_ids, writes, acknowledged_ids)
         counts = {"reads": len(reads), "writes": len(writes), "unknown_elements": unknown_count}

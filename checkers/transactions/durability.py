@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.durable_appends import verify_durable_appends
-from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.json_values import Token, to_token
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain
 from splitbrain.harness.base.deadline import with_checkpoints
@@ -65,11 +65,11 @@ class DurableAppends:
         undecided = 0
         lost = []
         for invoke, completion, key, element in _walk_steps(history, "append"):
-            final = final_reads.get(token_of(key))
+            final = final_reads.get(to_token(key))
             if final is None or completion > start:
                 continue
             appends += 1
-            if token_of(element) in final.elements:
+            if to_token(element) in final.elements:
                 continue
             if final.nodes == serving_nodes:
                 lost.append(_describe_loss(key, element, append=invoke, read=final.reads[-1]))
@@ -107,8 +107,8 @@ def _collect_final_reads(history: History, start: int) -> dict[Token, _FinalList
     final_reads: dict[Token, _FinalListReads] = {}
     for invoke, completion, key, elements in _walk_steps(history, "r"):
         if invoke > start and isinstance(elements, list | None):
-            final = final_reads.setdefault(token_of(key), _FinalListReads(key))
-            final.elements.update(map(token_of, elements or ()))
+            final = final_reads.setdefault(to_token(key), _FinalListReads(key))
+            final.elements.update(map(to_token, elements or ()))
             final.nodes.add(history.events[invoke].node or history.events[completion].node)
             final.reads.append(invoke)
     return final_reads

@@ -24,7 +24,7 @@ from typing import Any, Final
 
 from splitbrain.checkers.certificates.invariants import verify_long_fork
 from splitbrain.checkers.datatypes.calls import Call, iterate_calls
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.wording import format_value
@@ -66,9 +66,9 @@ class LongFork:
             steps = _list_steps(call)
             for f, key, value in steps:
                 if f in ("w", "append"):
-                    write_counts[token_of(key)] += 1
+                    write_counts[to_token(key)] += 1
                 elif value is not None:
-                    values_shown.setdefault(token_of(key), set()).add(token_of(value))
+                    values_shown.setdefault(to_token(key), set()).add(to_token(value))
             read_steps = [step for step in steps if step[0] == "r"]
             if call.ok and read_steps:
                 reads.append((call, read_steps))
@@ -104,7 +104,7 @@ def _find_forks(reads: Sequence[tuple[Call, list[Step]]]) -> Iterator[Anomaly]:
         written_keys = [key for _, key, value in steps if value is not None]
         unwritten_keys = [key for _, key, value in steps if value is None]
         for written, unwritten in product(written_keys, unwritten_keys):
-            pair = (token_of(written), token_of(unwritten))
+            pair = (to_token(written), to_token(unwritten))
             opposite_pair = pair[::-1]
             opposite = first_reads.get(opposite_pair)
             first_reads.setdefault(pair, read)

@@ -52,7 +52,7 @@ from splitbrain.harness.history.levels import (
     STRICT,
     STRONG_SESSION,
     Level,
-    broken_by,
+    list_broken_levels,
 )
 
 ATTEMPT_STEPS_PER_S: Final = 1_500_000
@@ -159,7 +159,7 @@ class RegisterJudge:
         """Return the levels that imply this one and are worth trying first."""
         candidates = [STRICT, STRONG_SESSION] if self._has_real_time else [STRONG_SESSION]
         if level.order == NO_ORDER and level.strength < SNAPSHOT:
-            candidates.append(broken_by(level.strength, SESSION)[0])  # the same level with sessions
+            candidates.append(list_broken_levels(level.strength, SESSION)[0])  # the same level with sessions
         return [other for other in candidates if other.implies(level) and not level.implies(other)]
 
     def _judge_committed(self, level: Level) -> RegisterResult:

@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from splitbrain.harness.history.op import canonical
+from splitbrain.harness.history.op import encode_canonical
 from splitbrain.harness.history.scans import SCANS, is_in_range, matches
 
 STEPS_MAX: Final = 2_000_000
@@ -33,7 +33,7 @@ def get_initial(initial: Any, key: Any) -> Any:
     """Return a key's initial value. `initial` is one value for all keys, or an object such as {"x": 1, "7": 2}."""
     if not isinstance(initial, dict):
         return initial
-    name = key if isinstance(key, str) else canonical(key).decode()
+    name = key if isinstance(key, str) else encode_canonical(key).decode()
     return initial.get(name)
 
 

@@ -25,7 +25,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.checkers.by_key import EventSubset
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.checkers.transactions.table import SINGLE_STEPS
@@ -128,7 +128,7 @@ class StreamingTransactions:
         self._horizon = max(self._horizon, took_effect_by)
         for f, key, *_ in txn.invocation.value:
             if f in WRITES:
-                self._has_forgotten_write[_find_slot(token_of(key))] = True
+                self._has_forgotten_write[_find_slot(to_token(key))] = True
 
     def _walk_events(self) -> Iterator[Op]:
         """Yield the events in memory, without the reads that may have seen a forgotten write."""
@@ -142,7 +142,7 @@ class StreamingTransactions:
                 return True
             if step[0] in SCANS:
                 return began > scans_safe_after
-            return began > safe_after[token_of(step[1])]
+            return began > safe_after[to_token(step[1])]
 
         for txn in self._window:
             for op in txn:
@@ -150,7 +150,7 @@ class StreamingTransactions:
 
     def _find_safe_moments(self, outside_window: list[Op]) -> dict[Any, float]:
         """Return, for each key, the event after which a new read cannot see a forgotten write."""
-        keys = {token_of(key) for op in chain(outside_window, *self._window) for key in _walk_keys(op)}
+        keys = {to_token(key) for op in chain(outside_window, *self._window) for key in _walk_keys(op)}
         if isinstance(self._header.initial, dict):  # scans cover these keys too
             keys.update(self._header.initial)
         safe_after = {key: math.inf if self._has_forgotten_write[_find_slot(key)] else -1 for key in keys}
@@ -159,7 +159,7 @@ class StreamingTransactions:
                 continue
             for step in completion.value:
                 if step[0] == "w":
-                    key = token_of(step[1])
+                    key = to_token(step[1])
                     safe_after[key] = min(safe_after[key], completion.index)
         return safe_after
 

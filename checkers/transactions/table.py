@@ -20,7 +20,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.json_values import token_of
+from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.transactions.scans import expand_scans
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import OK
@@ -170,14 +170,14 @@ class TransactionTable:
         if value is None and not in_list:
             return NULL
         if self.values is not None:
-            return self._codes.get(token_of(value), UNUSED)
+            return self._codes.get(to_token(value), UNUSED)
         if type(value) is int and abs(value) < HUGE:
             return value
         return UNUSED
 
     @cached_property
     def _codes(self) -> dict[Any, int]:
-        return {token_of(value): code for code, value in enumerate(self.values or ())}
+        return {to_token(value): code for code, value in enumerate(self.values or ())}
 
     def list_at(self, step: int) -> list[Any]:
         """Return the list that a step read."""
@@ -302,7 +302,7 @@ def build_table(
     )
 
 
-def table_of(history: History) -> TransactionTable:
+def tabulate_history(history: History) -> TransactionTable:
     """Build the table of all transactions, and of all single reads, appends and writes."""
     operations = history.operations
     wanted_fs = [code for code, name in enumerate(operations.fs) if name == "txn" or name in SINGLE_STEPS]
@@ -366,7 +366,7 @@ def _encode_steps(steps_by_txn: Sequence[Sequence[Sequence[Any]]]) -> tuple[list
     for steps in steps_by_txn:
         encoded_steps = []
         for step in steps:
-            key = key_codes[token_of(step[1])]
+            key = key_codes[to_token(step[1])]
             if key == len(keys):
                 keys.append(step[1])
             if step[0] == "w":
@@ -394,7 +394,7 @@ def _encode_values(steps: list[list[Any]], registers: set[int]) -> list[Any] | N
     values: list[Any] = []
 
     def encode(value: Any) -> int:
-        code = codes[token_of(value)]
+        code = codes[to_token(value)]
         if code == len(values):
             values.append(value)
         return code

@@ -20,7 +20,7 @@ from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.scans import get_initial
 from splitbrain.checkers.transactions.solver import NoOrderProof, WriterPair
 from splitbrain.checkers.transactions.table import APPEND, READ
-from splitbrain.checkers.wording import maybe_retried
+from splitbrain.checkers.wording import add_retry_caveat
 from splitbrain.harness.history.levels import ATOMIC, CAUSAL, MONOTONIC, Level
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.verdict import Anomaly
@@ -146,7 +146,7 @@ class AnomalyWriter:
             rule="txn-read",
             certificate={"ops": invocations, "found": finding.rule, "key": key, "element": element},
         )
-        return maybe_retried(anomaly) if finding.rule == "duplicate-elements" else anomaly
+        return add_retry_caveat(anomaly) if finding.rule == "duplicate-elements" else anomaly
 
     def _name_finding(self, finding: StepAnomaly) -> str:
         if finding.rule == "non-repeatable-read" and any(map(self.table.is_absence, finding.steps)):

@@ -34,7 +34,7 @@ import msgspec
 from splitbrain.harness.archive import trust
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import StoreError, UsageError
-from splitbrain.harness.base.output import encodable
+from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.base.passwords import hide
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.files import HISTORY, PACKED, pack
@@ -201,7 +201,7 @@ class Run:
         """Append one line to log.jsonl, with the wall clock. A full disk must not abort the run."""
         entry = {"at": clock.utc_now().isoformat(timespec="milliseconds"), "event": event}
         for name, fact in facts.items():
-            entry[name] = encodable(hide(fact)) if isinstance(fact, str) else fact
+            entry[name] = escape_unencodable(hide(fact)) if isinstance(fact, str) else fact
         line = msgspec.json.encode(entry)
         with contextlib.suppress(OSError, UsageError), self.file("log.jsonl").open("ab") as file:
             file.write(line + b"\n")

@@ -25,8 +25,8 @@ import sys
 entry, descriptor, parent, argument, *sys.path[:] = sys.argv[1:]
 from multiprocessing.connection import Connection
 from pkgutil import resolve_name
-from splitbrain.harness.base.workers import end_with
-end_with(int(parent))
+from splitbrain.harness.base.workers import end_with_parent
+end_with_parent(int(parent))
 resolve_name(entry)(Connection(int(descriptor)), argument)
 """
 """What the child executes. Its last arguments are the parent's `sys.path`."""

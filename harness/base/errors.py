@@ -92,10 +92,10 @@ class HelpShown(SystemExit):
     """A parser has printed its help. Any other SystemExit is a failure: its status would read as a verdict."""
 
 
-def nearest(name: str, known: Iterable[str]) -> str:
+def suggest_name(name: str, known: Iterable[str]) -> str:
     """Return advice to append to an error about an unknown name: the closest known name, or else all of them.
 
-    >>> nearest("kil", ["kill", "pause"]), nearest("melt", ["kill", "pause"])
+    >>> suggest_name("kil", ["kill", "pause"]), suggest_name("melt", ["kill", "pause"])
     (" Did you mean 'kill'?", ' Known: kill, pause.')
     """
     names = sorted(known)
@@ -124,7 +124,7 @@ def find_meant(name: str, known: Iterable[str]) -> str | None:
     return originals[similar[0]] if similar else None
 
 
-def how_to_install(extra: str) -> str:
+def describe_installation(extra: str) -> str:
     """Say how to install an extra of this package, as the end of a sentence.
 
     The command names this interpreter, because Debian refuses a bare `pip install`. It installs from the clone, because

@@ -34,24 +34,24 @@ UNSAFE_CHARACTERS: Final = re.compile(
 STDERR_DESCRIPTOR: Final = 2
 
 
-def one_line(text: str) -> str:
+def escape_line(text: str) -> str:
     """Escape control and invisible characters, including line breaks.
 
-    >>> one_line("a\\x1b[31m")
+    >>> escape_line("a\\x1b[31m")
     'a\\\\u001b[31m'
     """
     return UNSAFE_CHARACTERS.sub(_escape_as_json, text)
 
 
-def lines(text: str) -> str:
-    """Like `one_line`, but keep line breaks and tabs."""
+def escape_multiline(text: str) -> str:
+    """Like `escape_line`, but keep line breaks and tabs."""
     return UNSAFE_CHARACTERS.sub(_escape_unless_layout, text)
 
 
-def encodable(text: str) -> str:
+def escape_unencodable(text: str) -> str:
     """Escape what UTF-8 cannot hold: the bytes of a path that is not valid UTF-8.
 
-    >>> encodable("bad\\udcff")
+    >>> escape_unencodable("bad\\udcff")
     'bad\\\\udcff'
     """
     return text.encode(errors="backslashreplace").decode()
@@ -99,7 +99,7 @@ class Output:
         Raises:
             StoreError: The stream is vital, and cannot be written.
         """
-        escaped = text if self._is_escaped else lines(text)
+        escaped = text if self._is_escaped else escape_multiline(text)
         with self._discard_after_error():
             try:
                 self._stream.write(escaped)
@@ -135,7 +135,7 @@ class Output:
         return getattr(self._stream, name)
 
 
-def reopen() -> None:
+def open_missing_streams() -> None:
     """Open /dev/null in place of each closed standard stream.
 
     Call it before opening any file. Otherwise that file gets the free descriptor, and child processes print into it.
@@ -153,7 +153,7 @@ def reopen() -> None:
             setattr(sys, name, os.fdopen(descriptor, mode, encoding="utf-8", closefd=False))
 
 
-def guard(*names: str) -> None:
+def guard_streams(*names: str) -> None:
     """Wrap the named streams (default: stdout and stderr) in an `Output`. A closed stream discards its text."""
     for name in names or ("stdout", "stderr"):
         stream = getattr(sys, name)
@@ -165,11 +165,11 @@ def guard(*names: str) -> None:
 
 
 @contextlib.contextmanager
-def guarded() -> Iterator[None]:
-    """Apply `guard` for the duration of the block."""
+def guarding_streams() -> Iterator[None]:
+    """Apply `guard_streams` for the duration of the block."""
     stdout = sys.stdout
     stderr = sys.stderr
-    guard()
+    guard_streams()
     try:
         yield
     finally:

@@ -14,7 +14,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from splitbrain.harness.base import system_files
-from splitbrain.harness.base.errors import MissingDriverError, PlanError, how_to_install, nearest
+from splitbrain.harness.base.errors import MissingDriverError, PlanError, describe_installation, suggest_name
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
@@ -45,7 +45,7 @@ def load(group: str, name: str) -> Any:
     entries = _entries(group)
     noun = group.removesuffix("s")
     if name not in entries:
-        raise PlanError(f"There is no {noun} {name!r}.{nearest(name, entries)}")
+        raise PlanError(f"There is no {noun} {name!r}.{suggest_name(name, entries)}")
     entry = entries[name]
     try:
         return entry.load()
@@ -53,7 +53,7 @@ def load(group: str, name: str) -> Any:
         if isinstance(error, ModuleNotFoundError) and error.name:
             package = error.name.partition(".")[0]
             if package in DRIVERS:
-                advice = how_to_install("products")
+                advice = describe_installation("products")
                 raise MissingDriverError(f"The {noun} {name!r} needs the driver {package}: {advice}.") from error
         reason = f"{type(error).__name__}: {error}"
         raise PlanError(f"The {noun} {name!r} ({entry.value}) cannot be loaded: {reason}.") from error

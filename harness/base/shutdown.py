@@ -31,7 +31,7 @@ exit_code = 130
 _ends_ns: int | None = None
 
 
-def left_s() -> float:
+def get_time_left_s() -> float:
     """Return the seconds until the watchdog exits this process; infinite until a signal starts the countdown."""
     if _ends_ns is None:
         return math.inf
@@ -65,7 +65,7 @@ def repeat_lost_interrupts(handler: Callable[[int, FrameType | None], object]) -
     sys.unraisablehook = repeat
 
 
-def watch() -> None:
+def start_watchdog() -> None:
     """Start the watchdog thread. Call it once, on the main thread of a process that we own."""
     repeat_lost_interrupts(signal.default_int_handler)
     read_end, write_end = os.pipe()

@@ -25,7 +25,7 @@ from types import ModuleType
 from typing import Any, Final
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.base.output import one_line
+from splitbrain.harness.base.output import escape_line
 
 VARIABLE: Final = "SPLITBRAIN_SYSTEM_FILES"
 """The allowed files, one absolute path on each line."""
@@ -129,7 +129,7 @@ def warn_unless_loaded(system: str) -> None:
         if is_file(system):
             load(system)
     except PlanError as error:
-        sys.stderr.write(one_line(f"note: The system's promises and log patterns are left out. {error}") + "\n")
+        sys.stderr.write(escape_line(f"note: The system's promises and log patterns are left out. {error}") + "\n")
 
 
 def describe_failure(error: BaseException) -> str:

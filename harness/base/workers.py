@@ -44,7 +44,7 @@ class _InterruptiblePool(ProcessPoolExecutor):
 
 
 @contextmanager
-def workers(count: int) -> Iterator[ProcessPoolExecutor]:
+def open_pool(count: int) -> Iterator[ProcessPoolExecutor]:
     """Open a pool of `count` processes. Leaving the block cancels the tasks that have not started.
 
     Submit tasks from the thread that entered the block, because a worker dies with the thread that started it.
@@ -95,14 +95,14 @@ def _handle_signal(number: int, _frame: object) -> None:
 
 def _initialize(parent: int) -> None:
     """Initialize a worker process: tie it to its parent, escape its output, and handle signals."""
-    end_with(parent)
-    output.guard()
+    end_with_parent(parent)
+    output.guard_streams()
     shutdown.repeat_lost_interrupts(_handle_signal)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, _handle_signal)
 
 
-def end_with(parent: int) -> None:
+def end_with_parent(parent: int) -> None:
     """Ask Linux to kill this process when the thread that started it exits.
 
     So start such processes only from a thread that lives as long as the harness.

@@ -52,7 +52,7 @@ def make_hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str 
         folder,
         plan.system,
         kind="hunt",
-        configuration=hunted_configuration(plan),
+        configuration=describe_hunt_configuration(plan),
         faults=tuple(sorted(plan.nemesis)),
         variant=variant_of(plan),
         findings=findings,
@@ -81,7 +81,7 @@ def make_hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str 
     )
 
 
-def hunted_configuration(plan: Plan) -> RunConfiguration:
+def describe_hunt_configuration(plan: Plan) -> RunConfiguration:
     """Return a hunt's configuration. It differs from a run's, or a clean run would resolve the hunt's findings."""
     configuration = configuration_of(plan)
     settings = dict(sorted({**configuration.settings, "search": "hunt"}.items()))

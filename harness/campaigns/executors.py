@@ -22,7 +22,7 @@ from typing import Any, Final, TypeVar
 
 import cloudpickle
 
-from splitbrain.harness.base.errors import InfrastructureError, UsageError, how_to_install
+from splitbrain.harness.base.errors import InfrastructureError, UsageError, describe_installation
 from splitbrain.harness.campaigns import supervisor
 from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.campaigns.options import DASK, TLS
@@ -159,7 +159,7 @@ def _connect(scheduler: str) -> Any:
     try:
         distributed: Any = import_module("distributed")
     except ImportError as error:
-        raise UsageError(f"--executor dask:// needs Dask: {how_to_install('dask')}.") from error
+        raise UsageError(f"--executor dask:// needs Dask: {describe_installation('dask')}.") from error
     try:
         if scheduler.startswith(TLS):
             return distributed.Client(scheduler, security=_read_tls(distributed), timeout="10s", set_as_default=False)

@@ -19,7 +19,7 @@ from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.faults.catalogue import system_faults, usable_faults
-from splitbrain.harness.history.verdict import FAILED, Verdict, answers_by_guarantee, flat
+from splitbrain.harness.history.verdict import FAILED, Verdict, answers_by_guarantee, flatten_verdicts
 from splitbrain.harness.interfaces.environment_kind import Environment, find_environment
 from splitbrain.harness.interfaces.matrix import (
     Cell,
@@ -128,7 +128,7 @@ def _report_run(finished: FinishedRun, judged: Sequence[str]) -> RunReport:
     result = finished.result
     history = finished.history
     sentences: dict[str, str] = {}
-    for verdict in flat(result.verdicts):
+    for verdict in flatten_verdicts(result.verdicts):
         if verdict.answer == "invalid":
             sentences |= dict.fromkeys(verdict.guarantees, _first_sentence(verdict))
     answers = answers_by_guarantee(result.verdicts)

@@ -19,7 +19,7 @@ from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.archive.triage import Triage, triage
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.campaigns.statistics import describe_rate
-from splitbrain.harness.campaigns.tally import SURPRISE_CODE, most_urgent
+from splitbrain.harness.campaigns.tally import SURPRISE_CODE, pick_most_urgent
 from splitbrain.harness.runs import overview, records
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[NightGap], opti
         shutdown.exit_code = SURPRISE_CODE  # a disk that is too full for the pages must not hide a finding
     _print_summary(summary)
     _write_summary(summary, options)
-    return most_urgent(exit_code, *(gap.exit_code for gap in gaps))
+    return pick_most_urgent(exit_code, *(gap.exit_code for gap in gaps))
 
 
 def _summarize_night(

@@ -26,12 +26,12 @@ from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import name_faults, name_night
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import PlanError, UsageError
-from splitbrain.harness.campaigns.batch_records import hunted_configuration
+from splitbrain.harness.campaigns.batch_records import describe_hunt_configuration
 from splitbrain.harness.campaigns.cases import Case, Expect
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
-from splitbrain.harness.campaigns.tally import FAILED_CODE, SURPRISE_CODE, UNDECIDED_CODE
+from splitbrain.harness.campaigns.tally import FAILED_CODE, INCONCLUSIVE_CODE, SURPRISE_CODE
 from splitbrain.harness.plan import Plan, read_plan
 from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.runs import records
@@ -120,7 +120,7 @@ class NightCampaign(Campaign):
     The night's `hunts` are campaigns of their own. This one only gives them the night's name.
     """
 
-    provisional_codes = (SURPRISE_CODE, UNDECIDED_CODE, FAILED_CODE)  # a night is judged by its summary alone
+    provisional_codes = (SURPRISE_CODE, INCONCLUSIVE_CODE, FAILED_CODE)  # a night is judged by its summary alone
 
     def __init__(self, plans: Sequence[Plan], runs: int, shard: Shard, store: Path, hunts: Sequence[Hunt] = ()) -> None:
         self._plans = plans
@@ -162,7 +162,7 @@ class NightCampaign(Campaign):
         seeds = {self._locate_run(position) for position in self._positions}
         for hunt in hunts:
             plan = hunt.describe_plan()
-            combination = (hunted_configuration(plan).key, name_faults(plan.nemesis))
+            combination = (describe_hunt_configuration(plan).key, name_faults(plan.nemesis))
             combinations.add(combination)
             seeds.add((combination, plan.seed))
         earlier = index.read(store, verify=True)

@@ -18,15 +18,15 @@ import msgspec
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import UsageError, nearest
+from splitbrain.harness.base.errors import UsageError, suggest_name
 from splitbrain.harness.campaigns.batch_records import make_bug_records
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
-from splitbrain.harness.campaigns.statistics import upper_bound
+from splitbrain.harness.campaigns.statistics import compute_upper_bound
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import FAILED, flat
+from splitbrain.harness.history.verdict import FAILED, flatten_verdicts
 from splitbrain.harness.interfaces.system import PlantedBug
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields, merge_fields
@@ -69,7 +69,7 @@ class PlantedBugs:
         """
         for name in names:
             if name not in self.bugs and name != "all":
-                raise UsageError(f"Unknown planted bug {name!r}.{nearest(name, self.bugs)}")
+                raise UsageError(f"Unknown planted bug {name!r}.{suggest_name(name, self.bugs)}")
         if not names or "all" in names:
             return list(self.bugs)
         return [name for name in self.bugs if name in names]
@@ -131,7 +131,7 @@ class BugCase(Case[Detection]):
 
 
 def _describe_detection(result: Result) -> Detection:
-    broken = [verdict for verdict in flat(result.verdicts) if verdict.answer == "invalid"]
+    broken = [verdict for verdict in flatten_verdicts(result.verdicts) if verdict.answer == "invalid"]
     witnesses = []
     for verdict in broken:
         for anomaly in verdict.anomalies:
@@ -256,7 +256,7 @@ class BugsCampaign(Campaign):
             correct.append(row)
         report = msgspec.structs.replace(self.report, bugs=tuple(self._rows), correct=tuple(correct))
         violations = sum(len(alarms) for alarms in self._alarms.values())
-        self.report = msgspec.structs.replace(report, bound=upper_bound(violations, violations + report.clean))
+        self.report = msgspec.structs.replace(report, bound=compute_upper_bound(violations, violations + report.clean))
         folder.write("bugs.json", msgspec.json.format(msgspec.json.encode(self.report), indent=1))
         folder.write("bugs.md", render_bugs_markdown(self.report).encode(errors="backslashreplace"))
         return make_bug_records(folder, self.report)

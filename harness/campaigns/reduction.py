@@ -36,7 +36,7 @@ from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.keep import begin_run, keep, write_reports
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.runs.scenario.language import read_stored_scenario
-from splitbrain.harness.runs.stories import list_finished, story_of
+from splitbrain.harness.runs.stories import build_run_story, list_finished
 from splitbrain.harness.shrink.candidates import WantedAnomalies, choose_anomalies, find_wanted
 from splitbrain.harness.shrink.experiments import SINGLES_MAX, Experiments, TrialCount, TrialOutcome, describe_control
 from splitbrain.harness.shrink.regression import name_test, render_test
@@ -127,7 +127,7 @@ def reduce_finding(
         _, anomaly_name = min(wanted)  # all wanted anomalies have the same name
         reduced = shrink_simulated(test, store, time_limit_s, jobs, anomaly_name, report)
     except KeyboardInterrupt:
-        return ReducedFinding(run=run, result=result, story=story_of(run, result), is_interrupted=True)
+        return ReducedFinding(run=run, result=result, story=build_run_story(run, result), is_interrupted=True)
     except StoreError:
         raise
     except SplitbrainError as error:
@@ -245,7 +245,7 @@ class _TrialCampaign(Campaign):
 def _find_witness_s(run: Run, wanted: WantedAnomalies) -> tuple[float, float]:
     """Return when the witness began and ended. An anomaly without operations, such as a crash, spans the whole run."""
     result = run.result()
-    story = story_of(run, result)
+    story = build_run_story(run, result)
     if story.operations and wanted == choose_anomalies(result):
         # The story has searched for the shortest example.
         times_ns = [op.start_ns for op in story.operations] + [op.stop_ns for op in story.operations]

@@ -10,7 +10,7 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.campaigns.options import Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
-from splitbrain.harness.campaigns.tally import UNDECIDED_CODE
+from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import draw_choices
 
@@ -19,7 +19,7 @@ class SeedsCampaign(Campaign):
     """One shard of `runs` seeds, counted from the plan's. `on_run` gets each seed with its result, in order."""
 
     is_in_order = True
-    provisional_codes = (UNDECIDED_CODE,)
+    provisional_codes = (INCONCLUSIVE_CODE,)
 
     def __init__(
         self,

@@ -3,9 +3,9 @@
 If none of n runs fails, the rate is below 1 - 0.05^(1/n), or about 3/n, with 95 % confidence. In general the bounds are
 the exact ones of Clopper and Pearson (Biometrika, 1934).
 
->>> round(upper_bound(0, 1000), 5)
+>>> round(compute_upper_bound(0, 1000), 5)
 0.00299
->>> tuple(round(bound, 4) for bound in interval(3, 100))
+>>> tuple(round(bound, 4) for bound in compute_interval(3, 100))
 (0.0062, 0.0852)
 """
 
@@ -20,14 +20,14 @@ ALPHA = 1 - 0.95
 """The probability that a bound is wrong."""
 
 
-def upper_bound(failures: int, runs: int) -> float:
+def compute_upper_bound(failures: int, runs: int) -> float:
     """Return the one-sided 95 % upper bound on the failure rate; 1.0 if there were no runs."""
     if failures >= runs:
         return 1.0
     return _find_root(lambda rate: _binomial_cdf(failures, runs, rate) - ALPHA)
 
 
-def interval(failures: int, runs: int) -> tuple[float, float]:
+def compute_interval(failures: int, runs: int) -> tuple[float, float]:
     """Return the two-sided 95 % interval of the failure rate."""
     tail = ALPHA / 2
     low = 0.0
@@ -53,9 +53,9 @@ def describe_rate(failures: int, decided: int) -> str:
         return "No run was decided, so nothing is known."
     runs = "1 decided run" if decided == 1 else f"{decided} decided runs"
     if not failures:
-        below = format_upper_bound(upper_bound(0, decided))
+        below = format_upper_bound(compute_upper_bound(0, decided))
         return f"No failure in {runs}: with 95 % confidence fewer than {below} of such runs fail."
-    low, high = interval(failures, decided)
+    low, high = compute_interval(failures, decided)
     return f"{failures} of {runs} failed: with 95 % confidence between {low:.1%} and {high:.1%} of such runs fail."
 
 

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.judge import failed_result
+from splitbrain.checkers.judge import build_failed_result
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import StoreError, UsageError
@@ -26,7 +26,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import records
 from splitbrain.harness.runs.keep import write_result
 from splitbrain.harness.runs.repeat_command import repeat_command
-from splitbrain.harness.runs.stories import story_without_history
+from splitbrain.harness.runs.stories import build_story_without_history
 
 RUN_ID: Final = re.compile(r"\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
 PATH_PART: Final = re.compile(r"(?!\.)[^/\\\x00-\x1f]{1,200}")
@@ -54,7 +54,7 @@ def store_run(store: Path, case: Case[Any], result: CaseResult[Any]) -> Run:
     if not run.first_log_entry():  # the index takes the run's time from there
         run.log("run")
     if result.outcome in FAILED and records.read_story(run) is None:
-        failure = failed_result(case.plan, result.outcome, result.reason, repeat_command(case.plan))
+        failure = build_failed_result(case.plan, result.outcome, result.reason, repeat_command(case.plan))
         write_result(run, msgspec.structs.replace(failure, headline="The run did not reach a verdict."))
     return run
 
@@ -66,7 +66,7 @@ def index_run(run: Run, plan: Plan, night: str) -> bool:
     except UsageError as error:
         sys.stderr.write(f"The run was not added to the index. {error}\n")
         return False
-    story = records.read_story(run) or story_without_history(result)  # the disk may have been full
+    story = records.read_story(run) or build_story_without_history(result)  # the disk may have been full
     return records.add_to_index(run, [records.make_record(run, plan, result, story, night=night)])
 
 

@@ -17,9 +17,9 @@ from splitbrain.reports.text import format_count
 
 AS_EXPECTED_CODE: Final = 0
 SURPRISE_CODE: Final = 1
-UNDECIDED_CODE: Final = 2
+INCONCLUSIVE_CODE: Final = 2
 FAILED_CODE: Final = 255
-URGENCY: Final = (AS_EXPECTED_CODE, UNDECIDED_CODE, FAILED_CODE, SURPRISE_CODE)
+URGENCY: Final = (AS_EXPECTED_CODE, INCONCLUSIVE_CODE, FAILED_CODE, SURPRISE_CODE)
 """The exit codes, the most urgent last: one violation counts, however many other runs failed."""
 
 
@@ -102,7 +102,7 @@ class CampaignResult:
     def exit_code(self) -> int:
         """1 for a surprise; else 255 if a run failed; else 2 if most runs of a configuration proved nothing; else 0."""
         codes = [_find_exit_code(expect, tally) for (_, expect), tally in self.configurations.items()]
-        return most_urgent(*codes)
+        return pick_most_urgent(*codes)
 
     def final_exit_code(self, exit_code: int | None = None) -> int:
         """Return the code with which the process will exit after `finish(exit_code)`, even if that raises."""
@@ -135,10 +135,10 @@ class CampaignResult:
         return code
 
 
-def most_urgent(*exit_codes: int) -> int:
+def pick_most_urgent(*exit_codes: int) -> int:
     """Combine exit codes; 0 for none.
 
-    >>> most_urgent(2, 255), most_urgent(255, 1), most_urgent()
+    >>> pick_most_urgent(2, 255), pick_most_urgent(255, 1), pick_most_urgent()
     (255, 1, 0)
     """
     return max(exit_codes, key=URGENCY.index, default=AS_EXPECTED_CODE)
@@ -152,5 +152,5 @@ def _find_exit_code(expect: Expect, tally: RunTally) -> int:
     if any(tally.outcomes[outcome] for outcome in FAILED):
         return FAILED_CODE
     if expect is Expect.SHOWS or not are_enough_decided(tally.decided, tally.runs):
-        return UNDECIDED_CODE
+        return INCONCLUSIVE_CODE
     return AS_EXPECTED_CODE

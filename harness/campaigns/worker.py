@@ -41,7 +41,7 @@ class HardLimit:
     seconds: float
 
 
-def hard_limit(case: Case[Any], phase: str) -> HardLimit:
+def compute_hard_limit(case: Case[Any], phase: str) -> HardLimit:
     """Return a limit well beyond the phase's own deadline, so that only code that hangs can exceed it."""
     plan = case.plan
     if phase == "judge":
@@ -71,7 +71,7 @@ class _Watchdog(Observer):
     def on_phase(self, name: str) -> None:
         self._phase = name
         self._sent_ns = clock.monotonic_ns()
-        self._connection.send(hard_limit(self._case, name))
+        self._connection.send(compute_hard_limit(self._case, name))
 
     def on_event(self, _op: Op) -> None:
         # A run that still records events is slow, not hung. Events are frequent, so most of them send nothing.
@@ -89,7 +89,7 @@ def serve(connection: Connection, on: str) -> None:
         enter_namespace(on)  # this may start the program again, so it comes before the first case is read
     os.set_inheritable(connection.fileno(), False)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    shutdown.watch()
+    shutdown.start_watchdog()
     with connection, suppress(EOFError, KeyboardInterrupt):
         while connection.poll(IDLE_S):
             case, run, cut_off_by = connection.recv()

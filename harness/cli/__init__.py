@@ -111,7 +111,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     try:
         if owns_process:
             _prepare_process(arguments)
-        with output.guarded(), shutdown.sigterm_as_ctrl_c():
+        with output.guarding_streams(), shutdown.sigterm_as_ctrl_c():
             return _dispatch(arguments)
     except HelpShown:
         return 0
@@ -135,7 +135,7 @@ def _report_error(error: BaseException, *, debug: bool) -> int:
     if debug:
         import traceback
 
-        with output.guarded():
+        with output.guarding_streams():
             traceback.print_exception(error)
     elif isinstance(error, SplitbrainError):
         _print_error(str(error))
@@ -168,8 +168,8 @@ def _prepare_process(arguments: list[str]) -> None:
     from splitbrain.harness.base import output, shutdown
     from splitbrain.harness.randomness import set_order
 
-    output.reopen()
-    set_order.hear_interrupts()
+    output.open_missing_streams()
+    set_order.unblock_interrupts()
     if {"-h", "--help", "--help-all"} & set(arguments):
         gc.disable()  # the process only imports and prints, so searching for garbage wastes its time
         atexit.register(gc.freeze)
@@ -178,8 +178,8 @@ def _prepare_process(arguments: list[str]) -> None:
         gc.set_threshold(OBJECTS_PER_COLLECTION)
         atexit.register(gc.freeze)
     elif arguments and arguments[0] in SIMULATING:
-        set_order.fix()
-    shutdown.watch()
+        set_order.fix_hash_seed()
+    shutdown.start_watchdog()
 
 
 def _dispatch(arguments: list[str]) -> int:
@@ -233,8 +233,8 @@ def _describe_unknown(word: str) -> str:
 def _print_error(sentence: str) -> None:
     from splitbrain.harness.base import output
 
-    line = output.one_line(sentence)
+    line = output.escape_line(sentence)
     if not line.startswith("splitbrain "):  # a parser's error already begins with its command
         line = f"splitbrain: {line}"
-    with output.guarded():
+    with output.guarding_streams():
         sys.stderr.write(f"{line}\n")

@@ -13,7 +13,7 @@ from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
 from splitbrain.harness.campaigns.runner import run_campaign
-from splitbrain.harness.campaigns.tally import most_urgent
+from splitbrain.harness.campaigns.tally import pick_most_urgent
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
@@ -71,7 +71,7 @@ def main(argv: Sequence[str]) -> int:
         arguments.print_json(report)
     else:
         sys.stdout.write(f"{result.folder.path / 'bugs.json'}\n")
-    return result.finish(most_urgent(result.exit_code, report.exit_code))
+    return result.finish(pick_most_urgent(result.exit_code, report.exit_code))
 
 
 _EXAMPLES: Final = """examples:

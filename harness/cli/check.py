@@ -10,14 +10,14 @@ from typing import Final
 
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import BudgetError
-from splitbrain.harness.base.output import one_line
+from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.cli import convert
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.history.reader import follow_latest
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import checking, suites
-from splitbrain.harness.runs.progress import progress
+from splitbrain.harness.runs.progress import show_progress
 
 
 def build_parser() -> Parser:
@@ -29,7 +29,7 @@ def build_parser() -> Parser:
     parser.add_argument("--list", action="store_true", help="list all checkers and models with cost and source")
 
     add = parser.add_argument_group("what the operations mean, if the file doesn't say, or is wrong").add_argument
-    add("--model", choices=arguments.Choices(suites.models), metavar="MODEL", help="kind of object: %(choices)s")
+    add("--model", choices=arguments.Choices(suites.list_models), metavar="MODEL", help="kind of object: %(choices)s")
     add("--initial", help="state before the first operation, as JSON")
     add("--fail-cas", choices=("drop", "mismatch", "returned"), help="what a failed cas means")
     add(
@@ -93,7 +93,7 @@ def main(argv: Sequence[str]) -> int:
     if args.html is not None:
         checking.validate_page(args.html, args.path)
     try:
-        with progress("reading the history") as step:
+        with show_progress("reading the history") as step:
             checked = checking.check(options, step)
             if args.html is not None:
                 step("writing the page")
@@ -115,7 +115,7 @@ def _find_path(path: Path) -> Path:
         return Path("/dev/stdin")
     latest = follow_latest(path)
     if latest != path:
-        sys.stderr.write(f"This is a folder of runs, so its latest is taken: {one_line(str(latest))}\n")
+        sys.stderr.write(f"This is a folder of runs, so its latest is taken: {escape_line(str(latest))}\n")
     return latest
 
 
@@ -123,7 +123,7 @@ def _convert(parser: Parser, args: argparse.Namespace) -> int:
     """Convert the history instead of judging it. Options for judging are refused."""
     for name, value in vars(args).items():
         if name not in ("path", "convert_to", "format", "json") and value != parser.get_default(name):
-            parser.error(f"--convert-to judges nothing: leave out {arguments.flag(name)}")
+            parser.error(f"--convert-to judges nothing: leave out {arguments.format_flag(name)}")
     events = convert.convert(args.path, args.convert_to, args.format)
     if args.json:
         arguments.print_json({"file": str(args.convert_to), "events": events})

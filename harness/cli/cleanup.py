@@ -51,7 +51,7 @@ def main(argv: Sequence[str]) -> int:
     args = build_parser().parse_args(argv)
     kind = find_environment(args.on)
     request = CleanupRequest(
-        run_id=args.run, everything=args.everything, images=args.images, options=arguments.given_options(args)
+        run_id=args.run, everything=args.everything, images=args.images, options=arguments.collect_given_options(args)
     )
     if request.options and not kind.is_remote:
         raise UsageError(f"splitbrain cleanup: --on {args.on} cleans no other machines; for those, use --on ssh.")

@@ -53,7 +53,7 @@ def main(argv: Sequence[str]) -> int:
     from splitbrain.reports.terminal.doctor import print_details, print_overview
 
     enter_namespace_with_loopback()  # as a run does
-    diagnoses = examine(name, arguments.given_options(args))
+    diagnoses = examine(name, arguments.collect_given_options(args))
     if args.json:
         arguments.print_json(diagnoses)
     elif name is None:

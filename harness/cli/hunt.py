@@ -13,7 +13,7 @@ import msgspec
 from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import SplitbrainError, UsageError
-from splitbrain.harness.base.output import one_line
+from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import FinishedRound, Hunt, HuntOptions, write_report
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
@@ -151,13 +151,13 @@ def _print_round(ended: FinishedRound, *, as_json: bool, keeps_going: bool) -> N
         if not as_json:
             _print_story(Run(Path(ended.findings[0].run)))
         if keeps_going:  # the summary, which names it, may be hours away
-            out.write(f"It is kept in {one_line(ended.findings[0].run)}\n")
+            out.write(f"It is kept in {escape_line(ended.findings[0].run)}\n")
     out.flush()
 
 
 def _write_line(out: TextIO, lead: str, text: str) -> None:
     """Wrap the text in a terminal. A log gets one line, which can be searched."""
-    lines = wrap(lead, text) if out.isatty() else [lead + one_line(text)]
+    lines = wrap(lead, text) if out.isatty() else [lead + escape_line(text)]
     out.write("".join(f"{line}\n" for line in lines))
 
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from splitbrain.harness.archive.store import default_store
 from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError
-from splitbrain.harness.base.output import one_line
+from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.known_anomalies.campaign import AnomaliesCampaign
 from splitbrain.harness.campaigns.known_anomalies.document import render_document
@@ -140,7 +140,7 @@ def _print_results(results: AnomalyResults, store: Path, failure: str = "") -> N
 
 
 def _print(line: str) -> None:
-    sys.stdout.write(one_line(line) + "\n")
+    sys.stdout.write(escape_line(line) + "\n")
     sys.stdout.flush()
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, UsageError
-from splitbrain.harness.base.output import one_line
+from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.fail_over import find_fail_over
 
@@ -31,7 +31,7 @@ def main(argv: Sequence[str]) -> int:
     if argv and argv[0] == "runs":
         raise UsageError("Stored runs are listed by `splitbrain runs list`.")
     if len(argv) == 1 and argv[0] in registry.names("systems"):
-        sys.stdout.writelines(one_line(line) + "\n" for line in _describe_system(argv[0]))
+        sys.stdout.writelines(escape_line(line) + "\n" for line in _describe_system(argv[0]))
         return 0
     args = build_parser().parse_args(argv)
     group = args.what or "systems"
@@ -40,7 +40,7 @@ def main(argv: Sequence[str]) -> int:
 
     def print_row(label: str, text: str) -> None:
         row = f"{label:<{width}}  {text}"
-        sys.stdout.write(one_line(row.rstrip()) + "\n")
+        sys.stdout.write(escape_line(row.rstrip()) + "\n")
 
     for name in names:
         print_row(name, _summarize(group, name))

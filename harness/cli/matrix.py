@@ -16,7 +16,7 @@ from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.matrix import ROWS, MatrixCampaign, TableOptions
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
 from splitbrain.harness.campaigns.runner import run_campaign
-from splitbrain.harness.campaigns.tally import most_urgent
+from splitbrain.harness.campaigns.tally import pick_most_urgent
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import all_environments
@@ -80,7 +80,7 @@ def main(argv: Sequence[str]) -> int:
     with open_workers(args.jobs, args.executor, [Plan(on=campaign.on)]) as workers:
         result = run_campaign(campaign, workers, args.store or default_store())
     assert result.folder is not None
-    exit_code = most_urgent(result.exit_code, campaign.table.exit_code)
+    exit_code = pick_most_urgent(result.exit_code, campaign.table.exit_code)
     if args.json or result.total.runs:
         _print_table(campaign.table, result.folder.path, result.final_exit_code(exit_code), as_json=args.json)
     if result.total.runs and not args.json:
@@ -111,7 +111,7 @@ def _format_command(parser: Parser, args: argparse.Namespace) -> str:
         if value == parser.get_default(name):
             continue
         text = f"{value:g}" if isinstance(value, float) else str(value)
-        words += [arguments.flag(name), text]
+        words += [arguments.format_flag(name), text]
     return shlex.join(words)
 
 

@@ -22,7 +22,7 @@ from splitbrain.harness.campaigns.runner import Campaign, announce, run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.cli.subject import allow_system_file
-from splitbrain.harness.interfaces.arguments import Parser, flag
+from splitbrain.harness.interfaces.arguments import Parser, format_flag
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.resolve import enter_namespace, resolve, select
@@ -129,7 +129,7 @@ def parse_configurations(night: nightly.Night, folder: Path, words: Sequence[str
         args, completed = plan_arguments.parse_fields(words, fields)
         for name in _ONLY_FOR_RUN:
             if getattr(args, name):
-                what = "a second file" if name == "plan" else flag(name)
+                what = "a second file" if name == "plan" else format_flag(name)
                 raise UsageError(f"splitbrain nightly does not take {what}.")
         configurations.append(completed)
     return configurations

@@ -109,7 +109,7 @@ def _parse_early_options(command: str, words: Sequence[str]) -> argparse.Namespa
 def _collect_typed_fields(args: argparse.Namespace, services: Sequence[str] | None) -> dict[str, Any]:
     """The fields of the plan that the user typed. `services` has the value of each --service."""
     typed = _find_typed(args, FLAGS)
-    typed["options"] = arguments.given_options(args)
+    typed["options"] = arguments.collect_given_options(args)
     if services and "service" in typed["options"]:
         # `--service a --service b` means both, not only the last.
         typed["options"]["service"] = ",".join(services)

@@ -16,7 +16,7 @@ from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.faults import targets
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser, flag
+from splitbrain.harness.interfaces.arguments import Parser, format_flag
 from splitbrain.harness.interfaces.fail_over import find_fail_over
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.upgrades import UPGRADE_TO
@@ -220,9 +220,9 @@ def _add_own_server(parser: Parser) -> None:
     """Add the options of the system `own` if another system is chosen: the help lists them, but they are refused."""
     group = parser.add_argument_group("your own server, in any language (docs/how-to/test-your-system.md)")
     for option in (CLIENT, *OwnServer.options):
-        if parser.find_option(flag(option.name)) is None:
+        if parser.find_option(format_flag(option.name)) is None:
             metavar = type(option.default).__name__.upper()
-            group.add_argument(flag(option.name), action=_NeedsOwnServer, metavar=metavar, help=option.help)
+            group.add_argument(format_flag(option.name), action=_NeedsOwnServer, metavar=metavar, help=option.help)
 
 
 class _NeedsOwnServer(argparse.Action):
@@ -233,7 +233,7 @@ class _NeedsOwnServer(argparse.Action):
 def _advise_on_option(option: str, selection: Selection) -> str:
     """For an unknown option, say which other environment, workload or system has it; "" if none does."""
     name = option.removeprefix("--").replace("-", "_")
-    if option != flag(name):
+    if option != format_flag(name):
         return ""
     if names := find_environments_with(name):
         return f"{option} needs --on {' or --on '.join(names)}."
@@ -287,11 +287,11 @@ def print_short_help(parser: Parser, selection: Selection) -> None:
 
     footer = [""]
     if selection.environment_options:
-        names = ", ".join(flag(option.name) for option in selection.environment_options)
+        names = ", ".join(format_flag(option.name) for option in selection.environment_options)
         footer += textwrap.wrap(f"options of {selection.plan.on}: {names}", WIDTH, break_on_hyphens=False, max_lines=2)
     footer.append("--help-all shows all options, such as --store.")
 
-    system_flags = [flag(option.name) for option in selection.system_options]
+    system_flags = [format_flag(option.name) for option in selection.system_options]
     system_flags = [option for option in system_flags if option not in COMMON["what to test"]]
     if system_flags:
         lines += ["", f"options of {system_files.short_name(selection.plan.system)}:"]

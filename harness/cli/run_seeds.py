@@ -9,13 +9,13 @@ from typing import Any
 
 from splitbrain.harness.archive.marks import find_marks
 from splitbrain.harness.archive.store import Run, default_store
-from splitbrain.harness.base.output import one_line
+from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.options import WHOLE
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.seeds import SeedsCampaign
-from splitbrain.harness.campaigns.statistics import interval, upper_bound
+from splitbrain.harness.campaigns.statistics import compute_interval, compute_upper_bound
 from splitbrain.harness.interfaces.arguments import print_json
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import overview
@@ -45,8 +45,8 @@ def run_seeds(plan: Plan, runs: int, args: argparse.Namespace) -> int:
                 "outcomes": dict(sorted(total.outcomes.items())),
                 "decided": total.decided,
                 "failures": total.surprises,
-                "failure_rate_below": upper_bound(total.surprises, total.decided),
-                "failure_rate_interval": interval(total.surprises, total.decided),
+                "failure_rate_below": compute_upper_bound(total.surprises, total.decided),
+                "failure_rate_interval": compute_interval(total.surprises, total.decided),
                 "confidence": 0.95,
                 "interrupted": result.is_interrupted,
                 "error": str(result.error or ""),
@@ -64,10 +64,10 @@ def run_seeds(plan: Plan, runs: int, args: argparse.Namespace) -> int:
 
 
 def _print_run(seed: int, result: CaseResult[None], run: Run) -> None:
-    sys.stdout.write(f"seed {seed:<8} {result.outcome:<14} {one_line(str(run.path))}\n")
+    sys.stdout.write(f"seed {seed:<8} {result.outcome:<14} {escape_line(str(run.path))}\n")
     detail = result.reason
     if result.outcome == "violation" and (story := read_story(run)):
         detail = story.headline
     if detail:
-        sys.stdout.write(f"{'':14}{one_line(detail)}\n")
+        sys.stdout.write(f"{'':14}{escape_line(detail)}\n")
     sys.stdout.flush()

@@ -14,7 +14,7 @@ from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.scenarios import ScenarioCase, ScenariosCampaign
-from splitbrain.harness.campaigns.tally import most_urgent
+from splitbrain.harness.campaigns.tally import pick_most_urgent
 from splitbrain.harness.history.verdict import EXIT_CODES
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
@@ -84,7 +84,7 @@ def main(argv: Sequence[str]) -> int:
     # A run that failed after the expected violation has the outcome "violation", but did not reach its end.
     has_failed = any(description["exit_code"] == EXIT_CODES["harness"] for description in descriptions)
     failure_code = EXIT_CODES["harness"] if has_failed else 0
-    return result.finish(most_urgent(result.exit_code, failure_code))
+    return result.finish(pick_most_urgent(result.exit_code, failure_code))
 
 
 def _describe_unplayed(case: ScenarioCase, result: CaseResult[ScenarioResult]) -> ScenarioResult:

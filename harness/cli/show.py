@@ -20,7 +20,7 @@ from splitbrain.harness.cli.stored_runs import find_latest, find_run, read_hunt
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import checking, keep, overview, stories
-from splitbrain.harness.runs.progress import progress
+from splitbrain.harness.runs.progress import show_progress
 
 if TYPE_CHECKING:
     from splitbrain.reports.hunt import HuntReport
@@ -102,7 +102,7 @@ def _show_history(file: Path, form: str | None, *, web: bool) -> None:
         raise UsageError(f"{file} is a history file. Use `splitbrain check` to print its verdict.")
     page = Path(f"{file.stem}.html")
     checking.validate_page(page, file)
-    with progress("reading the history") as step:
+    with show_progress("reading the history") as step:
         checking.check_for_page(file, step).write_page(page, checking.CheckOptions(file))
     if web:
         _open_in_browser(page)
@@ -141,7 +141,7 @@ def _print_run(path: Path, form: str) -> None:
         keep.write_reports(run, result)
         sys.stdout.write(f"{run.report_path}\n{run.path / 'junit.xml'}\n")
         return
-    story = stories.story_of(run, result)
+    story = stories.build_run_story(run, result)
     if form == "markdown":
         from splitbrain.reports.ci.markdown import render_markdown
 

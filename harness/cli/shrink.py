@@ -89,7 +89,7 @@ def main(argv: Sequence[str]) -> int:
     else:
         is_named_plan = source.is_file() and source == args.run  # by naming plan.json, the user says that they trust it
         run = open_run(source.parent) if is_named_plan else _open_trusted(source)
-        plan = resolve(with_commands(run.plan(), arguments.given_options(args))).plan
+        plan = resolve(with_commands(run.plan(), arguments.collect_given_options(args))).plan
         reduced = reduce_finding(
             run, plan, store, time_limit_s=args.time_limit, jobs=args.jobs, anomaly=args.anomaly, report=report
         )

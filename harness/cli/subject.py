@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from splitbrain.harness.base import registry, system_files
-from splitbrain.harness.base.errors import UsageError, nearest
+from splitbrain.harness.base.errors import UsageError, suggest_name
 
 NICKNAMES: Final = {"k8s": "kubernetes", "mongo": "mongodb", "pg": "postgres", "zk": "zookeeper"}
 SWITCHES: Final = frozenset(
@@ -151,7 +151,7 @@ def _suggest_system(word: str) -> str:
     name = NICKNAMES.get(name, name)
     if name in systems:
         return f" Did you mean {name + separator + version!r}?"
-    return nearest(name, systems)
+    return suggest_name(name, systems)
 
 
 def _require_file(path: Path) -> None:

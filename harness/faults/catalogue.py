@@ -14,7 +14,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import MissingDriverError, PlanError, nearest
+from splitbrain.harness.base.errors import MissingDriverError, PlanError, suggest_name
 from splitbrain.harness.faults.fault import INTERFACES, FaultKind
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate
@@ -97,7 +97,7 @@ def validate_names(plan: Plan) -> None:
     for name in plan.nemesis:
         find_fault(name)
     if plan.partition not in SHAPES:
-        raise PlanError(f"There is no partition shape {plan.partition!r}.{nearest(plan.partition, SHAPES)}")
+        raise PlanError(f"There is no partition shape {plan.partition!r}.{suggest_name(plan.partition, SHAPES)}")
     validate(plan.target, plan.node_names())
 
 

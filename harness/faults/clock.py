@@ -75,7 +75,9 @@ class Jump:
             text += f"; others: {format_offsets(others)}"
         proven = all(is_near(changed[node], offset) for node, offset in offsets.items())
         first_readings = {**after, **before}  # the other nodes were read only once
-        return Evidence(text, proven=proven, detail=detail, figures={"clocks_ms": clocks_ms(first_readings, after)})
+        return Evidence(
+            text, proven=proven, detail=detail, figures={"clocks_ms": encode_offsets_ms(first_readings, after)}
+        )
 
     def _choose_offset_ns(self) -> int:
         """Return the offset in the plan, or else draw one."""
@@ -142,7 +144,7 @@ class WrongRate:
             f"{describe_nodes(nodes, gains)}; {comparison}",
             proven=proven,
             detail=f"{' '.join(nodes)} {rate}",
-            figures={"clocks_ms": clocks_ms(first, last)},
+            figures={"clocks_ms": encode_offsets_ms(first, last)},
         )
 
     async def lift(self, nodes: Nodes) -> Evidence:
@@ -203,7 +205,7 @@ class Strobe:
         self._task = repeat_until_lifted(self._repeat(nodes, offset_ns))
         text = f"read back: {format_offsets(away)}, then {format_offsets(back)}"
         detail = f"{' '.join(nodes)} back and forth by {size_ms:+.0f} ms"
-        return Evidence(text, proven=proven, detail=detail, figures={"clocks_ms": clocks_ms(away, back)})
+        return Evidence(text, proven=proven, detail=detail, figures={"clocks_ms": encode_offsets_ms(away, back)})
 
     async def lift(self, nodes: Nodes) -> Evidence:
         self._ended = True
@@ -251,7 +253,7 @@ async def reset_clocks(clocks: Clocks, nodes: Nodes, before: Offsets) -> Evidenc
     last = await read_offsets(clocks, nodes)
     proven = all(is_near(offset, 0) for offset in [*first.values(), *last.values()])
     text = f"stood at {format_offsets(before)}; read back: {format_offsets(last)}"
-    return Evidence(text, proven=proven, figures={"clocks_ms": clocks_ms(before, last)})
+    return Evidence(text, proven=proven, figures={"clocks_ms": encode_offsets_ms(before, last)})
 
 
 def is_near(offset_ns: int, wanted_ns: int) -> bool:
@@ -259,10 +261,10 @@ def is_near(offset_ns: int, wanted_ns: int) -> bool:
     return abs(offset_ns - wanted_ns) <= TOLERANCE_MS * MILLISECOND_NS
 
 
-def clocks_ms(first: Offsets, last: Offsets) -> dict[str, list[float]]:
+def encode_offsets_ms(first: Offsets, last: Offsets) -> dict[str, list[float]]:
     """Convert offsets to the form in which the history stores them: by node, the first and the last one, in ms.
 
-    >>> clocks_ms({"n1": 0}, {"n1": 1_500_000})
+    >>> encode_offsets_ms({"n1": 0}, {"n1": 1_500_000})
     {'n1': [0.0, 1.5]}
     """
     stored = {}

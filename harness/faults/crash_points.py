@@ -21,7 +21,7 @@ from typing import Final
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import on_each_node
 from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
-from splitbrain.harness.history.functions import is_write
+from splitbrain.harness.history.functions import may_write
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, Files, ObservesNodes
 from splitbrain.harness.plan.script import FILE_CALLS, FileOperation, PlannedFault, Trigger, mask_numbers, split_target
@@ -111,7 +111,7 @@ class CrashPoints:
 
     def on_event(self, op: Op) -> None:
         """Follow what the nemesis does, and whether the cluster acknowledges writes."""
-        if op.type == "ok" and is_write(op):
+        if op.type == "ok" and may_write(op):
             self._resting_until_ns = min(self._resting_until_ns, self._ns_from_now(REST_S))
         if op.process != NEMESIS or not op.f.startswith("start-"):
             return

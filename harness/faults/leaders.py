@@ -29,7 +29,7 @@ from typing import Final
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.fault_families import KILLING, PAUSING
-from splitbrain.harness.history.functions import is_write
+from splitbrain.harness.history.functions import may_write
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFilters, Traffic
 
@@ -134,7 +134,7 @@ class Leaders:
         """Learn from an event of the history which node acknowledges writes, and which ones cannot lead."""
         if op.type != "ok":
             return
-        if is_write(op):
+        if may_write(op):
             self._acknowledgers.append(op.node)
         elif op.process == NEMESIS and isinstance(op.value, dict):
             self._fault_changes += 1

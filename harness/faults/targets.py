@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Final
 
-from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, suggest_name
 from splitbrain.harness.history.circumstances import LEASE_HOLDER, OLD_LEADER
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.interfaces.protocols import Cut
@@ -58,7 +58,9 @@ def validate(target: str, nodes: Sequence[str]) -> None:
         return
     for name in target.split(","):
         if not _names_one_node(name, nodes):
-            raise PlanError(f"Target {target!r}: there is no node or group {name!r}.{nearest(name, [*NAMED, *nodes])}")
+            raise PlanError(
+                f"Target {target!r}: there is no node or group {name!r}.{suggest_name(name, [*NAMED, *nodes])}"
+            )
 
 
 def needs_leader(fault: PlannedFault) -> bool:
@@ -75,7 +77,7 @@ def needs_leader(fault: PlannedFault) -> bool:
 def validate_end(name: str, nodes: Sequence[str]) -> None:
     """Raise PlanError unless one end of a cut names a node, or a role that a single node holds."""
     if not _names_one_node(name, nodes):
-        suggestion = nearest(name, ["leader", *ROLES, "follower-1", *nodes])
+        suggestion = suggest_name(name, ["leader", *ROLES, "follower-1", *nodes])
         raise PlanError(f"A cut's end {name!r} is no node.{suggestion}")
 
 

@@ -15,14 +15,14 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.op import Op, Version, canonical
+from splitbrain.harness.history.op import Op, Version, encode_canonical
 from splitbrain.harness.history.shapes import fits
 from splitbrain.harness.history.validate import MODELS, EventCheck, quote_value
 
 MALFORMED: Final = "malformed-answer: "
 WITH_STEPS: Final = ("txn", "send", "poll")
 WRITING_STEPS: Final = ("w", "write", "append", "put", "send")
-POLL: Final = canonical(["poll"])
+POLL: Final = encode_canonical(["poll"])
 COUNT: Final = int | float | None
 REPEATING: Final = ("watch", "compact", "assign", "subscribe", "commit")
 """Functions whose answer repeats the request."""
@@ -115,12 +115,12 @@ def _list_requests(steps: Any, *, is_answer: bool) -> list[bytes]:
             if requests[-1:] != [POLL]:  # a rebalance splits the answer to one poll in two
                 requests.append(POLL)
         elif f == "commit":  # the request need not know its offsets
-            requests.append(canonical([f]))
+            requests.append(encode_canonical([f]))
         elif f == "send" and is_answer:
             _offset, message = step[2]
-            requests.append(canonical([f, step[1], message]))
+            requests.append(encode_canonical([f, step[1], message]))
         elif f in WRITING_STEPS:
-            requests.append(canonical(step[:3]))
+            requests.append(encode_canonical(step[:3]))
         else:
-            requests.append(canonical(step[:2]))
+            requests.append(encode_canonical(step[:2]))
     return requests

@@ -46,7 +46,7 @@ from splitbrain.harness.history.op import NEMESIS, Op, OpType
 from splitbrain.harness.history.operations import INFO, NEVER, Interner, Operations
 from splitbrain.harness.history.repeated_names import find_repeated_name, may_repeat_names
 from splitbrain.harness.history.validate import EventCheck, MalformedError, WrittenEvent, check_header
-from splitbrain.harness.history.values import ABSENT, NUMBER, OTHER, PAIR, SILENT, ValueTable, ranks
+from splitbrain.harness.history.values import ABSENT, NUMBER, OTHER, PAIR, SILENT, ValueTable, rank_numbers
 
 Numbers = NDArray[np.int64]
 Mask = NDArray[np.bool_]
@@ -441,7 +441,7 @@ class _BlockParser:
     def _encode_words(self, column: str, prefix: str | None, numbers: Numbers) -> Numbers:
         """Return the code of each key or node. With the prefix "k", 15 is the word "k15"; without one, the number."""
         cache = self._key_codes if column == "key" else self._name_codes
-        rank_of_row, distinct = ranks(numbers)
+        rank_of_row, distinct = rank_numbers(numbers)
         words = distinct.tolist()
         if prefix is not None:
             words = [f"{prefix}{number}" for number in words]
@@ -785,7 +785,7 @@ def find_completions(process: Numbers, is_invoke: Mask, is_ignored: Mask, offset
 
 def _encode_processes(process: Numbers, parser: _BlockParser) -> NDArray[np.int32]:
     """Convert numbers of the column `process` to codes in `parser.names`."""
-    rank_of_row, distinct = ranks(process)
+    rank_of_row, distinct = rank_numbers(process)
     code_by_rank = []
     for number in distinct.tolist():
         name = number if number >= 0 else parser.named_processes.values[-1 - number]

@@ -26,7 +26,7 @@ import msgspec
 
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history.infer_model import DRAIN
-from splitbrain.harness.history.op import Op, canonical
+from splitbrain.harness.history.op import Op, encode_canonical
 
 
 def expand_drains(events: Sequence[Op]) -> list[Op]:
@@ -84,7 +84,9 @@ def _list_results(answer: Op | None, missing: int) -> Sequence[Any]:
     if answer.type == "fail":
         return [None]
     if not isinstance(answer.value, list | tuple):
-        raise HistoryError(f"Event {answer.index}: a drain took {canonical(answer.value).decode()}; wanted a list.")
+        raise HistoryError(
+            f"Event {answer.index}: a drain took {encode_canonical(answer.value).decode()}; wanted a list."
+        )
     if any(element is None for element in answer.value):
         raise HistoryError(f"Event {answer.index}: a drain took a null, which means that there was nothing.")
     return [*answer.value, None]
@@ -103,12 +105,12 @@ def _count_missing(events: Sequence[Op]) -> int:
         if op.type == "invoke":
             calls[op.process] = op
             if op.f == "enqueue":
-                enqueued[canonical(op.value)] += 1
+                enqueued[encode_canonical(op.value)] += 1
         elif op.type == "fail" and op.f == "enqueue" and op.process in calls:
-            enqueued[canonical(calls[op.process].value)] -= 1
+            enqueued[encode_canonical(calls[op.process].value)] -= 1
         elif op.type == "ok" and op.f in ("dequeue", DRAIN):
             if op.f == DRAIN and isinstance(op.value, list | tuple):
-                dequeued.update(map(canonical, op.value))
+                dequeued.update(map(encode_canonical, op.value))
             else:
-                dequeued[canonical(op.value)] += 1
+                dequeued[encode_canonical(op.value)] += 1
     return (enqueued - dequeued).total()

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final, NamedTuple
 
-from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op, canonical
+from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op, encode_canonical
 
 HARMLESS_READS: Final = ("read", "txn", "contains")
 """The functions of final reads that change nothing, and that a serving node does not refuse."""
@@ -92,7 +92,7 @@ def served_side_by_side(successes: Sequence[Op]) -> bool:
         return False
     nodes_by_key: dict[bytes, set[str | None]] = {}
     for op in successes:
-        nodes_by_key.setdefault(canonical(op.key), set()).add(op.node)
+        nodes_by_key.setdefault(encode_canonical(op.key), set()).add(op.node)
     return any(len(nodes) > 1 for nodes in nodes_by_key.values())
 
 

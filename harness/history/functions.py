@@ -16,9 +16,9 @@ WRITES: Final = frozenset(
     {"write", "cas", "put", "delete", "append", "add", "remove", "increment", "transfer", "enqueue", "push", "send"}
 )
 """Functions that store or change data."""
-CONSUMING: Final = frozenset({"assign", "subscribe", "poll"})
+CONSUMER_FUNCTIONS: Final = frozenset({"assign", "subscribe", "poll"})
 """Functions of a log's consumers. They can succeed without a server."""
-READ_ONLY: Final = CONSUMING | {"read", "get", "contains", "committed", "watch", "events"}
+READ_ONLY: Final = CONSUMER_FUNCTIONS | {"read", "get", "contains", "committed", "watch", "events"}
 """Functions that change no data, so that they can succeed without a leader."""
 READING_STEPS: Final = ("r", "rr", "rp", "read", "poll", "rebalance")
 """The steps of a transaction that change nothing."""
@@ -49,6 +49,6 @@ def is_read_only(op: Op) -> bool:
     return bool(steps) and all(step[0] in READING_STEPS for step in steps)
 
 
-def is_write(op: Op) -> bool:
+def may_write(op: Op) -> bool:
     """Whether this event belongs to a client's operation that may change data. An unknown function counts as one."""
     return op.process != NEMESIS and not is_read_only(op)

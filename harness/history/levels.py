@@ -132,12 +132,12 @@ def describe_unknown(name: str) -> str:
     return f"there is no isolation level {name!r}; choose one of {', '.join(_JUDGED)}"
 
 
-def broken_by(strength: int, order: int) -> list[Level]:
+def list_broken_levels(strength: int, order: int) -> list[Level]:
     """List the levels that an anomaly violates, given the weakest strength and order that rule it out."""
     return [level for level in LEVELS if level.strength >= strength and level.order >= order]
 
 
-def weakest(levels: Iterable[Level]) -> list[Level]:
+def select_weakest(levels: Iterable[Level]) -> list[Level]:
     """Keep the levels that imply none of the others."""
     given = list(levels)
     weakest_levels = []

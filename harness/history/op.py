@@ -44,7 +44,7 @@ NOT_WELL: Final = "not-well"
 _encode_sorted: Final = msgspec.json.Encoder(order="deterministic").encode
 
 
-def canonical(value: Any) -> bytes:
+def encode_canonical(value: Any) -> bytes:
     """Encode a value as JSON with sorted keys, so that equal values give equal bytes."""
     try:
         return _encode_sorted(value)

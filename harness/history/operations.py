@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
-from splitbrain.harness.history.op import NEMESIS, Op, canonical
+from splitbrain.harness.history.op import NEMESIS, Op, encode_canonical
 
 NEVER: Final = np.iinfo(np.int64).max
 OK = 0
@@ -46,7 +46,7 @@ class Interner:
         kind = type(value)
         if kind is str or kind is int or value is None:
             return value
-        return kind.__name__, canonical(value)
+        return kind.__name__, encode_canonical(value)
 
 
 @dataclass(frozen=True)

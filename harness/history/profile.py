@@ -15,7 +15,7 @@ import msgspec
 
 from splitbrain.harness.history.circumstances import LEADER
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
-from splitbrain.harness.history.functions import is_write
+from splitbrain.harness.history.functions import may_write
 from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NEMESIS, Op
 
 GUESS_S: Final = 0.5
@@ -117,7 +117,7 @@ def _measure_recoveries(events: Iterable[Op]) -> list[float]:
                 in_force.discard(str(op.value.get("fault")))
             healed_ns = None if in_force else op.time
             writers.clear()
-        elif healed_ns is not None and is_write(op):
+        elif healed_ns is not None and may_write(op):
             if op.type == "invoke":
                 writers.add(op.process)
             elif op.type == "ok" and op.process in writers:

@@ -29,7 +29,7 @@ import msgspec
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.base.output import encodable
+from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import normalize
 from splitbrain.harness.history.files import NAMES, open_history, read_content, size_of
 from splitbrain.harness.history.header import EDN_HEADER, Header
@@ -362,7 +362,7 @@ def find_event_line(lines: Iterable[bytes], first: int, position: int) -> int:
 
 def describe_truncation(path: Path, line: int, count: int) -> str:
     """Format `History.truncated` for the file `path` that ends inside `line`, after `count` complete events."""
-    return f"{encodable(path.name)} was cut off inside line {line}; events kept: the {count} before it."
+    return f"{escape_unencodable(path.name)} was cut off inside line {line}; events kept: the {count} before it."
 
 
 def _parse_header_line(line: int, text: bytes) -> Header | None:

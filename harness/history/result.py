@@ -13,7 +13,7 @@ import msgspec
 from splitbrain.harness.history.verdict import EXIT_CODES, INTERRUPTED_CODE, Outcome, Verdict
 
 
-class FaultProof(msgspec.Struct, frozen=True):
+class FaultEvidence(msgspec.Struct, frozen=True):
     """One fault, with its evidence and its effect on availability.
 
     Attributes:
@@ -159,7 +159,7 @@ class Result(msgspec.Struct, frozen=True):
     plan: dict[str, Any] = msgspec.field(default_factory=dict)
     duration_ns: int = 0
     repeat: str = ""
-    faults: tuple[FaultProof, ...] = ()
+    faults: tuple[FaultEvidence, ...] = ()
     coverage: tuple[FaultHits, ...] = ()
     claims: tuple[Claim, ...] = ()
     blind_spots: tuple[str, ...] = ()

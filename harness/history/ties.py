@@ -22,7 +22,7 @@ from typing import Final, Generic, TypeVar
 from msgspec.structs import replace
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.op import NEMESIS, Op, canonical, process_name
+from splitbrain.harness.history.op import NEMESIS, Op, encode_canonical, process_name
 
 ABSENT: Final = -1
 """Marks a missing index, time or process."""
@@ -155,7 +155,7 @@ def _rank_processes(events: Sequence[Op]) -> dict[int | str, int]:
     """Order the processes by what they did, the nemesis first. Two that did the same can stand in for each other."""
     logs: defaultdict[int | str, list[tuple[int, str, str]]] = defaultdict(list)
     for event in events:
-        content = (event.f, canonical(event.key), repr(event.value), event.node, event.version, event.final)
+        content = (event.f, encode_canonical(event.key), repr(event.value), event.node, event.version, event.final)
         logs[event.process].append((event.time or 0, event.type, repr(content)))
     ranked = sorted(logs, key=lambda process: (process != NEMESIS, logs[process]))
     return {process: rank for rank, process in enumerate(ranked)}

@@ -28,7 +28,7 @@ import msgspec
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.base.output import one_line
+from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.history import shapes
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op, OpType
@@ -243,7 +243,7 @@ def quote_value(value: Any) -> str:
     """Format a value for an error message: one short line without control characters."""
     text = value if isinstance(value, bytes) else msgspec.json.encode(value)
     line = " ".join(text.decode("utf-8", errors="replace").split())
-    line = one_line(line)
+    line = escape_line(line)
     return line if len(line) <= _QUOTED_MAX else line[:_QUOTED_MAX] + "…"
 
 

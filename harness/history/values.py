@@ -28,10 +28,10 @@ SILENT = 4
 FEW: Final = 1000
 """After this many single lookups, all values are converted to Python objects at once."""
 _SPREAD_MAX: Final = 4
-"""`ranks` uses a table instead of a sort if the table needs about this many entries per number, or fewer."""
+"""`rank_numbers` uses a table instead of a sort if the table needs about this many entries per number, or fewer."""
 
 
-def ranks(numbers: NDArray[np.int64]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+def rank_numbers(numbers: NDArray[np.int64]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
     """Return each number's rank and the sorted distinct numbers: [30, 10, 30] → ([1, 0, 1], [10, 30])."""
     if not len(numbers):
         return np.zeros(0, dtype=np.int64), numbers
@@ -90,13 +90,13 @@ class ValueTable(Sequence[Any]):
         number_rows = np.flatnonzero(tag == NUMBER)
         other_rows = np.flatnonzero(tag == OTHER)
 
-        all_ranks, numbers = ranks(np.concatenate([first[number_rows], first[pair_rows], second[pair_rows]]))
+        all_ranks, numbers = rank_numbers(np.concatenate([first[number_rows], first[pair_rows], second[pair_rows]]))
         boundaries = [len(number_rows), len(number_rows) + len(pair_rows)]
         number_ranks, first_ranks, second_ranks = np.split(all_ranks, boundaries)
 
         # Pack the two ranks of a pair into one integer. With numbers = [3, 5, 9], the pair [9, 5] is 2 * 3 + 1 = 7.
         base = max(1, len(numbers))
-        pair_ranks, packed_pairs = ranks(first_ranks * base + second_ranks)
+        pair_ranks, packed_pairs = rank_numbers(first_ranks * base + second_ranks)
 
         codes = np.zeros(len(tag), dtype=np.int32)
         codes[number_rows] = 1 + number_ranks

@@ -133,28 +133,28 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     kinds: tuple[AnomalyKind, ...] = ()
 
 
-def worst(answers: Iterable[Answer]) -> Answer:
+def pick_worst_answer(answers: Iterable[Answer]) -> Answer:
     """Return the worst answer, or "valid" if there are none."""
     return max(answers, key=_ORDER.__getitem__, default="valid")
 
 
-def flat(verdicts: Iterable[Verdict]) -> Iterator[Verdict]:
+def flatten_verdicts(verdicts: Iterable[Verdict]) -> Iterator[Verdict]:
     """Yield each verdict, followed by those of its parts."""
     for verdict in verdicts:
         yield verdict
-        yield from flat(verdict.parts)
+        yield from flatten_verdicts(verdict.parts)
 
 
 def answers_by_guarantee(verdicts: Iterable[Verdict]) -> dict[str, Answer]:
     """Collect the answer for each guarantee. Where several checkers judged one, the worst answer counts."""
     answers: dict[str, Answer] = {}
-    for verdict in flat(verdicts):
+    for verdict in flatten_verdicts(verdicts):
         for guarantee, answer in verdict.guarantees.items():
-            answers[guarantee] = worst([answer, answers.get(guarantee, "valid")])
+            answers[guarantee] = pick_worst_answer([answer, answers.get(guarantee, "valid")])
     return answers
 
 
-def as_unknown(verdict: Verdict, reason: str) -> Verdict:
+def withdraw_answer(verdict: Verdict, reason: str) -> Verdict:
     """Withdraw the answer of a verdict, for all of its guarantees."""
     guarantees: dict[str, Answer] = dict.fromkeys(verdict.guarantees, "unknown")
     return msgspec.structs.replace(verdict, answer="unknown", reason=reason, guarantees=guarantees)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import msgspec
 
-from splitbrain.harness.base.errors import HelpShown, UsageError, find_meant, nearest
+from splitbrain.harness.base.errors import HelpShown, UsageError, find_meant, suggest_name
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.protocols import Option
@@ -89,7 +89,7 @@ class Parser(argparse.ArgumentParser):
         if invalid is not None:
             name, value, listed = invalid.groups()
             choices = [word.strip(" '") for word in listed.split(",")]
-            return f"{name} cannot be {value!r}.{nearest(value, choices)}"
+            return f"{name} cannot be {value!r}.{suggest_name(value, choices)}"
         refused = re.match(r"argument ([^:]+): (.*)", message, re.DOTALL)
         if refused is not None:
             name, complaint = refused.groups()
@@ -127,7 +127,7 @@ def print_json(data: Any) -> None:
 def add_options(parser: argparse.ArgumentParser, title: str, options: Sequence[Option]) -> None:
     """Add the options of a system, a workload or an environment, under the heading `title`.
 
-    Each becomes `--name`, and is parsed into the attribute `option:name`; `given_options` collects them.
+    Each becomes `--name`, and is parsed into the attribute `option:name`; `collect_given_options` collects them.
     """
     group = parser.add_argument_group(title)
     for option in options:
@@ -138,7 +138,7 @@ def add_options(parser: argparse.ArgumentParser, title: str, options: Sequence[O
         if option.default != "":
             help_text += f" (default: {format_setting(option.default)})"
         group.add_argument(
-            flag(option.name),
+            format_flag(option.name),
             dest=f"option:{option.name}",
             type=_choose_parser(option),
             choices=option.choices or None,
@@ -156,7 +156,7 @@ def _choose_parser(option: Option) -> Callable[[str], Any]:
     return value_type
 
 
-def given_options(given: argparse.Namespace) -> dict[str, Setting]:
+def collect_given_options(given: argparse.Namespace) -> dict[str, Setting]:
     """Return the values that the user gave for the options of `add_options`, by option name."""
     return {
         name.removeprefix("option:"): value
@@ -165,7 +165,7 @@ def given_options(given: argparse.Namespace) -> dict[str, Setting]:
     }
 
 
-def flag(name: str) -> str:
+def format_flag(name: str) -> str:
     """Return an option as it is typed: `--heartbeat-ms` for `heartbeat_ms`."""
     return f"--{name.replace('_', '-')}"
 

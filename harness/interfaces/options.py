@@ -5,7 +5,7 @@ environment gets its owner's name as a prefix:
 
     --read 0.5    --etcd-read serializable    --docker-port peer
 
-`own_options` removes the prefix again for the owner.
+`unprefix_options` removes the prefix again for the owner.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ def prefix_clashing(options: Iterable[Option], owner: str, taken: Sequence[Optio
     return tuple(renamed)
 
 
-def own_options(options: Mapping[str, T], owner: str) -> dict[str, T]:
+def unprefix_options(options: Mapping[str, T], owner: str) -> dict[str, T]:
     """Return a plan's options, with those of the owner under their unprefixed names.
 
-    >>> own_options({"read": 0.5, "etcd-read": "serializable"}, "etcd")["read"]
+    >>> unprefix_options({"read": 0.5, "etcd-read": "serializable"}, "etcd")["read"]
     'serializable'
     """
     prefix = f"{owner}-"

@@ -313,7 +313,7 @@ class DriftsClocks(Clocks, Protocol):
         """Stop or restart the wall clock."""
 
 
-def capabilities(*interfaces: type) -> frozenset[str]:
+def list_capabilities(*interfaces: type) -> frozenset[str]:
     """Return the names in `CAPABILITIES` of the protocols that any of these classes implements."""
     names = set()
     for name, capability in CAPABILITIES.items():

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.blocking_calls import call
-from splitbrain.harness.base.errors import PlanError, SetupError, nearest
+from splitbrain.harness.base.errors import PlanError, SetupError, suggest_name
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.servers import SERVER
 from splitbrain.harness.interfaces.product_protocol import (
@@ -256,7 +256,7 @@ class System:
             PlanError: The system has no port of that name.
         """
         if name and name not in self.ports:
-            raise PlanError(f"{self.name} has no port {name!r}.{nearest(name, self.ports)}")
+            raise PlanError(f"{self.name} has no port {name!r}.{suggest_name(name, self.ports)}")
         if name:
             return self.ports[name]
         if "peer" in self.ports:

@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.harness.base import passwords
-from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, suggest_name
 from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 
 Setting = str | int | float | bool
@@ -229,5 +229,5 @@ def _describe_error(error: str) -> str:
     if unknown_field is not None:
         field, is_in_thresholds = unknown_field.groups()
         struct = Thresholds if is_in_thresholds else Plan
-        return f"there is no field {field!r}.{nearest(field, struct.__struct_fields__)}"
+        return f"there is no field {field!r}.{suggest_name(field, struct.__struct_fields__)}"
     return f"this is not a plan: {error}."

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.arguments import flag
+from splitbrain.harness.interfaces.arguments import format_flag
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.randomness.streams import Streams
 
@@ -63,18 +63,18 @@ def find_choices(plan: Plan) -> list[ChoicePlaceholder]:
 def _parse(option: str, command: str) -> Iterator[ChoicePlaceholder]:
     advice = "Write it as in {choose:20,5000}: two or more values, without braces."
     if len(CHOICE_START.findall(command)) != len(CHOICE.findall(command)):
-        raise PlanError(f"{flag(option)}: a {{choose:…}} is not closed, or has braces inside. {advice}")
+        raise PlanError(f"{format_flag(option)}: a {{choose:…}} is not closed, or has braces inside. {advice}")
     for match in LIKE_A_CHOICE.finditer(command):
         is_similar = difflib.get_close_matches(match[1].lower(), ["choose", "choice"], cutoff=SIMILARITY_MIN)
         if is_similar and not CHOICE.fullmatch(match[0]):
-            raise PlanError(f"{flag(option)}: {match[0]} is not a valid choice. {advice}")
+            raise PlanError(f"{format_flag(option)}: {match[0]} is not a valid choice. {advice}")
     for match in CHOICE.finditer(command):
         listed, arrow, drawn = match[1].partition(ARROW)
         values = tuple(listed.split(","))
         if len(values) < 2:
-            raise PlanError(f"{flag(option)}: {match[0]} leaves nothing to choose. {advice}")
+            raise PlanError(f"{format_flag(option)}: {match[0]} leaves nothing to choose. {advice}")
         if arrow and drawn not in values:
-            raise PlanError(f"{flag(option)}: in {match[0]}, {drawn!r} is none of the values.")
+            raise PlanError(f"{format_flag(option)}: in {match[0]}, {drawn!r} is none of the values.")
         preceding_word = LAST_WORD.search(command[: match.start()])
         name = preceding_word[1] if preceding_word else forget_values(match[0])
         yield ChoicePlaceholder(

@@ -22,7 +22,7 @@ from typing import Any, Final, NamedTuple, Self
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError
 from splitbrain.harness.history.circumstances import Situation
-from splitbrain.harness.interfaces.arguments import flag
+from splitbrain.harness.interfaces.arguments import format_flag
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Option
@@ -125,7 +125,7 @@ class OwnServer(System):
         if needs_image and not settings.get("image"):
             raise PlanError("Say which image your server runs in: --image IMAGE, such as python:3.12.")
         for name in COMMAND_OPTIONS:
-            refuse_typos(flag(name), settings[name])
+            refuse_typos(format_flag(name), settings[name])
 
         system = copy.copy(self)
         system.settings = settings

@@ -15,7 +15,7 @@ from typing import Final
 VARIABLE: Final = "PYTHONHASHSEED"
 
 
-def fix() -> None:
+def fix_hash_seed() -> None:
     """Re-execute this program with PYTHONHASHSEED=0, unless that is set already.
 
     Call this first: no cleanup code runs.
@@ -29,6 +29,6 @@ def fix() -> None:
         os.execv(sys.executable, sys.orig_argv)  # noqa: S606 - this very program
 
 
-def hear_interrupts() -> None:
-    """Unblock Ctrl-C. One that was pressed since `fix` is delivered now."""
+def unblock_interrupts() -> None:
+    """Unblock Ctrl-C. One that was pressed since `fix_hash_seed` is delivered now."""
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})

@@ -27,7 +27,7 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run, open_run
 from splitbrain.harness.base.errors import BudgetError, HistoryError, UsageError
-from splitbrain.harness.base.output import encodable
+from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.files import open_history, size_of
 from splitbrain.harness.history.infer_model import DRAIN, guess_model
@@ -179,7 +179,7 @@ def check(options: CheckOptions, progress: Progress) -> CheckResult:
     try:
         streamed = _check_stream(options, progress)
         if streamed is not None:
-            return CheckResult(result=streamed, story=stories.story_without_history(streamed))
+            return CheckResult(result=streamed, story=stories.build_story_without_history(streamed))
         if run is not None and not options.meaning_arguments():
             return _check_run(run, options, progress)
         return _check_whole_history(run, options, progress)
@@ -199,7 +199,7 @@ def check_for_page(path: Path, progress: Progress) -> CheckResult:
     except (HistoryError, UsageError) as error:
         result = judge_history(history, [], budget, path.name)
         result = msgspec.structs.replace(result, outcome="inconclusive", headline="Not judged.", reason=str(error))
-    story = stories.story_within(budget.limit_s(REPORTS_END), result, history)
+    story = stories.build_story_within(budget.limit_s(REPORTS_END), result, history)
     return CheckResult(result=result, story=story, history=history)
 
 
@@ -208,12 +208,12 @@ def make_inconclusive(path: Path, reason: str) -> CheckResult:
     result = Result(
         outcome="inconclusive",
         headline="The history could not be judged.",
-        title=encodable(path.name),
+        title=escape_unencodable(path.name),
         counts=Counts(0, 0, 0, 0),
         verdicts=(),
-        reason=encodable(reason),
+        reason=escape_unencodable(reason),
     )
-    return CheckResult(result=result, story=stories.story_without_history(result))
+    return CheckResult(result=result, story=stories.build_story_without_history(result))
 
 
 def _refuse_conflicting_options(options: CheckOptions) -> None:
@@ -243,7 +243,7 @@ def _check_whole_history(run: Run | None, options: CheckOptions, progress: Progr
         sys.stderr.write("These options differ from the run's, so its stored violation stands.\n")
 
     progress("looking for the simplest example")
-    story = stories.story_within(budget.limit_s(REPORTS_END), result, history)
+    story = stories.build_story_within(budget.limit_s(REPORTS_END), result, history)
     return CheckResult(result=result, story=story, history=history)
 
 
@@ -314,9 +314,9 @@ def _judge_from_any_start(
     is_start_known = header.splitbrain or header.initial is not None or options.initial is not None
     if result.outcome != "violation" or is_start_known or header.model not in ("register", "cas-register"):
         return ordered, result
-    from splitbrain.harness.runs.initial_values import reconsider
+    from splitbrain.harness.runs.initial_values import rejudge_if_not_empty
 
-    return reconsider(ordered, result, options.path, judge_variant)
+    return rejudge_if_not_empty(ordered, result, options.path, judge_variant)
 
 
 def _read_violation(run: Run) -> Result | None:
@@ -341,7 +341,7 @@ def _keep_violation(run: Run, stored: Result) -> CheckResult:
     from splitbrain.harness.runs.records import read_story
 
     sys.stderr.write("This check was less conclusive than an earlier one, so the stored violation stands.\n")
-    story = read_story(run) or stories.story_without_history(stored)
+    story = read_story(run) or stories.build_story_without_history(stored)
     return CheckResult(result=stored, story=story, run=run)
 
 
@@ -535,7 +535,7 @@ def _describe_missing_model(history: History, functions: set[str]) -> str:
     """Say why a history has no model, and which ones the user can choose."""
     from splitbrain.harness.history.validate import MODELS
 
-    all_models = ", ".join(suites.models())
+    all_models = ", ".join(suites.list_models())
     if history.header.model:
         return f"its header says {history.header.model!r}; give --model, one of {all_models}"
     named_functions = sorted(function for function in functions if function)

@@ -40,11 +40,11 @@ from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_ca
 from splitbrain.harness.faults.fault import cancel_repeating_faults
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import HEAD_START_S, FaultNemesis
-from splitbrain.harness.faults.schedule.drawing import draw_faults
 from splitbrain.harness.faults.schedule.overtime import WithOvertime
 from splitbrain.harness.faults.schedule.pacing import EpisodeScript
-from splitbrain.harness.faults.schedule.recording import exact_plan
-from splitbrain.harness.faults.schedule.script import FaultScript, final_script, main_script
+from splitbrain.harness.faults.schedule.recording import build_exact_plan
+from splitbrain.harness.faults.schedule.sampling import draw_faults
+from splitbrain.harness.faults.schedule.script import FaultScript, build_final_script, main_script
 from splitbrain.harness.faults.schedule.triggers import ELECTED, POLL_S, TriggerWatch
 from splitbrain.harness.faults.targets import needs_leader
 from splitbrain.harness.generator import Generator, clients, nemesis, phases, sleep, time_limit
@@ -56,7 +56,7 @@ from splitbrain.harness.history.holders import Holders
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL, READS_CUT, STOPPED, Op
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.interfaces.protocols import Client, Cluster, MayMissPrograms, Traced
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
@@ -162,7 +162,7 @@ class Controller:
     recorder: Recorder | None = None
 
     def __post_init__(self) -> None:
-        self.settings = own_options(self.plan.options, self.system.name)
+        self.settings = unprefix_options(self.plan.options, self.system.name)
         self.patience = self.system.patience
         self._recover_s = self.patience.recover_s
         self._is_cancelled = False
@@ -272,7 +272,7 @@ class Controller:
                 async with self._follow_leader(parts):
                     await self._run_workload(parts, first_leader, stop)
                 final_index = await self._recover_and_read(parts)
-                self.exact = exact_plan(self.plan, faults, recorder.events, final_index)
+                self.exact = build_exact_plan(self.plan, faults, recorder.events, final_index)
             ask = partial(ask_node, self._create_probe_opener(cluster), timeout_s=self.plan.op_timeout_s)
             await servers.record_final_states(recorder, ask)
         finally:
@@ -614,7 +614,7 @@ class Controller:
         recorder.record(Op(process=NEMESIS, type="info", f=FINAL_READS))
         final_index = len(recorder.events)
         if plan.operations is not None:
-            reads = final_script(plan.operations, plan.concurrency)
+            reads = build_final_script(plan.operations, plan.concurrency)
         else:
             reads = self.workload.final_reads(plan, recorder.events)
 

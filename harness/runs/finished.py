@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.base import output
-from splitbrain.harness.history.verdict import Anomaly, Outcome, Verdict, flat
+from splitbrain.harness.history.verdict import Anomaly, Outcome, Verdict, flatten_verdicts
 from splitbrain.harness.runs.scenario.play import Playback
 
 if TYPE_CHECKING:
@@ -71,7 +71,7 @@ class FinishedRun:
             return len(anomaly.ops), len(anomaly.sentence), anomaly.guarantee, anomaly.name
 
         anomalies: list[Anomaly] = []
-        for verdict in flat(self.result.verdicts):
+        for verdict in flatten_verdicts(self.result.verdicts):
             if verdict.answer == "invalid":
                 anomalies += verdict.anomalies
         return sorted(anomalies, key=simplest_first)
@@ -111,7 +111,7 @@ class FinishedRun:
             first_of_each_kind.setdefault(anomaly.name, anomaly.sentence)
         lines += [f"{name}: {sentence}" for name, sentence in first_of_each_kind.items()]
         lines.append(f"({result.title}, seed {self.plan.seed})")
-        raise AssertionError(output.lines("\n".join(lines)))
+        raise AssertionError(output.escape_multiline("\n".join(lines)))
 
 
 class RunInterrupted(KeyboardInterrupt):

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.output import one_line
+from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.history import History
 from splitbrain.harness.history.foreign.jepsen_folder import LOG, RESULTS, Folder
 from splitbrain.harness.history.result import Result
@@ -64,7 +64,7 @@ def with_notes(result: Result, histories: Sequence[History], folder: Folder) -> 
 def _describe_verdict(result: Result, folder: Folder) -> str:
     sentence = f"{RESULTS} says {folder.verdict}"
     if folder.failed_parts:
-        sentence += f" (in {one_line(', '.join(folder.failed_parts))})"
+        sentence += f" (in {escape_line(', '.join(folder.failed_parts))})"
     if _OUR_OUTCOMES.get(folder.verdict) == result.outcome:
         return f"{sentence}, which agrees."
     return f"{sentence}; our verdict is {result.outcome}."

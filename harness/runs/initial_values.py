@@ -18,7 +18,7 @@ import msgspec
 from splitbrain.harness.history import History
 from splitbrain.harness.history.foreign.initial_value import find_initial_value
 from splitbrain.harness.history.foreign.jepsen_folder import LOG, RESULTS, Folder, read_folder
-from splitbrain.harness.history.op import canonical
+from splitbrain.harness.history.op import encode_canonical
 from splitbrain.harness.history.reader import find_run_folder
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.validate import quote_value
@@ -26,7 +26,7 @@ from splitbrain.harness.history.validate import quote_value
 Judged = tuple[History, Result]
 
 
-def reconsider(history: History, violation: Result, path: Path, judge: Callable[[History], Judged]) -> Judged:
+def rejudge_if_not_empty(history: History, violation: Result, path: Path, judge: Callable[[History], Judged]) -> Judged:
     """Judge a history of registers again, if they seem not to have started empty.
 
     Args:
@@ -56,7 +56,7 @@ def reconsider(history: History, violation: Result, path: Path, judge: Callable[
         return history, violation
     reason = (
         f"This is a violation only if registers start empty, which the history does not say. None is found if they"
-        f" start at {quote_value(value)}: if they do, add --initial {shlex.quote(canonical(value).decode())}."
+        f" start at {quote_value(value)}: if they do, add --initial {shlex.quote(encode_canonical(value).decode())}."
     )
     return history, msgspec.structs.replace(violation, reason=reason)
 

@@ -11,13 +11,13 @@ import msgspec
 from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, MISSING_LOG, Run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import BudgetError, UsageError
-from splitbrain.harness.base.output import encodable
+from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.servers import FILE as SERVERS_FILE
 from splitbrain.harness.history.servers import Servers, excuse_kills, parse_servers
-from splitbrain.harness.history.verdict import FAILED, Outcome, as_unknown
+from splitbrain.harness.history.verdict import FAILED, Outcome, withdraw_answer
 from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.promises import classify_anomalies, find_untested_promises, promises_of, settings_of
@@ -111,9 +111,9 @@ def read_and_judge(
 
 def result_of_failure(test: Test, failure: Failure) -> Result:
     """Return the result of a run that left nothing to judge."""
-    from splitbrain.checkers.judge import failed_result
+    from splitbrain.checkers.judge import build_failed_result
 
-    return failed_result(test.plan, failure.outcome, encodable(failure.reason), repeat_command_of(test))
+    return build_failed_result(test.plan, failure.outcome, escape_unencodable(failure.reason), repeat_command_of(test))
 
 
 def with_failure(result: Result, failure: Failure | None) -> Result:
@@ -124,7 +124,7 @@ def with_failure(result: Result, failure: Failure | None) -> Result:
     if failure is None:
         return result
     outcome = failure.outcome
-    reason = encodable(failure.reason)
+    reason = escape_unencodable(failure.reason)
     if outcome == "infrastructure" and result.outcome == "violation":
         headline = f"{result.headline} Then the run failed."
         return msgspec.structs.replace(result, headline=headline, reason=reason)
@@ -179,7 +179,7 @@ def verify_certificates(
             problem, not_rechecked = recheck(history, verdict, checker, allowed_s - spent_s)
         if problem:
             refuted = True
-            verdict = as_unknown(verdict, f"its certificate was refuted: {problem}")
+            verdict = withdraw_answer(verdict, f"its certificate was refuted: {problem}")
         verdicts.append(msgspec.structs.replace(verdict, not_rechecked=not_rechecked))
 
     result = msgspec.structs.replace(result, verdicts=tuple(verdicts))

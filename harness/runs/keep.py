@@ -23,7 +23,7 @@ from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.runs.repeat_command import repeat_command_of
-from splitbrain.harness.runs.stories import render_run, story_of, story_without_history
+from splitbrain.harness.runs.stories import build_run_story, build_story_without_history, render_run
 
 if TYPE_CHECKING:
     from splitbrain.harness.archive.record import Record
@@ -158,7 +158,7 @@ def write_result(run: Run, result: Result, limit_s: float | None = None) -> tupl
         story = _write_files(run, result, stored_result, limit_s)
     except TimeIsUp:
         sys.stderr.write(f"No time was left to write the reports; splitbrain show {run.path} --format files does it.\n")
-        story = story_without_history(stored_result)
+        story = build_story_without_history(stored_result)
     return stored_result, story
 
 
@@ -176,7 +176,7 @@ def _write_files(run: Run, result: Result, stored_result: Result, limit_s: float
     except StoreError as error:
         sys.stderr.write(f"Not all of the result was stored. {error}\n")
         with deadline_after(limit_s):
-            return story_of(run, stored_result)
+            return build_run_story(run, stored_result)
 
 
 def write_reports(run: Run, result: Result) -> Story:

@@ -12,7 +12,7 @@ from splitbrain.harness.archive.marks import KNOWN, KnownFinding, add_mark, read
 from splitbrain.harness.archive.pruning import Retention
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.archive.triage import Triage, triage
-from splitbrain.harness.base.errors import SplitbrainError, UsageError, nearest
+from splitbrain.harness.base.errors import SplitbrainError, UsageError, suggest_name
 
 PAGE: Final = "index.html"
 NIGHTS: Final = "nights"
@@ -89,7 +89,7 @@ def mark_known(store: Path, known: Path, finding_id: str, reason: str, link: str
     """
     findings = {finding.id: finding for finding in triage_store(store, known).findings if finding.anomaly}
     if finding_id not in findings:
-        raise UsageError(f"There is no finding {finding_id!r} in {store}.{nearest(finding_id, findings)}")
+        raise UsageError(f"There is no finding {finding_id!r} in {store}.{suggest_name(finding_id, findings)}")
     if not reason.strip():
         raise UsageError("A mark needs a reason.")
     finding = findings[finding_id]

@@ -104,7 +104,7 @@ def limit_processor_time(seconds: float | None) -> Iterator[ProcessorLimit]:
 def _exit_stuck(frame: FrameType | None) -> None:
     stack = "".join(traceback.format_stack(frame, limit=5))
     message = f"splitbrain: A simulated run is stuck in code that never awaits, so this process ends:\n{stack}"
-    os.write(error_output, output.lines(message).encode() + b"\n")
+    os.write(error_output, output.escape_multiline(message).encode() + b"\n")
     os._exit(STUCK_EXIT_CODE)
 
 

@@ -21,7 +21,7 @@ REPEAT_S: Final = 60.0
 
 
 @contextmanager
-def progress(step: str) -> Iterator[Callable[[str], None]]:
+def show_progress(step: str) -> Iterator[Callable[[str], None]]:
     """Show `step`, and yield a function that replaces it with the next step."""
     if not sys.stderr.isatty():
         yield PlainLines()
@@ -70,7 +70,7 @@ class StatusLine:
             self._plain(text)
             return
         elapsed_s = (clock.monotonic_ns() - self._started_ns) / 1e9
-        line = output.one_line(f"{elapsed_s:4.0f} s  {text}")
+        line = output.escape_line(f"{elapsed_s:4.0f} s  {text}")
         self._draw(line[: shutil.get_terminal_size().columns - 1])  # a line that wraps cannot be replaced
 
     def clear(self) -> None:

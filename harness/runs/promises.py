@@ -12,10 +12,10 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, suggest_name
 from splitbrain.harness.history.levels import LEVELS, STRICT, describe_unknown, level_of
 from splitbrain.harness.interfaces.matrix.promise import Promises
-from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs import suites
 from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, list_implied_levels
@@ -74,7 +74,7 @@ def promises_of(plan: Plan, system: System) -> Promises | None:
 def settings_of(plan: Plan, system: System) -> dict[str, Setting]:
     """Return the value of each of the system's options, by the system's own names."""
     defaults = {option.name: option.default for option in system.options}
-    return defaults | own_options(plan.options, system.name)
+    return defaults | unprefix_options(plan.options, system.name)
 
 
 def find_judged(test: ResolvedTest) -> frozenset[str]:
@@ -181,7 +181,7 @@ def check_names(plan: Plan) -> None:
     for name in plan.promises:
         if name not in OF_OBJECTS and not _is_level(name) and name not in registry.names("checkers"):
             known = [*OF_OBJECTS, EVENTUAL, *level_names]
-            raise PlanError(f"--promises: there is no guarantee {name!r}.{nearest(name, known)}")
+            raise PlanError(f"--promises: there is no guarantee {name!r}.{suggest_name(name, known)}")
     promised_levels = [name for name in plan.promises if _is_level(name)]
     if len(promised_levels) > 1:
         raise PlanError("--promises names several isolation levels: keep the strongest.")

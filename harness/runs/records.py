@@ -21,7 +21,7 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import forget_values
@@ -175,7 +175,7 @@ def configuration_of(plan: Plan) -> RunConfiguration:
     plan = plan.masked()
     settings = _find_changed_options(plan)
 
-    image = _shorten_image(str(own_options(plan.options, plan.on).get("image", "")))
+    image = _shorten_image(str(unprefix_options(plan.options, plan.on).get("image", "")))
     if image not in ("", OFFICIAL, RECIPE) and image != _shorten_image(find_system(plan.system).image):
         settings["image"] = image
 
@@ -219,7 +219,7 @@ def variant_of(plan: Plan) -> dict[str, Setting]:
             variant[name] = value
     if plan.episodes:
         variant["episodes"] = ",".join(plan.episodes)
-    image = own_options(plan.options, plan.on).get("image")
+    image = unprefix_options(plan.options, plan.on).get("image")
     if image:
         variant["image"] = image
     return dict(sorted(variant.items()))

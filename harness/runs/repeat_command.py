@@ -56,7 +56,7 @@ def repeat_command(plan: Plan) -> str:
     for name, default in defaults.options.items():
         value = plan.options.get(name, default)
         if value != default:
-            words += [arguments.flag(name), format_value(value)]
+            words += [arguments.format_flag(name), format_value(value)]
     return shlex.join(words)
 
 

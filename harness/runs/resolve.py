@@ -17,10 +17,10 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords, registry
-from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, nearest
+from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, suggest_name
 from splitbrain.harness.faults.catalogue import find_needs, system_faults, validate_faults, validate_names
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
-from splitbrain.harness.interfaces.arguments import flag
+from splitbrain.harness.interfaces.arguments import format_flag
 from splitbrain.harness.interfaces.environment_kind import (
     Environment,
     EnvironmentKind,
@@ -331,7 +331,7 @@ def fill_in_options(selection: Selection) -> dict[str, Setting]:
         if name in known:
             settings[name] = _check_option(known[name], value)
         elif not find_environments_with(name):  # one plan file may have options for several environments
-            raise PlanError(f"The plan's option {name!r} is unknown.{nearest(name, known)}")
+            raise PlanError(f"The plan's option {name!r} is unknown.{suggest_name(name, known)}")
     return settings
 
 
@@ -394,11 +394,11 @@ def _check_option(option: Option, value: Setting) -> Setting:
     if type(value) is not type(option.default):
         raise PlanError(f"The plan's option {name!r} must be of type {type(option.default).__name__}, not {value!r}.")
     if option.choices and value not in option.choices:
-        raise PlanError(f"The plan's option {name!r} cannot be {value!r}.{nearest(str(value), option.choices)}")
+        raise PlanError(f"The plan's option {name!r} cannot be {value!r}.{suggest_name(str(value), option.choices)}")
     if isinstance(value, int | float) and value > option.most:
-        raise PlanError(f"{flag(name)} can be at most {option.most:,}, not {value:,.12g}.")
+        raise PlanError(f"{format_flag(name)} can be at most {option.most:,}, not {value:,.12g}.")
     if isinstance(value, int | float) and not value >= option.least:
-        raise PlanError(f"{flag(name)} must be at least {option.least:,}, not {value:,.12g}.")
+        raise PlanError(f"{format_flag(name)} must be at least {option.least:,}, not {value:,.12g}.")
     return value
 
 
@@ -407,8 +407,8 @@ def _check_passwords(plan: Plan) -> None:
     for name, option_passwords in plan.find_passwords().items():
         if any(passwords.MASK in password for password in option_passwords):
             raise PlanError(
-                f"The password in {flag(name)} is masked as {passwords.MASK}, since no run stores one. Give "
-                f"{flag(name)} again, with the password or, in a command, with a variable such as $DB_PASSWORD."
+                f"The password in {format_flag(name)} is masked as {passwords.MASK}, since no run stores one. Give "
+                f"{format_flag(name)} again, with the password or, in a command, with a variable such as $DB_PASSWORD."
             )
 
 

@@ -19,7 +19,7 @@ import msgspec
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import PlanError, SplitbrainError
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import FAILED, Outcome, Verdict, flat
+from splitbrain.harness.history.verdict import FAILED, Outcome, Verdict, flatten_verdicts
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.harness.runs.scenario.language import (
@@ -203,7 +203,7 @@ def _find_unexpected(steps: Sequence[ScenarioStep], malfunctions: Sequence[Verdi
     if "nothing broken" in expected:  # that line reports all violations
         return errors
     sentences: dict[str, str] = {}
-    for verdict in flat(malfunctions):
+    for verdict in flatten_verdicts(malfunctions):
         for anomaly in verdict.anomalies:
             if expected.isdisjoint((anomaly.name, anomaly.guarantee)):
                 sentences.setdefault(anomaly.name, anomaly.sentence)

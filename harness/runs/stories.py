@@ -12,7 +12,7 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.promises import promises_of
 
@@ -34,7 +34,7 @@ def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
     return story, render_run_page(run, result, story, stored)
 
 
-def story_of(run: Run, result: Result) -> Story:
+def build_run_story(run: Run, result: Result) -> Story:
     """Build the story of a stored run from its history, its logs and the promises of its system."""
     from splitbrain.reports.story import build_story
 
@@ -59,14 +59,14 @@ def load_stored(run: Run, result: Result, system: System | None = None) -> RunCo
     name = str(result.plan.get("system", ""))
     system = system or find_system(name)
     name_without_version = system.name or name.partition("@")[0]
-    options = own_options(result.plan.get("options", {}), name_without_version)
+    options = unprefix_options(result.plan.get("options", {}), name_without_version)
     plan = Plan(workload=str(result.plan.get("workload", "")), promises=tuple(result.plan.get("promises", ())))
     promises = promises_of(plan, system)
     summaries = summarize_own_faults({fault.kind for fault in result.faults})
     return read_run_contents(run, result, system.events, promises, options, summaries)
 
 
-def story_within(limit_s: float | None, result: Result, history: History | None) -> Story:
+def build_story_within(limit_s: float | None, result: Result, history: History | None) -> Story:
     """Build the story of a history that has no run directory. If time runs out, the story has no example.
 
     Args:
@@ -82,6 +82,6 @@ def story_within(limit_s: float | None, result: Result, history: History | None)
         return build_story(result, StorySources())
 
 
-def story_without_history(result: Result) -> Story:
+def build_story_without_history(result: Result) -> Story:
     """Build a story from the verdicts alone. It has no example."""
-    return story_within(None, result, None)
+    return build_story_within(None, result, None)

@@ -106,7 +106,7 @@ def _describe_model(name: str) -> dict[str, str]:
 def describe_all() -> dict[str, list[dict[str, str]]]:
     """Return the rows of `check --list`, for every checker and model."""
     declared = registry.names("models")
-    others = [name for name in models() if name not in declared]
+    others = [name for name in list_models() if name not in declared]
     return {
         "checkers": [describe_checker(name) for name in registry.names("checkers")],
         "models": [_describe_model(name) for name in [*declared, *others]],
@@ -175,14 +175,14 @@ def require_fit(checkers: Sequence[Checker], model: str, functions: Collection[s
                 raise PlanError(f"The checker {info.name} cannot judge the operation {function}; linearizability can.")
 
 
-def models() -> list[str]:
+def list_models() -> list[str]:
     """Return every name that a history's model may have, sorted."""
     return sorted({*_SUITES, *registry.names("models")})
 
 
 def is_model(name: str) -> bool:
     """Whether this is the name of a model. The common ones are recognized without scanning the registry."""
-    return name in _SUITES or name in (*_REGISTERS, "queue") or name in models()
+    return name in _SUITES or name in (*_REGISTERS, "queue") or name in list_models()
 
 
 def suite_of(header: Header, level: str = "", functions: Collection[str] = ()) -> list[Any]:

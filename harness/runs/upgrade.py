@@ -27,7 +27,7 @@ from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.servers import ServerExit
 from splitbrain.harness.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
-from splitbrain.harness.interfaces.arguments import flag
+from splitbrain.harness.interfaces.arguments import format_flag
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Cluster, MayMissPrograms, StopsProcesses
 from splitbrain.harness.interfaces.system import System
@@ -56,7 +56,7 @@ def check_upgrade(test: ResolvedTest) -> None:
     plan = test.plan
     if not plan.upgrade_options:
         return
-    option = flag(plan.upgrade_options[0])
+    option = format_flag(plan.upgrade_options[0])
     version = str(plan.options.get("upgrade_to", ""))
     is_own = isinstance(test.system, OwnServer)
     environment = environment_traits(plan.on)

@@ -16,8 +16,8 @@ from dataclasses import replace
 from typing import Any, Self
 
 from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import PlanError, UsageError, nearest
-from splitbrain.harness.base.workers import workers
+from splitbrain.harness.base.errors import PlanError, UsageError, suggest_name
+from splitbrain.harness.base.workers import open_pool
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
@@ -49,7 +49,7 @@ def choose_anomalies(result: Result, name: str | None = None) -> WantedAnomalies
     wanted = frozenset((anomaly.guarantee, anomaly.name) for anomaly in anomalies if anomaly.name == name)
     if not wanted:
         names = {anomaly.name for anomaly in anomalies}
-        raise UsageError(f"The run shows no anomaly {name!r}.{nearest(name, names)}")
+        raise UsageError(f"The run shows no anomaly {name!r}.{suggest_name(name, names)}")
     return wanted
 
 
@@ -107,7 +107,7 @@ class CandidateRunner:
 
     def _run_in_workers(self, plans: Sequence[Plan]) -> list[FailingRun | None]:
         if self._pool is None:
-            self._pool = self._cleanup.enter_context(workers(self.width))
+            self._pool = self._cleanup.enter_context(open_pool(self.width))
         futures = [self._pool.submit(_run_candidate, plan, self._wanted, self._slowness) for plan in plans]
         results = [future.result() for future in futures]
         self._spent_ns += sum(spent_ns for _, spent_ns in results) // self.width

@@ -58,7 +58,7 @@ def with_operations(plan: Plan, kept: Sequence[PlannedOp]) -> Plan:
     return replace(plan, operations=tuple(kept))
 
 
-def without(plan: Plan, element: Element) -> Plan:
+def without_element(plan: Plan, element: Element) -> Plan:
     """Remove one element. It is found by identity, because a plan may contain equal ones."""
     if isinstance(element, PlannedFault):
         return with_faults(plan, [fault for fault in list_faults(plan) if fault is not element])

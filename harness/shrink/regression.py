@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.base.output import one_line
+from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.resolve import select
@@ -37,7 +37,7 @@ def name_test(anomaly: Anomaly) -> str:
 
 def render_test(plan: Plan, anomaly: Anomaly) -> str:
     """Return the source of a Python test that fails as long as this plan shows an anomaly."""
-    sentence = one_line(anomaly.sentence).replace("\\", "\\\\").replace('"', '\\"')  # escaped for the docstring
+    sentence = escape_line(anomaly.sentence).replace("\\", "\\\\").replace('"', '\\"')  # escaped for the docstring
     fields = pformat(_find_changed_fields(plan), width=110, sort_dicts=False)
     return TEST_TEMPLATE.format(sentence=sentence, plan=fields, name=name_test(anomaly))
 

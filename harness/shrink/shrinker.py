@@ -421,4 +421,4 @@ def _delete_fault_pair(search: PlanSearch) -> bool:
 def _delete_one(search: PlanSearch) -> bool:
     """Try to delete a single fault or operation. Returns whether that worked."""
     elements: list[edits.Element] = [*edits.list_faults(search.plan), *edits.list_operations(search.plan)]
-    return any(search.try_adopt(edits.without(search.plan, element)) for element in elements)
+    return any(search.try_adopt(edits.without_element(search.plan, element)) for element in elements)

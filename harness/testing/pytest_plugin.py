@@ -120,7 +120,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     capture = config.pluginmanager.getplugin("capturemanager")
     if capture is not None:
         capture.suspend_global_capture(in_=True)
-    set_order.fix()
+    set_order.fix_hash_seed()
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -164,7 +164,7 @@ def judged(request: pytest.FixtureRequest) -> FinishedRun:
         with processor_limit.discard_quietly():
             return run_plan(fields, system=simulation.system, workload=simulation.workload, store=store)
     except SplitbrainError as error:
-        message = output.lines(str(error))
+        message = output.escape_multiline(str(error))
     pytest.fail(message, pytrace=False)  # outside `except`, so that pytest does not print the original error too
 
 
@@ -205,7 +205,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         lines.append(f"run      {finished.run.path}")
     elif finished.anomalies() and finished.exact is not None and not item.config.getoption("--splitbrain-no-shrink"):
         lines += _shrink(finished)
-    report.sections.append(("splitbrain", output.lines("\n".join(lines))))
+    report.sections.append(("splitbrain", output.escape_multiline("\n".join(lines))))
 
 
 def _find_run(item: pytest.Item) -> FinishedRun | None:

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from splitbrain.harness.history.circumstances import PHASES
-from splitbrain.harness.history.result import FaultProof, Result
+from splitbrain.harness.history.result import FaultEvidence, Result
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.structure import AnomalyGroup
 from splitbrain.reports.summary import (
@@ -126,7 +126,7 @@ def _render_checkers(result: Result) -> str:
     return _render_table(("", "checker", "what it says"), rows)
 
 
-def _render_faults(faults: Sequence[FaultProof]) -> str:
+def _render_faults(faults: Sequence[FaultEvidence]) -> str:
     head = ("fault", "what", "from", "lifted after", "evidence", "hit", *FIGURES)
     body = _render_table(head, [_list_fault_cells(fault) for fault in faults[:_FAULTS_MAX]])
     if len(faults) > _FAULTS_MAX:
@@ -134,7 +134,7 @@ def _render_faults(faults: Sequence[FaultProof]) -> str:
     return _render_details(format_count(len(faults), "fault"), body)
 
 
-def _list_fault_cells(fault: FaultProof) -> tuple[str, ...]:
+def _list_fault_cells(fault: FaultEvidence) -> tuple[str, ...]:
     return (
         sanitize(fault.fault, 40),
         format_fault_name(fault),

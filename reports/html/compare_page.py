@@ -11,7 +11,7 @@ from markupsafe import Markup
 
 from splitbrain.reports.comparison import Comparison, Figure, Side
 from splitbrain.reports.html.shell import render_page
-from splitbrain.reports.html.svg import element, group, share
+from splitbrain.reports.html.svg import element, format_share, group
 from splitbrain.reports.story.structure import NodeRow, RoleSpan
 from splitbrain.reports.summary import GLYPHS, format_outcome
 from splitbrain.reports.text import format_count, sanitize
@@ -88,7 +88,7 @@ def _draw_nodes(rows: list[NodeRow], end_ns: int) -> Markup:
             parts += _draw_role(row.node, role, top, end_ns)
         for mark in row.marks:
             if mark.form == "deleted" and mark.count:
-                left = share(mark.time_ns / end_ns)
+                left = format_share(mark.time_ns / end_ns)
                 parts.append(element("text", f"−{mark.count:,}", x=left, dx=6, y=top + 17, class_="lost"))
     return group(parts)
 
@@ -105,14 +105,16 @@ def _draw_role(node: str, role: RoleSpan, top: int, end_ns: int) -> Iterator[Mar
         label: str = role.state
         if role.state == "leader" and role.generation:
             label += f" {role.generation}"
-        yield element("text", label, x=share(role.start_ns / end_ns), dx=6, y=top + 17, class_=f"on-{role.state}")
+        yield element(
+            "text", label, x=format_share(role.start_ns / end_ns), dx=6, y=top + 17, class_=f"on-{role.state}"
+        )
 
 
 def _draw_bar(title: str, start_ns: int, stop_ns: int, end_ns: int, **attributes: object) -> Markup:
     """Draw an interval of a run that ends at `end_ns`. Its tooltip shows the `title` and the times."""
     tooltip = element("title", f"{title}, {start_ns / 1e9:.2f} to {stop_ns / 1e9:.2f} s")
-    width = share(max(0, stop_ns - start_ns) / end_ns)
-    return element("rect", tooltip, x=share(start_ns / end_ns), width=width, **attributes)
+    width = format_share(max(0, stop_ns - start_ns) / end_ns)
+    return element("rect", tooltip, x=format_share(start_ns / end_ns), width=width, **attributes)
 
 
 def _draw_axis(end_ns: int) -> Markup:
@@ -122,7 +124,9 @@ def _draw_axis(end_ns: int) -> Markup:
     labels = []
     for second in range(0, last_s + 1, step_s):
         anchor = "middle" if second else "start"
-        labels.append(element("text", f"{second} s", x=share(second / end_s), y=14, text_anchor=anchor, class_="note"))
+        labels.append(
+            element("text", f"{second} s", x=format_share(second / end_s), y=14, text_anchor=anchor, class_="note")
+        )
     return group(labels)
 
 
@@ -130,7 +134,7 @@ def _describe_figure(figure: Figure) -> dict[str, Any]:
     largest = max(figure.a, figure.b) or 1
     bars = []
     for letter, value in (("A", figure.a), ("B", figure.b)):
-        width = share(0.98 * value / largest)  # leaves room for the outline
+        width = format_share(0.98 * value / largest)  # leaves room for the outline
         bars.append((letter, width, figure.format(value)))
     return {
         "name": figure.name,

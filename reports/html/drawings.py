@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 from markupsafe import Markup
 
 from splitbrain.harness.history import Operations
-from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.result import FaultEvidence
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.reports.html.svg import element, group, join_classes
 from splitbrain.reports.levels import IMPLIED, LatticeLevel, LevelState
@@ -332,7 +332,7 @@ BAR_HEIGHT_MIN: Final = 5
 SHADED_FAULTS_MAX: Final = 200
 
 
-def draw_density(density: Sequence[int], faults: Sequence[FaultProof], end_ns: int) -> Markup:
+def draw_density(density: Sequence[int], faults: Sequence[FaultEvidence], end_ns: int) -> Markup:
     """Draw a histogram of anomalies over a run that ends at `end_ns`, with its faults shaded behind it.
 
     Args:

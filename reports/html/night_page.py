@@ -13,7 +13,7 @@ from splitbrain.reports.ci.night import render_night_markdown
 from splitbrain.reports.html.index_page import STATE_LABELS, describe_finding, format_night, link_to_run
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import render_page
-from splitbrain.reports.html.svg import element, group, share
+from splitbrain.reports.html.svg import element, format_share, group
 from splitbrain.reports.night import DETAIL_MAX, NightCombination, NightSummary, find_longest_outage_s
 from splitbrain.reports.text import sanitize
 
@@ -103,8 +103,8 @@ def _draw_interval(failed: int, runs: int) -> Markup:
     marker_left = 0.98 * failed / runs if runs else 0  # at 100 %, the marker must still be inside
     parts = [
         element("rect", x=0, y=6, width="100%", height=2, class_="rail"),
-        element("rect", x=share(low), y=4, width=share(high - low), height=6, rx=3, class_="likely"),
-        element("rect", x=share(marker_left), y=1, width=4, height=12, rx=2, class_="seen"),
+        element("rect", x=format_share(low), y=4, width=format_share(high - low), height=6, rx=3, class_="likely"),
+        element("rect", x=format_share(marker_left), y=1, width=4, height=12, rx=2, class_="seen"),
     ]
     label = f"{100 * low:.0f} to {100 * high:.0f} %"
     return element("svg", group(parts), width="100%", height=14, role="img", aria_label=label)

@@ -14,7 +14,7 @@ from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 from splitbrain.checkers.datatypes.models import is_built_in, is_model, model
-from splitbrain.checkers.linearizability.objects import objects
+from splitbrain.checkers.linearizability.objects import build_objects
 from splitbrain.checkers.linearizability.partial_orders import Linearizer, ObjectOrder, PartialOrder, PlacedCall
 from splitbrain.checkers.linearizability.steps import TooManyStatesError
 from splitbrain.harness.base.errors import SplitbrainError
@@ -44,7 +44,7 @@ def find_orders(history: History, broken: Collection[Any], *, undecided: bool = 
     if undecided and not is_built_in(name):
         return []
     try:
-        targets = objects(history, model(name))
+        targets = build_objects(history, model(name))
     except SplitbrainError:
         return []
     broken_tokens = {Interner.token(key) for key in broken}

@@ -16,7 +16,7 @@ from markupsafe import Markup, escape
 
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history import History
-from splitbrain.harness.history.result import FaultProof, Gap, Result
+from splitbrain.harness.history.result import FaultEvidence, Gap, Result
 from splitbrain.harness.history.verdict import Anomaly, Outcome, Verdict
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.reports.html.clocks import plot_clocks
@@ -86,7 +86,7 @@ _ICON: Final = (
     '<text x="16" y="24" font-size="22" text-anchor="middle" fill="#fff" font-family="sans-serif">{}</text></svg>'
 )
 _ICON_COLOURS: Final[dict[Outcome, str]] = {"valid": "#1b7350", "violation": "#b3261e"}
-_UNDECIDED_COLOUR: Final = "#8a5a00"
+_INCONCLUSIVE_COLOUR: Final = "#8a5a00"
 _OUTCOME_WORDS: Final = {"infrastructure": "run failed", "harness": "splitbrain failed"}
 _ANSWERS: Final = {"valid": "held", "invalid": "broken", "unknown": "not decided"}
 FILTERS: Final = (
@@ -175,7 +175,7 @@ def _describe_verdict(content: Content) -> dict[str, Any]:
         "outcome": result.outcome,
         "word": _OUTCOME_WORDS.get(result.outcome, result.outcome).capitalize(),
         "sign": sign,
-        "icon": _ICON.format(_ICON_COLOURS.get(result.outcome, _UNDECIDED_COLOUR), sign),
+        "icon": _ICON.format(_ICON_COLOURS.get(result.outcome, _INCONCLUSIVE_COLOUR), sign),
         "title": sanitize(result.title, 200),
         "seed": seed,
         "lead": lead,
@@ -230,7 +230,7 @@ def _summarize_load(result: Result, shrunk: Mapping[str, Any]) -> str:
     return text
 
 
-def _summarize_fault_kinds(faults: Sequence[FaultProof]) -> str:
+def _summarize_fault_kinds(faults: Sequence[FaultEvidence]) -> str:
     kinds = Counter(sanitize(fault.kind, 24) for fault in faults)
     text = ", ".join(format_count(count, kind) for kind, count in kinds.most_common(FAULT_KINDS_MAX))
     if all(fault.roles == ("leader",) for fault in faults):
@@ -460,7 +460,7 @@ def _describe_checker(verdict: Verdict) -> dict[str, Any]:
     }
 
 
-def _describe_fault(number: int, fault: FaultProof) -> dict[str, Any]:
+def _describe_fault(number: int, fault: FaultEvidence) -> dict[str, Any]:
     return {
         "number": number,
         "name": format_fault_name(fault),

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from markupsafe import Markup
 
-from splitbrain.reports.html.svg import element, group, join_classes, share
+from splitbrain.reports.html.svg import element, format_share, group, join_classes
 from splitbrain.reports.story.picture import (
     CLIENTS_MAX,
     FAULTS_MAX,
@@ -140,7 +140,7 @@ def _position(axis: Axis, time: int) -> float:
 
 
 def _draw_rectangle(extent: _Extent, **attributes: object) -> Markup:
-    return element("rect", x=share(extent.left), width=share(extent.width), **attributes)
+    return element("rect", x=format_share(extent.left), width=format_share(extent.width), **attributes)
 
 
 def _draw_top_border() -> Markup:
@@ -165,7 +165,7 @@ def _find_fitting_text(texts: Sequence[str], room_px: float) -> str:
 
 
 def _label_bar(texts: Sequence[str], extent: _Extent, css_class: str, y: int) -> Iterator[Markup]:
-    return _fit_label(texts, extent.width - LABEL_MARGIN_SHARE, css_class, x=share(extent.left), dx=6, y=y)
+    return _fit_label(texts, extent.width - LABEL_MARGIN_SHARE, css_class, x=format_share(extent.left), dx=6, y=y)
 
 
 # ── moments ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -176,7 +176,7 @@ def _place_moments(story: Story, axis: Axis, timed: bool) -> Iterator[tuple[Mome
     for moment in story.moments:
         time = moment.time_ns if timed else moment.operation
         if time is not None:
-            yield moment, share(_position(axis, time))
+            yield moment, format_share(_position(axis, time))
 
 
 def _draw_numbers(story: Story, axis: Axis, timed: bool) -> Iterator[Markup]:
@@ -204,7 +204,7 @@ def _draw_durations(axis: Axis, timed: bool) -> Iterator[Markup]:
     for (start, stop), (left, right) in zip(pairwise(axis.times), pairwise(axis.columns), strict=True):
         room = (right - left) / AXIS_UNITS
         middle = (left + right) / 2 / AXIS_UNITS
-        yield from _fit_label([format_pause(stop - start)], room, "note mid", x=share(middle), y=15)
+        yield from _fit_label([format_pause(stop - start)], room, "note mid", x=format_share(middle), y=15)
 
 
 # ── nodes and faults ─────────────────────────────────────────────────────────────────────────────────────────────────
@@ -254,8 +254,8 @@ def _draw_deletion(mark: LogMark, axis: Axis) -> Markup:
     text = f"−{format_number(mark.count)}" if mark.count else "deleted"
     x = _position(axis, mark.time_ns)
     if x > 0.8:  # near the right edge, the text goes to the left of its position
-        return element("text", text, x=share(x), dx=-5, y=13, class_="lost end")
-    return element("text", text, x=share(x), dx=5, y=13, class_="lost")
+        return element("text", text, x=format_share(x), dx=-5, y=13, class_="lost end")
+    return element("text", text, x=format_share(x), dx=5, y=13, class_="lost")
 
 
 def _select_faults(nodes: Sequence[NodeRow], axis: Axis) -> list[_DrawnFault]:
@@ -321,7 +321,7 @@ def _draw_operations(operations: Sequence[StoryOperation], axis: Axis, timed: bo
             classes = join_classes(
                 "say", bad=operation.decisive, end=spot.is_right_aligned, wide=spot.needs_wide_screen
             )
-            yield element("text", text, x=share(x), y=y, class_=classes, data_n=operation.moment)
+            yield element("text", text, x=format_share(x), y=y, class_=classes, data_n=operation.moment)
 
 
 def _find_label_spot(letters: int, bar: _Extent, taken: Sequence[_LabelSpot]) -> _LabelSpot | None:
@@ -349,7 +349,7 @@ def _draw_wires(
         if operation.client not in client_tops or operation.node not in node_tops:
             continue
         bar = _measure_operation(operation, axis, timed)
-        x = share((bar.left + bar.right) / 2)
+        x = format_share((bar.left + bar.right) / 2)
         client_y = client_tops[operation.client] + CLIENT_ROW_PX // 2
         node_y = node_tops[operation.node] + NODE_ROW_PX // 2
         top, bottom = sorted((client_y, node_y))

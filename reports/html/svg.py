@@ -2,7 +2,7 @@
 
 Positions are shares of the width, so a picture fits every screen while its text keeps its size.
 
->>> str(element("text", "a < b", x=share(0.25), class_="name"))
+>>> str(element("text", "a < b", x=format_share(0.25), class_="name"))
 '<text x="25%" class="name">a &lt; b</text>'
 """
 
@@ -38,6 +38,6 @@ def join_classes(*always: str, **optional: bool) -> str:
     return " ".join([*always, *chosen])
 
 
-def share(part: float) -> str:
+def format_share(part: float) -> str:
     """Format a share of the width as a percentage."""
     return f"{round(100 * part, 2):g}%"

@@ -14,7 +14,7 @@ import msgspec
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.result import FaultProof, Result
+from splitbrain.harness.history.result import FaultEvidence, Result
 from splitbrain.reports.html.messages import NetworkMessage, pack_messages
 from splitbrain.reports.html.operations import pack_operations
 from splitbrain.reports.html.orders import find_orders, pack_orders
@@ -121,7 +121,7 @@ def list_examples(story: Story, findings: Sequence[NumberedAnomaly]) -> list[Mar
     return [example, *anomalies]
 
 
-def _describe_fault(fault: FaultProof, lines: Sequence[TimedLogLine]) -> dict[str, Any]:
+def _describe_fault(fault: FaultEvidence, lines: Sequence[TimedLogLine]) -> dict[str, Any]:
     """Times are in microseconds, and "events" are indices in the history."""
     return {
         "id": sanitize(fault.fault, 60),
@@ -134,7 +134,7 @@ def _describe_fault(fault: FaultProof, lines: Sequence[TimedLogLine]) -> dict[st
     }
 
 
-def _list_fault_events(history: History, faults: Sequence[FaultProof]) -> dict[str, list[TimedLogLine]]:
+def _list_fault_events(history: History, faults: Sequence[FaultEvidence]) -> dict[str, list[TimedLogLine]]:
     """Return the start and stop events of these faults as log lines, by fault id."""
     ids = {fault.fault for fault in faults}
     events = {op.index: op for op in history.fault_events}

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.result import FaultEvidence
 from splitbrain.reports.text import sanitize
 
 
@@ -40,10 +40,10 @@ _END_VERBS: Final = {
 }
 
 
-def backdate_fault_ends(faults: Iterable[FaultProof], events: Iterable[Op]) -> tuple[FaultProof, ...]:
+def backdate_fault_ends(faults: Iterable[FaultEvidence], events: Iterable[Op]) -> tuple[FaultEvidence, ...]:
     """Return the faults, with `stop_ns` moved to the time when the nemesis began to lift them.
 
-    `FaultProof.stop_ns` is when the lifting was also proven. Probes take a while, and the servers do not wait for them.
+    `FaultEvidence.stop_ns` is when the lifting was also proven. Probes take time, and the servers do not wait.
     """
     last_invocation_ns: dict[str, int | None] = {}  # by function
     lifting_ns: dict[Any, int | None] = {}  # by the id of the fault
@@ -70,14 +70,14 @@ def find_injections_ns(events: Iterable[Op]) -> dict[str, int]:
     return injected_ns
 
 
-def find_sides(fault: FaultProof) -> list[list[str]]:
+def find_sides(fault: FaultEvidence) -> list[list[str]]:
     """Return the two sides of a complete partition; [] for any other shape."""
     if len(fault.sides) != 2:
         return []
     return [[sanitize(node, 80) for node in side] for side in fault.sides]
 
 
-def describe_fault_start(fault: FaultProof, summary: str) -> str:
+def describe_fault_start(fault: FaultEvidence, summary: str) -> str:
     """Say how a fault begins. For a product's own fault, `summary` says what it does; for any other, it is ""."""
     if fault.kind == "partition":
         return _describe_partition(fault)
@@ -97,7 +97,7 @@ def describe_fault_start(fault: FaultProof, summary: str) -> str:
     return f"The fault {kind} begins on {_join_nodes(fault.nodes)}{meaning}."
 
 
-def describe_fault_end(fault: FaultProof) -> str:
+def describe_fault_end(fault: FaultEvidence) -> str:
     """Say how a fault ends, such as "n2 starts again"."""
     if fault.kind == "partition":
         return "The network is whole again."
@@ -113,7 +113,7 @@ def describe_fault_end(fault: FaultProof) -> str:
     return f"{nodes} {verb.agree_with(fault.nodes)}."
 
 
-def _describe_partition(fault: FaultProof) -> str:
+def _describe_partition(fault: FaultEvidence) -> str:
     sides = find_sides(fault)
     if not sides:
         return f"The network is cut: {sanitize(fault.detail, 80)}."
@@ -124,7 +124,7 @@ def _describe_partition(fault: FaultProof) -> str:
     return f"The network cuts {_name_targets(fault)} off from {rest}."
 
 
-def _name_targets(fault: FaultProof) -> str:
+def _name_targets(fault: FaultEvidence) -> str:
     """Name a fault's nodes, and point out a single leader."""
     if len(fault.nodes) == 1 and fault.roles[:1] == ("leader",):
         return f"{_join_nodes(fault.nodes)}, the leader,"

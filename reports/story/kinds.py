@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness.history.verdict import AnomalyKind, Verdict, flat
+from splitbrain.harness.history.verdict import AnomalyKind, Verdict, flatten_verdicts
 from splitbrain.reports.story.structure import AnomalyGroup
 from splitbrain.reports.text import format_number, sanitize
 
@@ -69,7 +69,7 @@ LOCK_ORDER: Final = AnomalyKind(
 
 def find_kind(name: str, guarantee: str = "", verdicts: Iterable[Verdict] = ()) -> AnomalyKind:
     """Look a kind up in the verdicts. If none describes it, make up phrases from its name and its guarantee."""
-    for verdict in flat(verdicts):
+    for verdict in flatten_verdicts(verdicts):
         for kind in verdict.kinds:
             if kind.name == name:
                 return msgspec.structs.replace(

@@ -25,7 +25,7 @@ import numpy as np
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.result import FaultEvidence
 from splitbrain.harness.history.upgrades import NEW, OLD
 from splitbrain.reports.story.calls import ClientCall, describe_call, format_call_value, read_call
 from splitbrain.reports.story.examples import AnomalyExample, written_value
@@ -170,7 +170,7 @@ class Narrator:
 
     # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _draft_fault(self, fault: FaultProof, weight: int) -> _DraftMoment:
+    def _draft_fault(self, fault: FaultEvidence, weight: int) -> _DraftMoment:
         return _DraftMoment(
             time_ns=self._place_fault_ns(fault),
             form="fault",
@@ -181,7 +181,7 @@ class Narrator:
             fault=fault.fault,
         )
 
-    def _place_fault_ns(self, fault: FaultProof) -> int:
+    def _place_fault_ns(self, fault: FaultEvidence) -> int:
         """Return when a fault begins in the story.
 
         A kill or a pause takes a moment. If its victim still answered an operation, the fault struck after that.

@@ -16,7 +16,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.harness.history.fault_families import CRASHING, PAUSING
-from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.result import FaultEvidence
 from splitbrain.harness.history.upgrades import UPGRADE, NodeUpgrade
 from splitbrain.reports.story.faults import find_sides
 from splitbrain.reports.story.logs import LogEvent
@@ -33,7 +33,7 @@ NO_UPGRADES: Final[Mapping[str, NodeUpgrade]] = MappingProxyType({})
 _MARK_FORMS: Final = {"dropped": "deleted", "standing": "candidate", "up": "started", "error": "error"}
 
 
-def find_condition(fault: FaultProof) -> str:
+def find_condition(fault: FaultEvidence) -> str:
     """Return the condition of a fault's nodes: "cut off", "paused", "off", or else the fault's kind."""
     if fault.kind in PAUSING and not fault.program:
         return "paused"
@@ -47,7 +47,7 @@ def find_condition(fault: FaultProof) -> str:
 def build_node_rows(
     names: Iterable[str],
     events: Sequence[LogEvent],
-    faults: Sequence[FaultProof],
+    faults: Sequence[FaultEvidence],
     end_ns: int,
     upgrades: Mapping[str, NodeUpgrade] = NO_UPGRADES,
 ) -> tuple[NodeRow, ...]:
@@ -63,7 +63,7 @@ def build_node_rows(
 
 
 def _build_row(
-    node: str, events: Sequence[LogEvent], faults: Sequence[FaultProof], end_ns: int, upgrade: NodeUpgrade | None
+    node: str, events: Sequence[LogEvent], faults: Sequence[FaultEvidence], end_ns: int, upgrade: NodeUpgrade | None
 ) -> NodeRow:
     own_events = [event for event in events if event.node == node]
     rival_elections = [event for event in events if event.node != node and event.kind == "elected"]
@@ -85,7 +85,7 @@ def _build_row(
     )
 
 
-def _find_fault_spans(node: str, faults: Sequence[FaultProof], upgrade: NodeUpgrade | None) -> list[NodeFault]:
+def _find_fault_spans(node: str, faults: Sequence[FaultEvidence], upgrade: NodeUpgrade | None) -> list[NodeFault]:
     spans = []
     for fault in faults:
         if fault.proven and node in fault.nodes:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from splitbrain.harness.history import History
-from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.result import FaultEvidence
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.reports.story.calls import ClientCall, read_call
 from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample, sort_calls
@@ -16,7 +16,7 @@ from splitbrain.reports.text import format_count, sanitize
 
 
 def find_slow_recoveries(
-    history: History, anomalies: Sequence[Anomaly], faults: Sequence[FaultProof]
+    history: History, anomalies: Sequence[Anomaly], faults: Sequence[FaultEvidence]
 ) -> Iterator[AnomalyExample]:
     """Yield an example for each anomaly that names a lifted fault: the first answer after it, and the first success."""
     lifted_ns = {fault.fault: fault.stop_ns for fault in faults if fault.stop_ns is not None}

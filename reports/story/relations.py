@@ -32,7 +32,7 @@ from functools import cached_property
 from typing import Final
 
 from splitbrain.harness.history.fault_families import CRASHING, PAUSING
-from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.result import FaultEvidence
 from splitbrain.reports.story.calls import ClientCall
 from splitbrain.reports.story.examples import AnomalyExample
 from splitbrain.reports.story.logs import LogEvent
@@ -63,7 +63,7 @@ class Relations:
     """
 
     example: AnomalyExample
-    faults: Sequence[FaultProof]
+    faults: Sequence[FaultEvidence]
     events: Sequence[LogEvent]
     nodes: Mapping[str, NodeRow]
     needed_faults: Sequence[str] | None = None
@@ -276,7 +276,7 @@ class Relations:
         is_after_origin = election in self._list_since_origin("elected")
         return is_after_origin and election.log_end >= self.origin.version and not self.find_twin(election)
 
-    def _find_successors(self, faults: Iterable[FaultProof]) -> Iterator[LogEvent]:
+    def _find_successors(self, faults: Iterable[FaultEvidence]) -> Iterator[LogEvent]:
         """For each of these faults that hit only the leader, yield the next election of another node."""
         until_ns = self.end_ns
         if self.origin is not None and not self.example.fault:
@@ -312,10 +312,10 @@ class Relations:
 
     # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def weigh_faults(self) -> dict[FaultProof, int]:
+    def weigh_faults(self) -> dict[FaultEvidence, int]:
         """Return the related faults, with their weights."""
         begun = [fault for fault in self.faults if fault.start_ns <= self.end_ns]
-        weights: dict[FaultProof, int] = {}
+        weights: dict[FaultEvidence, int] = {}
         if self.example.fault:  # a slow recovery
             weights = {fault: EXPLAINS for fault in begun if fault.fault == self.example.fault}
         else:
@@ -326,7 +326,7 @@ class Relations:
         needed = [fault for fault in begun if fault.fault in self.needed_faults]
         return {fault: max(TOUCHES, weights.get(fault, 0)) for fault in needed}
 
-    def _find_related_faults(self, faults: Sequence[FaultProof]) -> Iterator[tuple[FaultProof, int]]:
+    def _find_related_faults(self, faults: Sequence[FaultEvidence]) -> Iterator[tuple[FaultEvidence, int]]:
         """Yield a fault and a weight for each rule that applies, so a fault may come more than once."""
         for call in self.calls:
             for fault in faults:
@@ -345,13 +345,13 @@ class Relations:
         for fault in causes_of_loss:
             yield fault, POSSIBLE
 
-    def _is_late_cut(self, fault: FaultProof) -> bool:
+    def _is_late_cut(self, fault: FaultEvidence) -> bool:
         """Whether a partition began long after the follower that answered should have had the origin's change."""
         if fault.kind != "partition" or self.origin is None or not self._is_read_of_follower:
             return False
         return fault.start_ns > answer_ns(self.origin) + NOTICE_NS
 
-    def _find_cause_of_election(self, election: LogEvent) -> list[FaultProof]:
+    def _find_cause_of_election(self, election: LogEvent) -> list[FaultEvidence]:
         """Return the one fault that ended the leadership before an election; [] if no fault did."""
         earlier = [event for event in self._all_elections if event.time_ns < election.time_ns]
         faults = [fault for fault in self.faults if fault.start_ns <= election.time_ns]
@@ -389,14 +389,14 @@ class Relations:
             return self.election_without_change.node
         return self.last.node
 
-    def _find_faults_on_victim(self) -> list[FaultProof]:
+    def _find_faults_on_victim(self) -> list[FaultEvidence]:
         """Return the faults that were active on the victim when the origin's change was made or last seen."""
         if self.origin is None or self._has_stayed_in_queue:
             return []
         start_ns, stop_ns = _span_ns(self.example.last_sight or self.origin)
         return [fault for fault in self.faults if self._victim in fault.nodes and _overlaps(fault, start_ns, stop_ns)]
 
-    def _find_causes_of_loss(self, faults: Sequence[FaultProof]) -> list[FaultProof]:
+    def _find_causes_of_loss(self, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
         """Return the faults through which the victim may have missed the origin's change, or lost it."""
         origin = self.origin
         if origin is None or self._has_stayed_in_queue:
@@ -461,11 +461,11 @@ def _span_ns(call: ClientCall) -> tuple[int, int]:
     return call.start_ns or 0, answer_ns(call)
 
 
-def _overlaps(fault: FaultProof, start_ns: int, stop_ns: int) -> bool:
+def _overlaps(fault: FaultEvidence, start_ns: int, stop_ns: int) -> bool:
     return fault.start_ns <= stop_ns and (fault.stop_ns is None or fault.stop_ns >= start_ns)
 
 
-def _touches(fault: FaultProof, call: ClientCall) -> bool:
+def _touches(fault: FaultEvidence, call: ClientCall) -> bool:
     """Whether a fault hit an operation's node while it ran, or hit the leader that it waited for."""
     start_ns, stop_ns = _span_ns(call)
     if not _overlaps(fault, start_ns, stop_ns):

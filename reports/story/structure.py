@@ -50,7 +50,7 @@ class Moment(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         text: one or two sentences.
         nodes: the nodes involved, with the acting one first.
         operation: the operation that the line describes.
-        fault: the id of the fault that the line describes, as in `FaultProof.fault`.
+        fault: the id of the fault that the line describes, as in `FaultEvidence.fault`.
         decisive: whether the client sees here that something is wrong. It is true for one moment at most.
         log: the server's own line that shows it.
     """

@@ -13,7 +13,7 @@ from typing import Any, TextIO
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
-from splitbrain.harness.base.output import Output, lines
+from splitbrain.harness.base.output import Output, escape_multiline
 
 
 class EscapingConsole(Console):
@@ -26,7 +26,7 @@ class EscapingConsole(Console):
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
         """Escape every segment except rich's own control segments."""
         for segment in super().render(renderable, options):
-            yield segment if segment.control else Segment(lines(segment.text), segment.style)
+            yield segment if segment.control else Segment(escape_multiline(segment.text), segment.style)
 
 
 def make_console(stderr: bool = False) -> Console:

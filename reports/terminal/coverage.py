@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from splitbrain.harness.history.circumstances import PHASES
-from splitbrain.harness.history.result import FaultHits, FaultProof, Result
+from splitbrain.harness.history.result import FaultEvidence, FaultHits, Result
 from splitbrain.reports.text import format_number, sanitize
 
 KINDS_MAX: Final = 40
@@ -73,7 +73,7 @@ def summarize_coverage(result: Result) -> str:
     return f"faults struck in {reached} of {len(result.coverage)} circumstances"
 
 
-def describe_circumstance(fault: FaultProof) -> str:
+def describe_circumstance(fault: FaultEvidence) -> str:
     """Describe the roles that a fault hit and the cluster's phase: "leader, follower; steady"."""
     if not fault.phase:
         return ""
@@ -81,7 +81,7 @@ def describe_circumstance(fault: FaultProof) -> str:
     return f"{roles or 'no node'}; {sanitize(fault.phase, 20)}"
 
 
-def format_figures(fault: FaultProof) -> tuple[str, ...]:
+def format_figures(fault: FaultEvidence) -> tuple[str, ...]:
     """Format how the system fared under a fault, in the order of FIGURES; "–" where there is no figure."""
     dip = "–" if fault.dip is None else f"{100 * fault.dip:.0f} %"
     return (

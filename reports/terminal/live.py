@@ -145,7 +145,7 @@ class LivePanel:
                 redirect_stdout=False,
             )
             self._live.start()
-            output.guard("stderr")  # rich redirects stderr until `stop`, and would interpret escape sequences
+            output.guard_streams("stderr")  # rich redirects stderr until `stop`, and would interpret escape sequences
         return self
 
     def __exit__(

@@ -26,7 +26,7 @@ from rich.text import Text
 
 from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import Verdict, flat
+from splitbrain.harness.history.verdict import Verdict, flatten_verdicts
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.fail_over import find_fail_over
 from splitbrain.harness.interfaces.upgrades import parse_version
@@ -75,7 +75,7 @@ _STYLES: Final = {
     "infrastructure": "bold magenta",
     "harness": "bold magenta",
 }
-_UNDECIDED: Final = "bold yellow"
+_INCONCLUSIVE: Final = "bold yellow"
 _ANSWER_STYLES: Final = {"valid": "green", "unknown": "yellow", "invalid": "bold red"}
 
 
@@ -343,7 +343,7 @@ class _ReportWriter:
         result = self._result
         wrapper = self._wrapper
         glyph = GLYPHS[result.outcome].choose(unicode=wrapper.unicode)
-        verdict = Text.assemble((f"{format_outcome(result)} {glyph}", _STYLES.get(result.outcome, _UNDECIDED)))
+        verdict = Text.assemble((f"{format_outcome(result)} {glyph}", _STYLES.get(result.outcome, _INCONCLUSIVE)))
         headline = wrapper.truncate(self._story.headline, wrapper.width - verdict.cell_len - 2)
         verdict.append(f"  {headline}", "bold")
 
@@ -440,7 +440,7 @@ class _ReportWriter:
         """List the caveats of the verdict, and the definition that each violation was judged by."""
         result = self._result
         label = self._wrapper.label
-        for verdict in flat(result.verdicts):
+        for verdict in flatten_verdicts(result.verdicts):
             if verdict.answer == "invalid" and verdict.definition:
                 yield from label("judged", f"by {sanitize(verdict.definition, 600)}", max_lines=2)
             if verdict.not_rechecked:

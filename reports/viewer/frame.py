@@ -81,7 +81,7 @@ class Sheet(ModalScreen[None]):
     def __init__(self, text: Text) -> None:
         super().__init__()
         self._text = text
-        text.plain = output.lines(text.plain)
+        text.plain = output.escape_multiline(text.plain)
 
     def compose(self) -> ComposeResult:
         yield VerticalScroll(Static(self._text))

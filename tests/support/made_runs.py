@@ -18,14 +18,14 @@ from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.result import Counts, FaultProof, Result
+from splitbrain.harness.history.result import Counts, FaultEvidence, Result
 from splitbrain.harness.history.verdict import Anomaly, Answer, Outcome, Verdict
 from splitbrain.harness.plan import Plan
 
 MS = 1_000_000
 SECOND = 1_000_000_000
 FAULTS = (
-    FaultProof(
+    FaultEvidence(
         fault="partition-1",
         kind="partition",
         nodes=("n1", "n2"),
@@ -36,7 +36,7 @@ FAULTS = (
         evidence=("12 cut links probed, nothing passes (n1→n3, n3→n1…)", "12 links probed, all pass again"),
         sides=(("n1", "n2"), ("n3", "n4", "n5")),
     ),
-    FaultProof(
+    FaultEvidence(
         fault="kill-1",
         kind="kill",
         nodes=("n3",),
@@ -46,7 +46,7 @@ FAULTS = (
         proven=True,
         evidence=("n3 stopped", "n3 running"),
     ),
-    FaultProof(
+    FaultEvidence(
         fault="pause-1",
         kind="pause",
         nodes=("n2",),
@@ -210,7 +210,7 @@ def result_of(
     history: History,
     anomalies: Sequence[Anomaly] = (),
     outcome: Outcome | None = None,
-    faults: Sequence[FaultProof] = FAULTS,
+    faults: Sequence[FaultEvidence] = FAULTS,
     **more: Any,
 ) -> Result:
     operations = history.operations

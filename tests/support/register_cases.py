@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 from typing import Any
 
-from splitbrain.checkers.linearizability.register import RegisterSteps, columns_of
+from splitbrain.checkers.linearizability.register import RegisterSteps, build_columns
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.linearizability import linearizable
@@ -17,7 +17,7 @@ Case = tuple[RegisterSteps, bool]
 
 
 def registers(history, model):
-    columns = columns_of(history, model)
+    columns = build_columns(history, model)
     return (columns.register(columns.rows(number)) for number in range(columns.places))
 
 

@@ -45,7 +45,7 @@ CRASH_KINDS: Final = ("kill", "power")
 CUT: Final = "partition"
 KINDS: Final = (*CRASH_KINDS, CUT)
 """The kinds of faults that can be placed at a boundary."""
-NEVER: Final = 1_000_000_000
+UNREACHABLE_COUNT: Final = 1_000_000_000
 """A count of events that no run reaches."""
 
 
@@ -184,7 +184,7 @@ def find_boundaries(plan: Plan, warm_up_s: float = 0.0) -> list[Boundary]:
 
 def with_reference_fault(plan: Plan) -> Plan:
     """Return the plan of the reference run, whose only fault never triggers."""
-    never = PlannedFault(kind="kill", after=Trigger(SENT, count=NEVER), target=THERE)
+    never = PlannedFault(kind="kill", after=Trigger(SENT, count=UNREACHABLE_COUNT), target=THERE)
     return with_faults(plan, (never,))
 
 

@@ -31,7 +31,7 @@ from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts, is
 from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
-from splitbrain.harness.campaigns.tally import UNDECIDED_CODE, CampaignResult, RunTally
+from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE, CampaignResult, RunTally
 from splitbrain.harness.history.verdict import FAILED, are_enough_decided
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
@@ -104,7 +104,7 @@ class Hunt(Campaign):
     """
 
     summary_folder = "hunt"
-    provisional_codes: tuple[int, ...] = (UNDECIDED_CODE,)
+    provisional_codes: tuple[int, ...] = (INCONCLUSIVE_CODE,)
     report: HuntReport
 
     def __init__(

@@ -14,7 +14,7 @@ from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
 from splitbrain.harness.campaigns.known_anomalies.results import AnomalyResults, Trial, write_trials
 from splitbrain.harness.campaigns.runner import Campaign
-from splitbrain.harness.history.verdict import FAILED, flat
+from splitbrain.harness.history.verdict import FAILED, flatten_verdicts
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.records import read_story
 
@@ -92,7 +92,7 @@ def _describe_findings(run: Run) -> dict[str, str]:
     """Describe each kind of anomaly: with the report's count where it has one, else with the first example."""
     story = read_story(run)
     findings = {group.name: group.text for group in story.groups} if story else {}
-    for verdict in flat(run.result().verdicts):
+    for verdict in flatten_verdicts(run.result().verdicts):
         if verdict.answer == "invalid":
             for anomaly in verdict.anomalies:
                 findings.setdefault(anomaly.name, anomaly.sentence.rstrip("."))

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 import msgspec
 
 from splitbrain import system_under_test
-from splitbrain.harness.base.errors import UsageError, nearest
+from splitbrain.harness.base.errors import UsageError, suggest_name
 
 FOLDER: Final = Path(system_under_test.__file__).with_name("anomalies")
 
@@ -76,7 +76,7 @@ def select_entries(names: Sequence[str]) -> list[KnownAnomaly]:
     known = {entry.name for entry in entries} | {entry.product for entry in entries}
     for name in names:
         if name not in known:
-            raise UsageError(f"There is no known anomaly or product {name!r}.{nearest(name, known)}")
+            raise UsageError(f"There is no known anomaly or product {name!r}.{suggest_name(name, known)}")
     if not names:
         return entries
     return [entry for entry in entries if entry.name in names or entry.product in names]

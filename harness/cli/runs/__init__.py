@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from importlib import import_module
 from typing import Final
 
-from splitbrain.harness.base.errors import UsageError, nearest
+from splitbrain.harness.base.errors import UsageError, suggest_name
 
 COMMANDS: Final = {
     "list": "list the stored runs, newest last (the default)",
@@ -38,7 +38,7 @@ def main(argv: Sequence[str]) -> int:
         argv = ["list", *argv]
     name, *rest = argv
     if name not in COMMANDS:
-        raise UsageError(f"splitbrain runs: unknown command {name!r}.{nearest(name, COMMANDS)}")
+        raise UsageError(f"splitbrain runs: unknown command {name!r}.{suggest_name(name, COMMANDS)}")
     code: int = import_module(module_of(name)).main(rest)
     return code
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from splitbrain.harness.archive.store import Run, default_store, find_runs
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.output import one_line
+from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.interfaces.arguments import Parser, add_store
 
 
@@ -34,7 +34,7 @@ def print_runs(store: Path) -> None:
         return
     width = max(len(str(folder)) for folder in folders)
     for folder in folders:
-        sys.stdout.write(one_line(f"{folder!s:<{width}}  {_describe(Run(folder))}".rstrip()) + "\n")
+        sys.stdout.write(escape_line(f"{folder!s:<{width}}  {_describe(Run(folder))}".rstrip()) + "\n")
 
 
 def _describe(run: Run) -> str:

@@ -31,9 +31,9 @@ from splitbrain.harness.environments.docker.product_images import ProductImages,
 from splitbrain.harness.environments.docker.provision import Provision
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE, Image
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, capabilities
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, list_capabilities
 from splitbrain.harness.interfaces.system import System
 
 PREFLIGHT_S: Final = 10.0
@@ -47,7 +47,7 @@ class DockerEnvironment(Environment):
     """
 
     name = "docker"
-    faults = frozenset({"net", "processes", "clocks", "disks", CRASH_POINTS}) | capabilities(
+    faults = frozenset({"net", "processes", "clocks", "disks", CRASH_POINTS}) | list_capabilities(
         IptablesNet, DockerProcesses, DockerClocks, DockerDisks
     )
     options = OPTIONS
@@ -65,17 +65,17 @@ class DockerEnvironment(Environment):
         enter_namespace_with_loopback()
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
-        return find_option_problem(own_options(options, self.name))
+        return find_option_problem(unprefix_options(options, self.name))
 
     def check_options(self, system: System, options: Mapping[str, Any]) -> None:
         """Raise PlanError if an image is misspelt, or the product has no such image."""
-        for product, chosen in _choose_images(system, own_options(options, self.name)):
+        for product, chosen in _choose_images(system, unprefix_options(options, self.name)):
             if reason := why_no_image(product, chosen):
                 raise PlanError(f"{reason}.")
 
     def describe_source(self, system: System, options: Mapping[str, Any]) -> list[str]:
         """Name the image, and that of a rolling upgrade."""
-        choices = _choose_images(system, own_options(options, self.name))
+        choices = _choose_images(system, unprefix_options(options, self.name))
         labels = ("image", "next image")
         lines = []
         for label, (product, chosen) in zip(labels, choices, strict=False):
@@ -83,7 +83,7 @@ class DockerEnvironment(Environment):
         return lines
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        reasons = dict(find_lacking_faults(own_options(options, self.name), self.system))
+        reasons = dict(find_lacking_faults(unprefix_options(options, self.name), self.system))
         if CRASH_POINTS in self.needs:
             why = "a process can have only one tracer; leave out crash points and watch_files"
             reasons |= dict.fromkeys(("disk-error", "disk-lying-fsync"), why)
@@ -99,7 +99,7 @@ class DockerEnvironment(Environment):
             PlanError: The system has no port of the name that `--port` gives.
             InfrastructureError: The engine or an image is unavailable, or a container did not start.
         """
-        docker_options = own_options(options, self.name)
+        docker_options = unprefix_options(options, self.name)
         faulty_port = system.find_faulty_port(str(docker_options.get("port", "")))
         threads = Threads()
         with ExitStack() as stack:

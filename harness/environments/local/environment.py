@@ -45,7 +45,7 @@ from splitbrain.harness.environments.supervised import NodeProcesses, Supervised
 from splitbrain.harness.environments.traced_files import TracedFiles, why_no_tracing
 from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, capabilities
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, list_capabilities
 from splitbrain.harness.interfaces.system import System
 
 LOOPBACK = "127.0.0.1"
@@ -64,10 +64,12 @@ class LocalEnvironment(Environment):
     @property
     def faults(self) -> frozenset[str]:
         """Network faults need namespaces. `lacking` says which of the others this machine does not allow."""
-        faults = frozenset({"processes", "clocks", "disks", CRASH_POINTS}) | capabilities(NodeProcesses, LocalClocks)
+        faults = frozenset({"processes", "clocks", "disks", CRASH_POINTS}) | list_capabilities(
+            NodeProcesses, LocalClocks
+        )
         if self.no_net:
             return faults
-        return faults | {"net"} | capabilities(IptablesNet)
+        return faults | {"net"} | list_capabilities(IptablesNet)
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
         return None

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Final
 
 from splitbrain.harness.base import commands
-from splitbrain.harness.base.workers import end_with
+from splitbrain.harness.base.workers import end_with_parent
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
 from splitbrain.harness.environments.docker.node_image import FOLDER as NODE_FOLDER
@@ -119,7 +119,7 @@ class NodeNamespaces:
             self._create_chains(node)
 
     def listen(self) -> None:
-        """Start a probe listener on each node. They die with the calling thread; see `workers.end_with`."""
+        """Start a probe listener on each node. They die with the calling thread; see `workers.end_with_parent`."""
         for node in self.addresses:
             heard_folder = self.heard_folder(node)
             heard_folder.mkdir(parents=True)
@@ -129,7 +129,7 @@ class NodeNamespaces:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
-                preexec_fn=partial(end_with, os.getpid()),
+                preexec_fn=partial(end_with_parent, os.getpid()),
             )
             self._listeners.append(listener)
             self._listeners.append(
@@ -138,7 +138,7 @@ class NodeNamespaces:
                     stdin=subprocess.DEVNULL,
                     stdout=subprocess.DEVNULL,
                     stderr=subprocess.DEVNULL,
-                    preexec_fn=partial(end_with, os.getpid()),
+                    preexec_fn=partial(end_with_parent, os.getpid()),
                 )
             )
 

@@ -28,7 +28,7 @@ from splitbrain.harness.environments.simulation.recording import EVENTS_MAX, MES
 from splitbrain.harness.environments.simulation.world import World, read_world
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, Simulated, capabilities
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, Simulated, list_capabilities
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.randomness.streams import Streams
 
@@ -43,7 +43,7 @@ class SimEnvironment(Environment):
     """
 
     name = "sim"
-    faults = frozenset({"net", "processes", "disks", "clocks", CRASH_POINTS}) | capabilities(
+    faults = frozenset({"net", "processes", "disks", "clocks", CRASH_POINTS}) | list_capabilities(
         SimNet, SimProcesses, SimDisks, SimClocks
     )
 

@@ -18,7 +18,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, suggest_name
 from splitbrain.harness.randomness.moments import parse_skips
 
 PROBABILITY_FIELDS: Final = (
@@ -112,7 +112,7 @@ def read_world(fields: Mapping[str, Any]) -> World:
     """
     for name in fields:
         if name not in World.__struct_fields__:
-            raise PlanError(f"A simulated world has no {name!r}.{nearest(name, World.__struct_fields__)}")
+            raise PlanError(f"A simulated world has no {name!r}.{suggest_name(name, World.__struct_fields__)}")
     values = dict(fields)
     if isinstance(values.get("delay"), str):
         values["delay"] = {"kind": values["delay"]}

@@ -1,6 +1,6 @@
 """Represents a run's faults and operations as plain lists, so that a run can be edited and repeated.
 
-- `drawing`    turns a plan that names kinds of faults into a list of faults
+- `sampling`   turns a plan that names kinds of faults into a list of faults
 - `episodes`   the table of short chains of aimed faults, from which the default run and hunts draw
 - `validation` checks the lists before the run
 - `script`     generators that execute the lists

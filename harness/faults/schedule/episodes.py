@@ -20,7 +20,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.fault import draw_log_uniform
 from splitbrain.harness.faults.targets import VOTER
@@ -381,7 +381,7 @@ def find_episode(name: str) -> Episode:
     try:
         kind = find_fault(name)
     except PlanError as error:
-        raise PlanError(f"There is no episode {name!r}.{nearest(name, EPISODES)}") from error
+        raise PlanError(f"There is no episode {name!r}.{suggest_name(name, EPISODES)}") from error
 
     def draw_single_fault(draw: FaultMaker) -> list[PlannedFault]:
         target = draw.random.choice(("leader", "leader", "one"))  # the leader two times in three

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from splitbrain.harness.faults.schedule.script import AWAITING_TRIGGER, RETRY_NS, SECOND_NS, Stage
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
-from splitbrain.harness.history.functions import is_write
+from splitbrain.harness.history.functions import may_write
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.interfaces.product_protocol import Patience
 from splitbrain.harness.plan.script import PlannedFault
@@ -281,7 +281,7 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
     def update(self, ctx: Context, event: Op) -> Generator:
         if not self.steps:
             return self
-        if is_write(event):
+        if may_write(event):
             return self._follow_write(event)
         if event.process != NEMESIS or event.type == "invoke" or not isinstance(event.value, dict):
             return self

@@ -301,6 +301,6 @@ def main_script(ops: Sequence[PlannedOp], workers: int) -> Generator:
     return ClientScript.of([op for op in ops if op.phase == "main"], workers)
 
 
-def final_script(ops: Sequence[PlannedOp], workers: int) -> Generator:
+def build_final_script(ops: Sequence[PlannedOp], workers: int) -> Generator:
     """Return the generator of the listed operations of the final phase."""
     return ClientScript.of([op for op in ops if op.phase == "final"], workers)

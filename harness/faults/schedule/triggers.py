@@ -15,7 +15,7 @@ from fnmatch import fnmatchcase
 from itertools import chain
 from typing import Final
 
-from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.schedule.script import TRIGGERED
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
@@ -177,7 +177,7 @@ def check_triggers(faults: Sequence[PlannedFault], events: Mapping[str, str], ob
         if fault.after is None:
             continue
         if fault.after.event not in known:
-            suggestion = nearest(fault.after.event, known)
+            suggestion = suggest_name(fault.after.event, known)
             raise PlanError(
                 f"Fault {index + 1} waits for the event {fault.after.event!r}, which is not reported here.{suggestion}"
             )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.catalogue import find_fault, general_faults
 from splitbrain.harness.faults.schedule.episodes import find_episode
 from splitbrain.harness.faults.schedule.triggers import check_triggers
@@ -97,9 +97,9 @@ def _check_operation(plan: Plan, system: System, op: PlannedOp, where: str) -> N
     if op.at_s < 0:
         raise PlanError(f"{where}: at_s must not be below zero, found {op.at_s:g}.")
     if op.f not in system.operations:
-        raise PlanError(f"{where}: the system offers no {op.f!r}.{nearest(op.f, system.operations)}")
+        raise PlanError(f"{where}: the system offers no {op.f!r}.{suggest_name(op.f, system.operations)}")
     if op.node is not None and op.node not in plan.node_names():
-        raise PlanError(f"{where}: there is no node {op.node!r}.{nearest(op.node, plan.node_names())}")
+        raise PlanError(f"{where}: there is no node {op.node!r}.{suggest_name(op.node, plan.node_names())}")
 
 
 def _check_fault(plan: Plan, fault: PlannedFault) -> None:
@@ -115,7 +115,7 @@ def _check_fault(plan: Plan, fault: PlannedFault) -> None:
     if nodes != THERE:
         validate(fault.target, plan.node_names())
     if fault.partition not in SHAPES:
-        raise PlanError(f"there is no partition shape {fault.partition!r}.{nearest(fault.partition, SHAPES)}")
+        raise PlanError(f"there is no partition shape {fault.partition!r}.{suggest_name(fault.partition, SHAPES)}")
     for cut in fault.cuts or ():
         for end in cut:
             validate_end(end, plan.node_names())

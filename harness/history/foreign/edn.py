@@ -30,7 +30,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.history.op import canonical
+from splitbrain.harness.history.op import encode_canonical
 
 # The most frequent tokens come first. For speed, `numbers` and `open` each take what would be several tokens.
 _TOKEN: Final = re.compile(
@@ -235,7 +235,7 @@ def _sort_set(elements: list[Any]) -> list[Any]:
     """Sort the elements of a set, so that equal sets become equal lists."""
     if all(type(element) is int for element in elements):
         return sorted(elements)
-    return sorted(elements, key=canonical)
+    return sorted(elements, key=encode_canonical)
 
 
 def _add(stack: list[_OpenForm], value: Any) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Any, Final
 
-from splitbrain.harness.history.op import Op, canonical
+from splitbrain.harness.history.op import Op, encode_canonical
 from splitbrain.harness.history.validate import is_pair
 
 EVENTS_MAX: Final = 100_000
@@ -32,22 +32,22 @@ def find_initial_value(events: Iterable[Op]) -> Any:
     has_seen_zero = False
     for event in islice(events, EVENTS_MAX):
         if event.type == "invoke":
-            key = canonical(event.key)
+            key = encode_canonical(event.key)
             if event.f in ("write", "cas"):
                 is_cas = event.f == "cas" and is_pair(event.value)
                 new_value = event.value[1] if is_cas else event.value
-                written[key].add(canonical(new_value))
+                written[key].add(encode_canonical(new_value))
             if key not in changed_keys:
                 early[event.process] = event
             continue
         invocation = early.pop(event.process, None)
         if invocation is None or event.type != "ok":
             continue
-        key = canonical(invocation.key)
+        key = encode_canonical(invocation.key)
         for value in _list_seen(invocation, event):
-            has_seen_zero |= canonical(value) == b"0"
-            if canonical(value) not in written[key]:
-                unwritten[canonical(value)] = value
+            has_seen_zero |= encode_canonical(value) == b"0"
+            if encode_canonical(value) not in written[key]:
+                unwritten[encode_canonical(value)] = value
         if event.f != "read":
             changed_keys.add(key)
     if not unwritten and has_seen_zero:

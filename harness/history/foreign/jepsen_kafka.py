@@ -22,7 +22,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from splitbrain.harness.history.functions import find_first_steps
-from splitbrain.harness.history.op import canonical
+from splitbrain.harness.history.op import encode_canonical
 from splitbrain.harness.history.validate import MODELS, WrittenEvent
 
 NOT_RECORDED: Final = "not recorded"
@@ -109,7 +109,7 @@ def _translate_steps(event: WrittenEvent) -> Any:
 
 def _name_key(key: Any) -> str:
     """Name a key as the EDN reader names it in a map."""
-    return key if isinstance(key, str) else canonical(key).decode()
+    return key if isinstance(key, str) else encode_canonical(key).decode()
 
 
 def _list_rebalanced(log: Any) -> list[str]:

@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.history.op import canonical
+from splitbrain.harness.history.op import encode_canonical
 from splitbrain.harness.history.validate import MODELS, WrittenEvent, has_steps
 
 _NAMES: Final = frozenset({"read", "write", "txn"})
@@ -35,7 +35,7 @@ def choose_model(events: Sequence[WrittenEvent]) -> str:
     for event in events:
         if event.type == "invoke" and event.is_client():
             steps += event.value
-    written = [canonical(step[1]) for step in steps if step[0] == "w"]
+    written = [encode_canonical(step[1]) for step in steps if step[0] == "w"]
     is_long_fork = all(step[0] in ("r", "w") for step in steps) and len(set(written)) == len(written)
     return "long-fork" if is_long_fork else "transactions"
 

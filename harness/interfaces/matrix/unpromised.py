@@ -6,7 +6,7 @@ For example: "postgres with --replication async does not promise read-your-write
 from __future__ import annotations
 
 from splitbrain.harness.history.levels import level_of
-from splitbrain.harness.interfaces.arguments import flag, format_setting
+from splitbrain.harness.interfaces.arguments import format_flag, format_setting
 from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promises
 from splitbrain.harness.plan import Setting
 
@@ -62,4 +62,4 @@ def describe_unpromised(
 
 def format_option(name: str, value: Setting) -> str:
     """Format an option as it is typed: "--replication async"."""
-    return f"{flag(name)} {format_setting(value)}"
+    return f"{format_flag(name)} {format_setting(value)}"

@@ -36,7 +36,7 @@ from types import MappingProxyType
 from typing import Final
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import UsageError, nearest
+from splitbrain.harness.base.errors import UsageError, suggest_name
 from splitbrain.harness.interfaces.arguments import parse_truth
 from splitbrain.harness.plan import Setting
 
@@ -245,7 +245,7 @@ def _suggest_form(text: str) -> str:
     for kind, form in FORMS.items():
         if kind.split()[0] == first_word:
             return f" Wanted: {_describe_form(form)}"
-    return nearest(first_word, {kind.split()[0] for kind in FORMS})
+    return suggest_name(first_word, {kind.split()[0] for kind in FORMS})
 
 
 def _describe_form(form: str) -> str:
@@ -280,14 +280,14 @@ def convert_options(
         if option not in defaults and option.replace("_", "-") in defaults:
             option = option.replace("_", "-")
         if option not in defaults:
-            raise ScenarioError(f"{name}: there is no option {option!r}.{nearest(option, defaults)}")
+            raise ScenarioError(f"{name}: there is no option {option!r}.{suggest_name(option, defaults)}")
         option_type = type(defaults[option])
         try:
             value = parse_truth(text) if option_type is bool else option_type(text)
         except (ValueError, ArgumentTypeError) as error:
             raise ScenarioError(f"{name}: {option} must be {option_type.__name__}, not {text!r}.") from error
         if choices.get(option) and value not in choices[option]:
-            raise ScenarioError(f"{name}: {option} cannot be {text!r}.{nearest(text, choices[option])}")
+            raise ScenarioError(f"{name}: {option} cannot be {text!r}.{suggest_name(text, choices[option])}")
         values[option] = value
     return values
 

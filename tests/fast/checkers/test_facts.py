@@ -17,7 +17,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import flat
+from splitbrain.harness.history.verdict import flatten_verdicts
 from splitbrain.harness.runs import judge, suites
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.html import Content, render_html
@@ -193,7 +193,9 @@ def structure_of(history, checkers):
     page_without_scripts = re.sub(r"(?s)<script.*?</script>", "", page)
     return {
         "outcome": result.outcome,
-        "verdicts": [(part.answer, part.role, part.guarantees, part.not_rechecked) for part in flat(result.verdicts)],
+        "verdicts": [
+            (part.answer, part.role, part.guarantees, part.not_rechecked) for part in flatten_verdicts(result.verdicts)
+        ],
         "levels": find_level_states(result.verdicts),
         "headline": story.headline,
         "groups": [replace(group, checker="") for group in story.groups],

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.advisory import Extra
 from splitbrain.checkers.datatypes import SetFull
-from splitbrain.checkers.judge import count_outcomes, failed_result, judge_history, judge_run
+from splitbrain.checkers.judge import build_failed_result, count_outcomes, judge_history, judge_run
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness
@@ -248,7 +248,7 @@ def test_operations_are_counted_by_how_they_ended():
 
 
 def test_a_run_that_recorded_nothing_still_has_a_result():
-    result = failed_result(Plan(), "infrastructure", "No engine.", "again")
+    result = build_failed_result(Plan(), "infrastructure", "No engine.", "again")
     assert result.exit_code == 255
     assert result.reason == "No engine."
 

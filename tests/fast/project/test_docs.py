@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import EXIT_CODES
-from splitbrain.harness.runs.suites import models
+from splitbrain.harness.runs.suites import list_models
 from tests.support import ROOT, documents
 from tests.support.documented_commands import (
     PROJECT,
@@ -124,7 +124,7 @@ def test_every_field_of_a_history_is_explained() -> None:
     source = documents.text(Path("docs/reference/histories.md"))
     explained = set(documents.spans(source))
     assert set(Header.__struct_fields__) | set(Op.__struct_encode_fields__) <= explained
-    assert set(models()) <= explained
+    assert set(list_models()) <= explained
 
 
 def test_the_changelog_has_the_version() -> None:

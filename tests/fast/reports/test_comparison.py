@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.checkers.kinds import COMMON_KINDS
-from splitbrain.harness.history.result import Counts, FaultProof, Result
+from splitbrain.harness.history.result import Counts, FaultEvidence, Result
 from splitbrain.harness.history.verdict import Verdict
 from splitbrain.reports.comparison import Side, compare
 from splitbrain.reports.html.compare_page import render_comparison
@@ -127,7 +127,7 @@ def test_page_and_terminal_show_it_and_escape_names(capsys: pytest.CaptureFixtur
 )
 def test_only_a_run_with_the_same_kinds_of_faults_resolves_a_finding(kind: str, proven: bool, change: str) -> None:
     def with_fault(run: Side, kind: str, proven: bool) -> Side:
-        fault = FaultProof(fault="f1", kind=kind, nodes=("n1",), start_ns=0, stop_ns=1, proven=proven)
+        fault = FaultEvidence(fault="f1", kind=kind, nodes=("n1",), start_ns=0, stop_ns=1, proven=proven)
         return Side(replace(run.result, faults=(fault,)), run.story)
 
     before = with_fault(side("lost-write"), "kill", proven=True)

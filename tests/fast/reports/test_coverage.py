@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from splitbrain.harness.history.circumstances import list_circumstances
-from splitbrain.harness.history.result import Claim, Counts, FaultHits, FaultProof, Gap, Result
+from splitbrain.harness.history.result import Claim, Counts, FaultEvidence, FaultHits, Gap, Result
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.html import Content, render_html
@@ -23,7 +23,7 @@ from splitbrain.reports.terminal.coverage import (
 from splitbrain.reports.terminal.report import print_verdict
 
 HITS = {("kill", "leader", "steady"): 3, ("kill", "follower", "recovering"): 1}
-FAULT = FaultProof(
+FAULT = FaultEvidence(
     fault="kill-1",
     kind="kill",
     nodes=("n1",),
@@ -70,7 +70,7 @@ def test_gaps_are_named_by_role_and_a_role_that_was_never_hit_stands_alone() -> 
 
 def test_figures_that_are_not_known_are_dashes() -> None:
     assert format_figures(FAULT) == ("0.50 s", "1.25 s", "2.00 s", "40 %")
-    assert format_figures(FaultProof(fault="kill-2", kind="kill")) == ("–", "–", "–", "–")
+    assert format_figures(FaultEvidence(fault="kill-2", kind="kill")) == ("–", "–", "–", "–")
 
 
 def test_every_report_shows_coverage_gaps_and_figures() -> None:

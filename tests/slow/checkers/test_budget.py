@@ -148,7 +148,7 @@ def test_a_check_is_over_soon_after_its_budget(name):
     [
         (Linearizability("log"), LIST, "splitbrain.checkers.linearizability.by_model._find_witness"),
         (AppendOnly(), LIST, "splitbrain.checkers.linearizability.by_model._find_witness"),
-        (Linearizability("register"), REGISTER, "splitbrain.checkers.linearizability.by_register.smallest_witness"),
+        (Linearizability("register"), REGISTER, "splitbrain.checkers.linearizability.by_register.find_small_witness"),
         (Transactions(), KEYS, "splitbrain.checkers.transactions.checker._IsolationJudge._judge_weaker_levels"),
     ],
 )

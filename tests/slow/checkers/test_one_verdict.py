@@ -138,7 +138,7 @@ def compare_formats(file: File, path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 
 @some_and_many(150)
 def test_a_history_has_one_verdict_whatever_its_form(tmp_path, monkeypatch, seeds):
-    monkeypatch.setattr(by_key, "workers", lambda _: InlineExecutor())
+    monkeypatch.setattr(by_key, "open_pool", lambda _: InlineExecutor())
     monkeypatch.setattr(columnar, "BLOCK", 300)
     monkeypatch.setattr(reading, "BLOCK_BYTES", 300)
     outcomes = Counter()

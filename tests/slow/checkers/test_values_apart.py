@@ -7,11 +7,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.checkers.json_values import frozen, thawed, token_of
+from splitbrain.checkers.json_values import frozen, thawed, to_token
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op, canonical
+from splitbrain.harness.history.op import Op, encode_canonical
 from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, is_linearizable, random_history
@@ -103,7 +103,7 @@ def test_values_that_look_alike_are_told_apart(name: str, seeds: Seeds, monkeypa
 def test_kv_distinguishes_values_and_keys_that_look_alike() -> None:
     for first in LOOKALIKES:
         for second in LOOKALIKES:
-            expected = "valid" if canonical(first) == canonical(second) else "invalid"
+            expected = "valid" if encode_canonical(first) == encode_canonical(second) else "invalid"
             as_values = kv_history(("put", "k", first, first), ("get", "k", None, second))
             assert judge_kv(as_values) == expected, ("values", first, second)
             as_keys = kv_history(("put", first, "x", "x"), ("get", second, None, "x"))
@@ -118,10 +118,10 @@ def test_appending_to_a_number_is_invalid() -> None:
 
 def test_frozen_values_are_equal_exactly_where_their_json_is() -> None:
     for value in LOOKALIKES:
-        assert canonical(thawed(frozen(value))) == canonical(value)
-        assert token_of(frozen(value)) == token_of(value)
+        assert encode_canonical(thawed(frozen(value))) == encode_canonical(value)
+        assert to_token(frozen(value)) == to_token(value)
         for other in LOOKALIKES:
-            same = canonical(value) == canonical(other)
+            same = encode_canonical(value) == encode_canonical(other)
             assert (frozen(value) == frozen(other)) is same
             assert (frozen(value) != frozen(other)) is not same
             assert (len({frozen(value), frozen(other)}) == 1) is same

@@ -5,7 +5,7 @@ from random import Random
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Definition, Sessions
-from splitbrain.checkers.sessions.trace import trace_of
+from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.harness.history import Header, History
 from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.guarantees import SUBSETS
@@ -25,7 +25,7 @@ class Case:
         header = Header(1, "register", order="" if self.timed else "session")
         self.history = History(header, events or Replicas(seed).history(most, 2, versions))
         self.definition = Definition(random.choice(ORDERS), random.random() < 0.25)
-        trace = trace_of(self.history)
+        trace = build_trace(self.history)
         # The brute force knows versions of all keys or of none.
         believed = trace.believed[trace.keys]
         self.usable, self.versions = len(trace) > 0 and believed.all() == believed.any(), bool(believed.all())

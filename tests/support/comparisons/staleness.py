@@ -3,7 +3,7 @@
 from collections import Counter
 
 from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.sessions.trace import trace_of
+from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.staleness.samples import collect_samples
 from splitbrain.harness.history import Header, History
@@ -18,7 +18,7 @@ def compare_staleness(seeds):
     for seed in seeds:
         events = Replicas(seed).history(10, 2, ("none", "global", "key")[seed % 3])
         history = History(Header(1, "register"), events)
-        trace = trace_of(history)
+        trace = build_trace(history)
         believed = trace.believed[trace.keys]
         if not len(trace) or believed.any() != believed.all():
             continue

@@ -8,7 +8,7 @@ from splitbrain.checkers.datatypes import LinearizableCounter
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Sessions
-from splitbrain.checkers.sessions.trace import trace_of
+from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.checkers.streaming import StreamingCounter, StreamingRegister, StreamingSessions
 from splitbrain.harness.history import Header, History
 from tests.support.oracle.guarantees import SUBSETS
@@ -78,7 +78,7 @@ def compare_session_stream(seeds):
     seen = Counter()
     for seed in seeds:
         events = Replicas(seed).history(12, 2, ("global", "key")[seed // 2 % 2])
-        trace = trace_of(History(header, events))
+        trace = build_trace(History(header, events))
         if not len(trace) or not trace.believed[trace.keys].all():
             continue
         asked = SUBSETS[seed % len(SUBSETS)]

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.linearizability.by_register import decide_register, smallest_witness
-from splitbrain.checkers.linearizability.depth_first import Dead, _DepthFirst, depth_first
-from splitbrain.checkers.linearizability.frontier import StepWindow, frontier
+from splitbrain.checkers.linearizability.by_register import decide_register, find_small_witness
+from splitbrain.checkers.linearizability.depth_first import Dead, _DepthFirst, search_depth_first
+from splitbrain.checkers.linearizability.frontier import StepWindow, search_frontier
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
-from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, NOT, READ, RegisterSteps, after
+from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, NOT, READ, RegisterSteps, apply_step
 from splitbrain.checkers.linearizability.search import search
-from splitbrain.checkers.linearizability.stale import first_stale, possible_states
+from splitbrain.checkers.linearizability.stale import find_first_stale, find_possible_states
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.visits import Visits
 from splitbrain.checkers.linearizability.zones import decide
@@ -32,7 +32,7 @@ def is_legal(register: RegisterSteps, order: list[int]) -> bool:
     """Whether an order replays, respects real time, and contains every completed operation."""
     state = register.initial
     for position, step in enumerate(order):
-        state = after(state, register.kind[step], register.expected[step], register.produced[step])
+        state = apply_step(state, register.kind[step], register.expected[step], register.produced[step])
         if state == NO_VALUE:
             return False
         if any(register.response[later] < register.invoke[step] for later in order[position:]):
@@ -51,7 +51,7 @@ def agrees(register: RegisterSteps, expected: bool, answer: Any) -> bool:
 @pytest.mark.parametrize("refusals", REFUSALS)
 def test_depth_first_search_agrees_with_brute_force(refusals: str) -> None:
     for register, expected in cases(refusals):
-        assert agrees(register, expected, run_to_end(depth_first(register.steps)))
+        assert agrees(register, expected, run_to_end(search_depth_first(register.steps)))
 
 
 def test_a_hasty_search_is_right_whenever_it_answers_and_seldom_gives_up_where_there_is_an_order() -> None:
@@ -59,7 +59,7 @@ def test_a_hasty_search_is_right_whenever_it_answers_and_seldom_gives_up_where_t
     abandoned = []  # the expected verdicts of the histories on which the search gave up
     for register, expected in cases("returned"):
         expected_verdicts.append(expected)
-        answer = run_to_end(depth_first(register.steps, hasty=True))
+        answer = run_to_end(search_depth_first(register.steps, hasty=True))
         if answer is None:
             assert NEVER in register.response  # only indeterminate operations make it give up
             abandoned.append(expected)
@@ -75,7 +75,7 @@ def test_a_search_that_counts_visits_from_the_start_agrees_with_brute_force(
 ) -> None:
     prunings = count_visits_from_the_start(monkeypatch)
     for register, expected in cases(refusals):
-        answer = run_to_end(depth_first(register.steps, hasty))
+        answer = run_to_end(search_depth_first(register.steps, hasty))
         if answer is None:
             assert hasty
         else:
@@ -108,9 +108,9 @@ def test_a_search_that_counts_visits_agrees_with_the_frontier_on_longer_historie
     violations = 0
     for seed in range(7_000, 7_150):
         for register in draw_longer_registers(seed):
-            expected = run_to_end(frontier(register.steps))
+            expected = run_to_end(search_frontier(register.steps))
             violations += isinstance(expected, Dead)
-            actual = run_to_end(depth_first(register.steps))
+            actual = run_to_end(search_depth_first(register.steps))
             assert actual == expected or (isinstance(expected, list) and is_legal(register, actual)), seed
     assert violations > 5
     assert prunings.count(True) > 100
@@ -129,11 +129,11 @@ def test_a_search_that_restarts_at_once_fails_where_the_frontier_fails(monkeypat
     violations = 0
     for seed in range(8_000, 8_150):
         for register in draw_longer_registers(seed):
-            expected = run_to_end(frontier(register.steps))
+            expected = run_to_end(search_frontier(register.steps))
             violations += isinstance(expected, Dead)
-            actual = run_to_end(depth_first(register.steps))
+            actual = run_to_end(search_depth_first(register.steps))
             assert actual == expected or (isinstance(expected, list) and is_legal(register, actual)), seed
-            hasty = run_to_end(depth_first(register.steps, hasty=True))
+            hasty = run_to_end(search_depth_first(register.steps, hasty=True))
             assert hasty is None or agrees(register, isinstance(expected, list), hasty), seed
     assert violations > 5
     assert len(restarts) > 100
@@ -156,20 +156,20 @@ def count_visits_from_the_start(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
 @pytest.mark.parametrize("refusals", REFUSALS)
 def test_the_frontier_agrees_with_brute_force(refusals: str) -> None:
     for register, expected in cases(refusals):
-        assert agrees(register, expected, run_to_end(frontier(register.steps)))
+        assert agrees(register, expected, run_to_end(search_frontier(register.steps)))
 
 
 def test_depth_first_search_and_the_frontier_fail_at_the_same_response() -> None:
     invalid_registers = [register for register, expected in cases("mismatch") if not expected]
     assert len(invalid_registers) > 100
     for register in invalid_registers:
-        assert run_to_end(depth_first(register.steps)) == run_to_end(frontier(register.steps))
+        assert run_to_end(search_depth_first(register.steps)) == run_to_end(search_frontier(register.steps))
 
 
 def test_a_narrow_frontier_is_right_whenever_it_answers() -> None:
     answers = []
     for register, expected in cases("returned"):
-        answer = run_to_end(frontier(register.steps, beam=1))
+        answer = run_to_end(search_frontier(register.steps, beam=1))
         assert answer is None or agrees(register, expected, answer)
         answers.append(answer)
     orders = [answer for answer in answers if isinstance(answer, list)]
@@ -187,7 +187,7 @@ def test_the_zones_agree_with_brute_force_where_values_are_all_different() -> No
 
 
 def test_the_stale_read_rule_flags_only_invalid_histories() -> None:
-    stale = [expected for register, expected in cases("mismatch") if first_stale(register)]
+    stale = [expected for register, expected in cases("mismatch") if find_first_stale(register)]
     assert not any(stale)
     assert len(stale) > 100
 
@@ -207,9 +207,9 @@ def proves_violation(refutation: RegisterRefutation, steps: tuple[int, ...]) -> 
         is_read_only = register.kind[step] in (READ, NOT)
         if is_in_window and (step in steps or not is_read_only):
             scope.append(step)
-    states = possible_states(register, refutation.since)
+    states = find_possible_states(register, refutation.since)
     window = StepWindow(states=states, steps=scope, must=frozenset(steps), until=refutation.until)
-    return isinstance(run_to_end(frontier(register.steps, window)), Dead)
+    return isinstance(run_to_end(search_frontier(register.steps, window)), Dead)
 
 
 def test_a_witness_found_by_search_is_minimal() -> None:
@@ -217,8 +217,8 @@ def test_a_witness_found_by_search_is_minimal() -> None:
     for register, expected in cases("mismatch"):
         if expected:
             continue
-        failing = run_to_end(frontier(register.steps))
-        proof = smallest_witness(register, failing.step, lambda: False)
+        failing = run_to_end(search_frontier(register.steps))
+        proof = find_small_witness(register, failing.step, lambda: False)
         assert proves_violation(proof, proof.steps)
         for left_out in proof.steps:
             fewer_steps = tuple(step for step in proof.steps if step != left_out)
@@ -244,8 +244,8 @@ def make_long_history(timeout_rate: float) -> RegisterSteps:
 @pytest.mark.parametrize("timeout_rate", [0.0, 0.1])
 def test_long_histories_get_orders_from_every_search(timeout_rate: float) -> None:
     register = make_long_history(timeout_rate)
-    assert is_legal(register, run_to_end(depth_first(register.steps)))
-    assert is_legal(register, run_to_end(frontier(register.steps, beam=2)))
+    assert is_legal(register, run_to_end(search_depth_first(register.steps)))
+    assert is_legal(register, run_to_end(search_frontier(register.steps, beam=2)))
 
 
 def test_a_search_without_budget_answers_nothing() -> None:

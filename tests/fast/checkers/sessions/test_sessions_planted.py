@@ -15,7 +15,7 @@ from splitbrain.checkers.sessions import (
     Sessions,
     WritesFollowReads,
 )
-from splitbrain.harness.history.verdict import flat
+from splitbrain.harness.history.verdict import flatten_verdicts
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 
@@ -44,7 +44,7 @@ def story_with_writes(*values, versions=(), **header):
 
 def list_anomalies(verdict):
     """Return the anomalies of a verdict and of all its parts."""
-    return [anomaly for part in flat([verdict]) for anomaly in part.anomalies]
+    return [anomaly for part in flatten_verdicts([verdict]) for anomaly in part.anomalies]
 
 
 def read_in_opposite_orders(story):

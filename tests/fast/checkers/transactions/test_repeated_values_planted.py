@@ -11,7 +11,7 @@ from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions, clingo_search, conditions, registers, stream
 from splitbrain.checkers.transactions.facts import Facts
-from splitbrain.checkers.transactions.table import table_of
+from splitbrain.checkers.transactions.table import tabulate_history
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.levels import BY_NAME, LEVELS
 from splitbrain.harness.history.op import Op
@@ -365,7 +365,7 @@ def test_the_search_hands_over_to_clingo_after_counted_work_even_if_the_clock_st
 
 
 def test_the_search_looks_at_the_clock_after_each_read_that_it_constrains():
-    facts = Facts(table_of(History(HEADER, simulate(1, 60, 0))))
+    facts = Facts(tabulate_history(History(HEADER, simulate(1, 60, 0))))
     outcome = registers.RegisterJudge(facts, False, Budget(0, lambda: 0)).judge(BY_NAME["serializable"])
     assert " about 1 read" in outcome.why_not
 

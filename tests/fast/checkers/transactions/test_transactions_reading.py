@@ -8,7 +8,7 @@ import pytest
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.reading import read_transactions
-from splitbrain.checkers.transactions.table import table_of
+from splitbrain.checkers.transactions.table import tabulate_history
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.reader import read_history
@@ -58,7 +58,7 @@ def test_a_plain_file_gives_the_same_table_as_the_general_reader(tmp_path):
     history = read_transactions(path)
     assert history is not None
     table = history.table
-    general = table_of(read_history(path))
+    general = tabulate_history(read_history(path))
     assert history.header.model == "list-append"
     for name in ("invoke", "response", "status"):
         assert np.array_equal(getattr(table, name), getattr(general, name)), name

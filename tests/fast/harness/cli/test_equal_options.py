@@ -12,7 +12,7 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.campaigns import matrix
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.interfaces.matrix import Cell
-from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.products import Option
 from splitbrain.harness.runs import resolve
 from splitbrain.harness.runs.repeat_command import repeat_command
@@ -53,9 +53,9 @@ def parse_plan(monkeypatch: pytest.MonkeyPatch) -> Any:
 def test_each_owner_gets_its_own_value(parse_plan: Any) -> None:
     plan = parse_plan("--read 0.25 --etcd-read serializable --port 9 --docker-port peer")
     assert plan.options["read"] == 0.25
-    assert own_options(plan.options, "etcd")["read"] == "serializable"
-    assert own_options(plan.options, "etcd")["port"] == 9
-    assert own_options(plan.options, "docker")["port"] == "peer"
+    assert unprefix_options(plan.options, "etcd")["read"] == "serializable"
+    assert unprefix_options(plan.options, "etcd")["port"] == 9
+    assert unprefix_options(plan.options, "docker")["port"] == "peer"
 
 
 def test_the_repeat_command_prefixes_ambiguous_options(parse_plan: Any) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.result import FaultEvidence
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
 from tests.support.two_programs import TwoPrograms
@@ -34,6 +34,6 @@ def test_a_target_that_cannot_be_hit_is_refused(fields, refusal):
 
 
 def test_a_story_names_the_program():
-    fault = FaultProof("pause-1", "pause", nodes=("n2",), roles=("leader",), program="helper")
+    fault = FaultEvidence("pause-1", "pause", nodes=("n2",), roles=("leader",), program="helper")
     assert describe_fault_start(fault, "") == "The program helper on n2, the leader, is paused."
     assert describe_fault_end(fault) == "The program helper on n2 resumes."

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.history import fault_families
-from splitbrain.harness.history.functions import is_write
+from splitbrain.harness.history.functions import may_write
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.profile import learn_profile
 
@@ -26,7 +26,7 @@ WRITING = [["r", "x", None], ["append", "x", 1]]
     ],
 )
 def test_only_an_operation_that_may_change_data_is_a_write(f, value, expected):
-    assert is_write(Op(process=0, f=f, value=value)) is expected
+    assert may_write(Op(process=0, f=f, value=value)) is expected
 
 
 def test_a_read_only_transaction_shows_no_recovery():

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from splitbrain.harness.history.op import canonical
+from splitbrain.harness.history.op import encode_canonical
 from splitbrain.harness.history.values import ABSENT, FEW, NUMBER, OTHER, PAIR, ValueTable
 
 TAGS = np.array([NUMBER, PAIR, ABSENT, OTHER, NUMBER, PAIR, OTHER], np.uint8)
@@ -38,6 +38,6 @@ def test_a_code_out_of_range_is_refused():
 
 
 def test_values_are_the_same_text_whatever_the_order_of_fields():
-    assert canonical({"a": [1], "b": {"d": 1, "c": 2}}) == canonical({"b": {"c": 2, "d": 1}, "a": [1]})
-    assert canonical({2: 1, 1: 2}) == canonical({"1": 2, "2": 1})
-    assert len({canonical(value) for value in (1, 1.0, True, "1", None, [1])}) == 6
+    assert encode_canonical({"a": [1], "b": {"d": 1, "c": 2}}) == encode_canonical({"b": {"c": 2, "d": 1}, "a": [1]})
+    assert encode_canonical({2: 1, 1: 2}) == encode_canonical({"1": 2, "2": 1})
+    assert len({encode_canonical(value) for value in (1, 1.0, True, "1", None, [1])}) == 6

@@ -142,7 +142,7 @@ def test_a_stale_read_does_not_hide_a_bad_update_of_the_same_key(
     result = judge.judge(test, run.path)
     assert any(classify_anomalies(test, result).values()) is is_bug
     assert ("does not promise" in result.headline) is not is_bug
-    why = stories.story_of(run, result).why
+    why = stories.build_run_story(run, result).why
     assert why is not None
     assert why.promised is is_bug
 

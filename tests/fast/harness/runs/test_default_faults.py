@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.faults.schedule.drawing import draw_faults
+from splitbrain.harness.faults.schedule.sampling import draw_faults
 from splitbrain.harness.plan.plan import merge_fields
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.repeat_command import repeat_command

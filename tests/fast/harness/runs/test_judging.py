@@ -148,6 +148,6 @@ def test_the_story_uses_the_option_of_the_system_if_the_workload_has_one_of_the_
             events.append({"process": process, "type": kind, "f": f, "key": "k", "value": value})
     run.history_path.write_text("\n".join([STALE.splitlines()[0], *map(json.dumps, events)]) + "\n")
     result = judge.judge(resolve_stored(run), run.path)
-    why = stories.story_of(run, result).why
+    why = stories.build_run_story(run, result).why
     assert why is not None
     assert why.option == "--read follower"

@@ -96,7 +96,7 @@ def test_a_made_up_failure_is_shrunk_to_its_three_elements():
     assert shrunk.plan.concurrency <= 2
     assert not shrunk.plan.combine
     for element in (*shrunk.plan.faults, *shrunk.plan.operations):
-        assert not needs_a_kill_between_a_write_and_a_final_read(edits.without(shrunk.plan, element))
+        assert not needs_a_kill_between_a_write_and_a_final_read(edits.without_element(shrunk.plan, element))
 
 
 def test_faults_that_depend_on_each_other_are_removed_in_pairs():

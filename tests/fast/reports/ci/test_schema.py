@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.result import FaultProof, Result
+from splitbrain.harness.history.result import FaultEvidence, Result
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from tests.support import ROOT, json_schema
 
@@ -41,7 +41,7 @@ def test_the_verdict_of_a_history_fits_the_schema(
 def test_the_schema_names_every_field(schema: dict[str, Any]) -> None:
     """Otherwise users would be the first to notice a field that the schema lacks."""
     named = json.dumps(schema)
-    for kind in (Result, FaultProof, Verdict, Anomaly):
+    for kind in (Result, FaultEvidence, Verdict, Anomaly):
         missing = [field for field in kind.__struct_fields__ if f'"{field}"' not in named]
         assert not missing, f"{SCHEMA.name} does not name {missing} of {kind.__name__}"
 

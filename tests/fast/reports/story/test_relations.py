@@ -14,7 +14,7 @@ from splitbrain.checkers.judge import judge_history
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.result import FaultEvidence
 from splitbrain.harness.runs.suites import suite_of
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.story.logs import COMMON_EVENTS, LogEvent, Origin, find_seen_leaders, read_events
@@ -52,15 +52,15 @@ def record(operations: Sequence[Succeeded], model: str = "register") -> History:
 
 
 def story_steps(
-    history: History, faults: Sequence[FaultProof] = (), events: Sequence[LogEvent] = (), **known: Any
+    history: History, faults: Sequence[FaultEvidence] = (), events: Sequence[LogEvent] = (), **known: Any
 ) -> list[str]:
     result = judge_history(history, suite_of(history.header), Budget(30.0), "made")
     story = build_story(msgspec.structs.replace(result, faults=tuple(faults)), StorySources(history, events, **known))
     return [moment.text for moment in story.moments]
 
 
-def kill(node: str, start_ms: int, stop_ms: int) -> FaultProof:
-    return FaultProof(
+def kill(node: str, start_ms: int, stop_ms: int) -> FaultEvidence:
+    return FaultEvidence(
         fault=f"kill-{start_ms}",
         kind="kill",
         nodes=(node,),
@@ -113,7 +113,7 @@ def test_the_election_that_replaced_the_node_without_the_write_is_shown() -> Non
 
 
 def test_a_power_failure_that_waited_for_a_write_comes_after_it() -> None:
-    power = FaultProof(
+    power = FaultEvidence(
         fault="power-1", kind="power", nodes=("n2",), detail="n2", start_ns=50 * MS, stop_ns=500 * MS, proven=True
     )
     events = list(record(MISSED).events)
@@ -137,7 +137,7 @@ def test_a_cut_of_a_follower_long_after_the_write_is_left_out() -> None:
     events = [FIRST_ELECTION, logged(0, "n2", "following", leader="n1")]
 
     def count_steps(start_ms: int) -> int:
-        cut = FaultProof(
+        cut = FaultEvidence(
             fault="cut",
             kind="partition",
             nodes=("n2",),

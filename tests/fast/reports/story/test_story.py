@@ -18,7 +18,7 @@ from splitbrain.harness.faults.catalogue import summarize_own_faults
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.result import FaultProof, Result
+from splitbrain.harness.history.result import FaultEvidence, Result
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
 from splitbrain.harness.runs.suites import suite_of
 from splitbrain.reports.story import Story, StorySources, build_story
@@ -96,7 +96,7 @@ def test_a_kill_appears_between_the_write_that_it_lost_and_the_read(requested_ms
     recorded = make_history(
         "register", [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (0, "read", None, 1, "ok")]
     )
-    kill = FaultProof(
+    kill = FaultEvidence(
         fault="kill-1", kind="kill", nodes=("n1",), start_ns=requested_ms * MS, stop_ns=38 * MS, proven=True
     )
     result = judge(recorded)
@@ -290,7 +290,7 @@ def logged(seconds: float, node: str, kind: str, **more: Any) -> LogEvent:
     return LogEvent(round(seconds * SECOND), node, kind, LogLine(node=node, file="server.log", line=1, text=""), **more)
 
 
-def roles(events: Sequence[LogEvent], faults: Sequence[FaultProof] = ()) -> Mapping[str, list[tuple[str, int, int]]]:
+def roles(events: Sequence[LogEvent], faults: Sequence[FaultEvidence] = ()) -> Mapping[str, list[tuple[str, int, int]]]:
     def in_seconds(span: RoleSpan) -> tuple[str, int, int]:
         return span.state, span.start_ns // SECOND, span.stop_ns // SECOND
 
@@ -311,7 +311,7 @@ def test_a_leader_is_replaced_from_the_election_of_the_next_one_until_it_knows()
 
 
 def test_the_role_of_a_killed_leader_ends_with_its_process() -> None:
-    kill = FaultProof(
+    kill = FaultEvidence(
         fault="kill-1", kind="kill", nodes=("n1",), detail="n1", start_ns=4 * SECOND, stop_ns=9 * SECOND, proven=True
     )
     events = [logged(1, "n1", "elected", generation=1), logged(6, "n2", "elected", generation=2), logged(9, "n1", "up")]
@@ -333,7 +333,7 @@ def test_a_node_is_cut_off_only_when_it_reaches_nobody_else(
     value = {"fault": "partition-1", "kind": "partition", "nodes": list(nodes), "detail": detail, "proven": True}
     start = Op(index=0, time=4 * SECOND, process=NEMESIS, type="invoke", f="start-partition")
     [window] = fault_windows([start, msgspec.structs.replace(start.ok(value), index=1)])
-    cut = FaultProof(
+    cut = FaultEvidence(
         fault="partition-1",
         kind="partition",
         nodes=nodes,
@@ -455,7 +455,7 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
 def test_a_story_explains_a_products_own_fault_and_names_who_answered_an_increment() -> None:
     recorded = make_history("counter", [(0, "increment", 1, 1, "ok")] * 2)
     result = judge(recorded)
-    pause = FaultProof(fault="pause-1", kind="etcd-lock-pause", nodes=("n1",), start_ns=15 * MS, proven=True)
+    pause = FaultEvidence(fault="pause-1", kind="etcd-lock-pause", nodes=("n1",), start_ns=15 * MS, proven=True)
     summaries = summarize_own_faults({pause.kind, "latency", "not-installed"})
     assert list(summaries) == [pause.kind]
     story = build_story(
@@ -472,7 +472,7 @@ def test_a_node_loses_power_only_after_its_last_answer() -> None:
     recorded = make_history(
         "register", [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (0, "read", None, 1, "ok")]
     )
-    power = FaultProof(fault="power-1", kind="power", nodes=("n1",), start_ns=19 * MS, stop_ns=38 * MS, proven=True)
+    power = FaultEvidence(fault="power-1", kind="power", nodes=("n1",), start_ns=19 * MS, stop_ns=38 * MS, proven=True)
     result = judge(recorded)
     story = build_story(msgspec.structs.replace(result, faults=(power,)), StorySources(recorded, [elected("n1", 0)]))
     assert steps_of(story)[:2] == ['p0 writes 2 to x. n1 says "done".', "n1 loses power."]
@@ -480,7 +480,7 @@ def test_a_node_loses_power_only_after_its_last_answer() -> None:
 
 @pytest.mark.parametrize("later", [[], [elected("n1", 80)]])
 def test_a_killed_leader_is_no_second_leader_although_its_log_announces_no_restart(later: list[LogEvent]) -> None:
-    kill = FaultProof(fault="kill-1", kind="kill", nodes=("n1",), start_ns=10 * MS, stop_ns=30 * MS, proven=True)
+    kill = FaultEvidence(fault="kill-1", kind="kill", nodes=("n1",), start_ns=10 * MS, stop_ns=30 * MS, proven=True)
     [row] = build_node_rows(["n1"], [elected("n1", 0), elected("n2", 20), *later], [kill], 100 * MS)
     assert row.roles[0] == RoleSpan("leader", start_ns=0, stop_ns=10 * MS, generation=0)
     follower_until_ms = 80 if later else 100

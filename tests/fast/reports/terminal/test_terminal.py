@@ -22,7 +22,7 @@ from splitbrain.reports.terminal.report import LINES_MAX, format_story, print_ve
 from tests.support.made_runs import (
     MS,
     Counts,
-    FaultProof,
+    FaultEvidence,
     History,
     Result,
     Run,
@@ -34,7 +34,7 @@ from tests.support.made_runs import (
     write_run,
 )
 
-FAULT = FaultProof(
+FAULT = FaultEvidence(
     fault="partition-1",
     kind="partition",
     nodes=("n1",),

@@ -8,9 +8,9 @@ import pytest
 import splitbrain.checkers.linearizability.checker as checker
 from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.linearizability.depth_first import Dead, depth_first
-from splitbrain.checkers.linearizability.frontier import frontier
-from splitbrain.checkers.linearizability.objects import objects
+from splitbrain.checkers.linearizability.depth_first import Dead, search_depth_first
+from splitbrain.checkers.linearizability.frontier import search_frontier
+from splitbrain.checkers.linearizability.objects import build_objects
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.recheck import recheck
 from splitbrain.harness.history import History
@@ -29,7 +29,7 @@ MANY = (10, 20)
 @pytest.fixture
 def no_fast_path(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make the checker search every history."""
-    monkeypatch.setattr(checker, "fast_path", lambda name: None)
+    monkeypatch.setattr(checker, "find_fast_path", lambda name: None)
 
 
 def make_crowd(name: str, seed: int, calls: tuple[int, int]) -> History:
@@ -70,9 +70,9 @@ def test_a_crowd_of_twenty_is_decided(name: str, seeds: Seeds) -> None:
 def test_the_reduced_search_fails_at_the_same_step_as_the_full_search(name: str, seeds: Seeds) -> None:
     dead = 0
     for seed in seeds:
-        for model_object in objects(make_crowd(name, seed, (4, 8)), model(name)):
-            full = run_to_end(frontier(model_object.steps))
-            for engine in (frontier, depth_first):
+        for model_object in build_objects(make_crowd(name, seed, (4, 8)), model(name)):
+            full = run_to_end(search_frontier(model_object.steps))
+            for engine in (search_frontier, search_depth_first):
                 reduced = run_to_end(engine(model_object.reduced))
                 assert isinstance(reduced, Dead) == isinstance(full, Dead), seed
                 if isinstance(full, Dead):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from splitbrain.checkers.linearizability.depth_first import depth_first
-from splitbrain.checkers.linearizability.frontier import states_reached, whole
+from splitbrain.checkers.linearizability.depth_first import search_depth_first
+from splitbrain.checkers.linearizability.frontier import list_end_states, make_whole_window
 from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, READ, RegisterSteps
-from splitbrain.checkers.linearizability.stale import possible_states
+from splitbrain.checkers.linearizability.stale import find_possible_states
 from tests.support.register_cases import cases, run_to_end
 
 
@@ -16,10 +16,10 @@ def test_no_state_that_is_possible_is_left_out() -> None:
             continue
         responses = [response for response in register.response if response != NEVER]
         end = max([*register.invoke, *responses], default=0) + 1
-        reached = set(states_reached(register.steps, whole(register.steps)))
+        reached = set(list_end_states(register.steps, make_whole_window(register.steps)))
         readable = {value for value in range(len(register.values)) if has_order_with_read(register, value, end)}
         assert reached == readable
-        assert readable <= set(possible_states(register, end))
+        assert readable <= set(find_possible_states(register, end))
 
 
 def has_order_with_read(register: RegisterSteps, value: int, end: int) -> bool:
@@ -34,4 +34,4 @@ def has_order_with_read(register: RegisterSteps, value: int, end: int) -> bool:
         values=register.values,
         aborted=register.aborted,
     )
-    return isinstance(run_to_end(depth_first(read.steps)), list)
+    return isinstance(run_to_end(search_depth_first(read.steps)), list)

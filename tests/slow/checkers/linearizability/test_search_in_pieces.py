@@ -11,10 +11,10 @@ import pytest
 from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability, segments
 from splitbrain.checkers.linearizability.depth_first import Dead
-from splitbrain.checkers.linearizability.frontier import frontier
-from splitbrain.checkers.linearizability.objects import objects
-from splitbrain.checkers.linearizability.search import canonical, search
-from splitbrain.checkers.linearizability.segments import blocks_of
+from splitbrain.checkers.linearizability.frontier import search_frontier
+from splitbrain.checkers.linearizability.objects import build_objects
+from splitbrain.checkers.linearizability.search import search, try_simple_orders
+from splitbrain.checkers.linearizability.segments import split_into_blocks
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
@@ -30,16 +30,16 @@ CALLS = 16
 
 @pytest.fixture
 def exit_counts(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """Make pieces as short as possible, and record how many exit states each call of `exits` returns."""
+    """Make pieces as short as possible, and record how many exit states each call of `list_exits` returns."""
     counts: list[int] = []
-    original = segments.exits
+    original = segments.list_exits
 
     def exits(steps: Any) -> Generator[int, None, Any]:
         states = yield from original(steps)
         counts.append(len(states))
         return states
 
-    monkeypatch.setattr(segments, "exits", exits)
+    monkeypatch.setattr(segments, "list_exits", exits)
     monkeypatch.setattr(segments, "BLOCK", 1)
     return counts
 
@@ -69,11 +69,11 @@ def test_pieces_agree_with_brute_force(
         assert verdict.answer == ("valid" if expected else "invalid"), seed
         assert verify(history, verdict, Linearizability(model(name))) == [], seed
         violations += not expected
-        for model_object in objects(history, model(name)):
-            with_several_pieces += len(blocks_of(model_object.steps)) > 1
+        for model_object in build_objects(history, model(name)):
+            with_several_pieces += len(split_into_blocks(model_object.steps)) > 1
             for steps in (model_object.steps, model_object.reduced):
                 result = search(steps, lambda: False)
-                whole = run_to_end(frontier(steps))
+                whole = run_to_end(search_frontier(steps))
                 assert isinstance(result, Dead) == isinstance(whole, Dead), seed
                 if isinstance(result, Dead):
                     assert result == whole, seed
@@ -90,8 +90,8 @@ def test_an_order_found_without_search_is_legal(name: str, seeds: Seeds) -> None
     sorted_by = {"invocation": 0, "middle": 0, "response": 0}
     for seed in seeds:
         events = renumber(random_history(Random(seed), spec))
-        model_objects = list(objects(History(spec.header(name), events), model(name)))
-        orders = [canonical(model_object.steps) for model_object in model_objects]
+        model_objects = list(build_objects(History(spec.header(name), events), model(name)))
+        orders = [try_simple_orders(model_object.steps) for model_object in model_objects]
         assert is_linearizable(events, spec) or None in orders, seed
         for model_object, order in zip(model_objects, orders, strict=True):
             if order is None:
@@ -129,8 +129,8 @@ def test_the_search_backtracks_into_a_piece_that_ended_in_the_wrong_state(exit_c
         (0, "invoke", "pop", None),
         (0, "ok", "pop", 2),
     )
-    [model_object] = objects(history, model("stack"))
-    assert blocks_of(model_object.steps) == [(0, 2), (2, 3), (3, 4)]
+    [model_object] = build_objects(history, model("stack"))
+    assert split_into_blocks(model_object.steps) == [(0, 2), (2, 3), (3, 4)]
     assert search(model_object.steps, lambda: False) == [1, 0, 2, 3]
     assert exit_counts == [2]
 
@@ -144,5 +144,5 @@ def test_everything_after_an_indeterminate_operation_is_one_piece(exit_counts: l
         (0, "invoke", "pop", None),
         (0, "ok", "pop", 1),
     )
-    [model_object] = objects(history, model("stack"))
-    assert blocks_of(model_object.steps) == [(0, 1), (1, 3)]
+    [model_object] = build_objects(history, model("stack"))
+    assert split_into_blocks(model_object.steps) == [(0, 1), (1, 3)]

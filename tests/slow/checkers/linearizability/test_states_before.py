@@ -11,8 +11,8 @@ from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCo
 from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.linearizability.entering import CALLS, Entering
-from splitbrain.checkers.linearizability.objects import STATES_NAMED, objects
+from splitbrain.checkers.linearizability.objects import STATES_NAMED, build_objects
+from splitbrain.checkers.linearizability.prior_states import CALLS, PriorStateFinder
 from splitbrain.checkers.protocol import Budget, Checker
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history import Header, History
@@ -74,13 +74,13 @@ def test_the_possible_states_of_a_model_match_brute_force(name: str, seeds: Seed
         random = Random(seed)
         events = renumber(random_history(random, spec))
         moment = random.randrange(len(events) + 1)
-        for model_object in objects(History(header, events), model(name)):
+        for model_object in build_objects(History(header, events), model(name)):
             if name == "set":
                 element = model_object.key[1]
                 expected = {element in state for state in find_states_of_element(element, events, moment)}
             else:
                 expected = states_before(events, spec, moment)
-            actual = Entering().states(model_object, moment)
+            actual = PriorStateFinder().states(model_object, moment)
             if actual is None and len(expected) > MANY:
                 continue  # too many to look at
             assert actual is not None
@@ -102,15 +102,15 @@ def test_starting_at_a_quiescent_point_gives_the_same_states(name: str, seeds: S
         random = Random(seed)
         events = renumber(random_history(random, spec))
         first, moment = sorted((random.randrange(len(events) + 1), random.randrange(len(events) + 1)))
-        for model_object in objects(History(header, events), model(name)):
+        for model_object in build_objects(History(header, events), model(name)):
             is_quiescent = all(call.invoke >= first or call.response < first for call in model_object.calls)
             before = []
             if is_quiescent:
-                before = Entering().states(model_object, first)
+                before = PriorStateFinder().states(model_object, first)
                 if not before:
                     continue
-            actual = Entering().states(model_object, moment, first, before)
-            whole = Entering().states(model_object, moment)
+            actual = PriorStateFinder().states(model_object, moment, first, before)
+            whole = PriorStateFinder().states(model_object, moment)
             if actual is None or whole is None:
                 continue  # too many to look at; seen with a queue and a stack, once in 20,000
             assert set(actual) == set(whole), seed
@@ -263,10 +263,10 @@ def test_a_witness_names_the_states_that_are_possible_before_it(name: str, seeds
 
 def test_no_states_are_named_once_the_work_limit_is_reached() -> None:
     events = made.made(3, fake_queue())
-    [model_object] = objects(History(Header(splitbrain=1, model="queue"), events), model("queue"))
-    assert Entering().states(model_object, len(events))
-    assert Entering(calls=len(model_object.calls) - 1).states(model_object, len(events)) is None
-    assert Entering(work=0).states(model_object, len(events)) is None
-    entering = Entering()
-    entering.states(model_object, len(events))
-    assert entering.calls == CALLS - len(model_object.calls)
+    [model_object] = build_objects(History(Header(splitbrain=1, model="queue"), events), model("queue"))
+    assert PriorStateFinder().states(model_object, len(events))
+    assert PriorStateFinder(calls=len(model_object.calls) - 1).states(model_object, len(events)) is None
+    assert PriorStateFinder(work=0).states(model_object, len(events)) is None
+    finder = PriorStateFinder()
+    finder.states(model_object, len(events))
+    assert finder.calls == CALLS - len(model_object.calls)

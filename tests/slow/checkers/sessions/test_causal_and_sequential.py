@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Sequential
-from splitbrain.checkers.sessions.guesses import by_time, by_what_follows
+from splitbrain.checkers.sessions.guesses import guess_by_known_edges, guess_by_time
 from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.checkers.sessions.saturation import Saturation
 from splitbrain.checkers.sessions.sequential import OrderSearch
@@ -45,8 +45,8 @@ def test_each_strategy_for_finding_an_order_is_correct_on_its_own(seeds):
             continue
         holds = oracle.sequential(events)
         known = Saturation(moves)
-        found_by_time = by_time(moves, known) is not None
-        found_by_what_follows = by_what_follows(moves, known) is not None
+        found_by_time = guess_by_time(moves, known) is not None
+        found_by_what_follows = guess_by_known_edges(moves, known) is not None
         if not holds:
             assert not found_by_time, seed
             assert not found_by_what_follows, seed

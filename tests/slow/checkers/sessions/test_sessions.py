@@ -9,9 +9,9 @@ import pytest
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Definition, Pram, Sessions, exact, likely_order
 from splitbrain.checkers.sessions.definition import Rules
-from splitbrain.checkers.sessions.trace import trace_of
+from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import flat
+from splitbrain.harness.history.verdict import flatten_verdicts
 from tests.support.comparisons.sessions import ORDERS, Case, compare, compare_guarantees
 from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.guarantees import MR, RYW, SUBSETS
@@ -134,14 +134,14 @@ def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_judge():
     counts = Counter()
     for seed in range(400):
         for history in (Case(seed).history, middling(seed)):
-            trace = trace_of(history)
+            trace = build_trace(history)
             definition = Definition(ORDERS[seed % 4]).known_by(history.header)
             if not len(trace):
                 continue
             for asked in ((RYW,), (MR,), (RYW, MR)):
                 rules = Rules.of(asked, definition)
                 stale = exact.judge(trace, rules, lambda: False).stale
-                assert likely_order.stale(trace, rules).tolist() == sorted(stale), (seed, asked)
+                assert likely_order.find_stale_reads(trace, rules).tolist() == sorted(stale), (seed, asked)
                 counts[bool(stale)] += 1
     assert min(counts.values()) > 200
 
@@ -156,7 +156,7 @@ def test_a_corrupted_certificate_is_confirmed_only_if_its_claim_is_true(seeds):
             continue
         verdict = case.judge(random.choice(SUBSETS))
         count = len(case.history.events)
-        for part in flat([verdict]):
+        for part in flatten_verdicts([verdict]):
             if part.certificate:
                 forged = msgspec.structs.replace(part, certificate=spoiled(random, part.certificate, count, WORDS))
                 counts[verify_forgery(case, forged, forged.certificate, holds=True, seed=seed)] += 1

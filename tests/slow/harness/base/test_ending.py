@@ -95,7 +95,7 @@ class InterruptedFinalizer:
     def __del__(self):
         raise KeyboardInterrupt
 
-shutdown.watch()
+shutdown.start_watchdog()
 signal.setitimer = set_timer_and_stall
 try:
     InterruptedFinalizer()

@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from splitbrain.harness.base.output import Output, guarded, lines, one_line
+from splitbrain.harness.base.output import Output, escape_line, escape_multiline, guarding_streams
 from splitbrain.harness.cli import main
 
 ESCAPE = "\x1b[2J\x1b]0;owned\x07\x9b31m\x7f\r\b\u202e\u2066"
@@ -30,8 +30,8 @@ def control_characters(text: str) -> set[str]:
 
 @given(st.text())
 def test_escaped_text_has_no_control_characters(text: str) -> None:
-    assert control_characters(one_line(text)) == set()
-    assert control_characters(lines(text)) <= {"\n", "\t"}
+    assert control_characters(escape_line(text)) == set()
+    assert control_characters(escape_multiline(text)) <= {"\n", "\t"}
 
 
 @given(st.recursive(st.none() | st.text(), lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner)))
@@ -40,11 +40,11 @@ def test_a_json_document_stays_the_same_document(value: object) -> None:
         text = json.dumps(value, ensure_ascii=False).encode("utf-8", "strict").decode()
     except UnicodeEncodeError:  # half a pair is no text that JSON could hold
         return
-    assert json.loads(lines(text)) == value
+    assert json.loads(escape_multiline(text)) == value
 
 
 def test_plain_print_calls_are_escaped_too(capsys: pytest.CaptureFixture[str]) -> None:
-    with guarded():
+    with guarding_streams():
         print(f"a{ESCAPE}b")
         print(f"a{ESCAPE}b", file=sys.stderr)
     for text in capsys.readouterr():

@@ -9,12 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.workers import end_with, workers
+from splitbrain.harness.base.workers import end_with_parent, open_pool
 
 
 def exit_code_with_parent(parent: int) -> int:
     """The exit code of a child process that expects this parent."""
-    return subprocess.run([sys.executable, "-c", ""], preexec_fn=partial(end_with, parent), check=False).returncode
+    return subprocess.run(
+        [sys.executable, "-c", ""], preexec_fn=partial(end_with_parent, parent), check=False
+    ).returncode
 
 
 def test_a_process_begins_only_if_its_parent_is_still_there() -> None:
@@ -25,7 +27,7 @@ def test_a_process_begins_only_if_its_parent_is_still_there() -> None:
 
 
 def test_leaving_a_pool_cancels_the_queued_tasks() -> None:
-    with pytest.raises(KeyboardInterrupt), workers(1) as pool:
+    with pytest.raises(KeyboardInterrupt), open_pool(1) as pool:
         first = pool.submit(pow, 2, 10)
         others = [pool.submit(time.sleep, 0.5) for _ in range(2000)]
         assert first.result() == 1024
@@ -38,7 +40,7 @@ ABANDONS_POOL = """
 import os, signal, sys, time
 from pathlib import Path
 from splitbrain.harness.environments.ledger import temporary_folder
-from splitbrain.harness.base.workers import workers
+from splitbrain.harness.base.workers import open_pool
 
 
 class Deaf:
@@ -56,7 +58,7 @@ def undone(folder):
 
 
 if __name__ == "__main__":
-    with workers(2) as pool:
+    with open_pool(2) as pool:
         tasks = [pool.submit(undone, sys.argv[1]) for _ in range(20)]
         while len([path for path in Path(sys.argv[1]).iterdir() if path.is_file()]) < 2:
             time.sleep(0.01)

@@ -49,7 +49,7 @@ def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
     wanted = (report["guarantee"], report["anomaly"])
     assert wanted in broken_by(plan)
     for element in (*edits.list_faults(plan), *edits.list_operations(plan)):
-        assert wanted not in broken_by(edits.without(plan, element))
+        assert wanted not in broken_by(edits.without_element(plan, element))
 
 
 def test_the_story_lists_every_operation_and_a_conclusion(shrunk):
@@ -83,7 +83,7 @@ def test_the_time_limit_also_ends_the_runs_without_each_fault(tmp_path, capsys):
 def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
     """`test_shrinking.py` shows that equal results lead to the same search steps."""
     plan = shrunk.plan()
-    plans = [plan, *(edits.without(plan, operation) for operation in edits.list_operations(plan)[:3]), plan]
+    plans = [plan, *(edits.without_element(plan, operation) for operation in edits.list_operations(plan)[:3]), plan]
     answers = []
     finished = run_plan(plan)
     for jobs in (1, 2):

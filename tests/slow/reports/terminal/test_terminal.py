@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.support.made_runs import (
     MS,
-    FaultProof,
+    FaultEvidence,
     History,
     Result,
     result_of,
@@ -17,7 +17,7 @@ from tests.support.made_runs import (
     write_run,
 )
 
-FAULT = FaultProof(
+FAULT = FaultEvidence(
     fault="partition-1",
     kind="partition",
     nodes=("n1",),

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.faults.schedule.episodes import EPISODES, draw_episodes, list_feasible
 from splitbrain.harness.faults.schedule.pacing import EpisodeScript
-from splitbrain.harness.faults.schedule.recording import exact_plan
+from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.validation import check_lists
 from splitbrain.harness.generator.context import ThreadContext
 from splitbrain.harness.history.faults import fault_windows
@@ -156,9 +156,9 @@ def test_the_recorded_plan_keeps_what_the_run_waited_for():
     cluster = FakeCluster(election_s=0.5)
     faults = draw(["cut-leader"])
     started = len(cluster.run(faults, 5.0))
-    assert len(exact_plan(Plan(), faults, cluster.events, 0).faults) == started + 1
+    assert len(build_exact_plan(Plan(), faults, cluster.events, 0).faults) == started + 1
     waiting = PlannedFault(kind="kill", after=Trigger("elected", count=99))
-    assert exact_plan(Plan(), [waiting], [], 0).faults == (waiting,)
+    assert build_exact_plan(Plan(), [waiting], [], 0).faults == (waiting,)
 
 
 def test_a_fault_can_last_until_the_last_one_of_its_episode_has_begun():

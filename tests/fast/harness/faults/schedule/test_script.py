@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.faults.schedule.drawing import draw_faults
+from splitbrain.harness.faults.schedule.sampling import draw_faults
 from splitbrain.harness.faults.schedule.script import TRIGGERED, ClientScript, FaultScript
 from splitbrain.harness.generator import any_, clients, nemesis, time_limit
 from splitbrain.harness.generator.simulate import quick, simulate

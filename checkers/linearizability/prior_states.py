@@ -1,7 +1,7 @@
 """Finds the states that an object may have been in when a violation begins.
 
-    Entering().of(target, ops)                  "[1] or [1,2]": before the first of these invocations; "" if unknown
-    entered(anomalies, keys, "queue", header)   the same anomalies, each with its states
+    PriorStateFinder().describe(target, ops)             "[1] or [1,2]": before the first of `ops`; "" if unknown
+    add_prior_states(anomalies, keys, "queue", header)   the same anomalies, each with its states
 
 A state is possible if some legal order of the earlier calls ends in it: one with all calls that had ended by then, and
 any of those that were open or indeterminate. If there is no such order, the history was broken before.
@@ -27,9 +27,9 @@ import msgspec
 from splitbrain.checkers.datatypes.collections import GROW_SET, SET
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE, Call, Model, model
 from splitbrain.checkers.datatypes.registers import MUTEX
-from splitbrain.checkers.json_values import Truth, token_of
-from splitbrain.checkers.linearizability.frontier import StepWindow, reached
-from splitbrain.checkers.linearizability.objects import ModelObject, states_text
+from splitbrain.checkers.json_values import Truth, to_token
+from splitbrain.checkers.linearizability.frontier import StepWindow, search_end_states
+from splitbrain.checkers.linearizability.objects import ModelObject, join_states
 from splitbrain.checkers.linearizability.steps import TooManyStatesError
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history.header import Header
@@ -43,14 +43,14 @@ PUTS: Final = frozenset({"enqueue", "push"})
 
 
 @dataclass
-class Entering:
+class PriorStateFinder:
     """Computes the states before violations. The fields are the remaining limits for one verdict."""
 
     calls: int = CALLS
     work: int = WORK
     looked: int = LOOKED
 
-    def of(self, target: ModelObject, ops: Collection[int], since: int = 0, before: Sequence[Any] = ()) -> str:
+    def describe(self, target: ModelObject, ops: Collection[int], since: int = 0, before: Sequence[Any] = ()) -> str:
         """Describe the states before the first of the invocations `ops`. `since` and `before` are as in `states`.
 
         Returns:
@@ -58,10 +58,10 @@ class Entering:
         """
         states = self.states(target, min(ops), since, before)
         if states is not None:
-            return states_text([target.model.describe_state(state) for state in states])
+            return join_states([target.model.describe_state(state) for state in states])
         if target.initial:
             return ""
-        return self.without(target.calls, ops)
+        return self.describe_without(target.calls, ops)
 
     def states(self, target: ModelObject, moment: int, since: int = 0, before: Sequence[Any] = ()) -> list[Any] | None:
         """The possible states just before the event `moment`; None where they are not known.
@@ -81,7 +81,7 @@ class Entering:
         try:
             starts = [part.number(state) for state in before or [target.initial]]
             window = StepWindow(states=starts, steps=range(len(part)), must=certain, until=moment - 1)
-            numbers, work = reached(part.steps, window, self.work)
+            numbers, work = search_end_states(part.steps, window, self.work)
         except (TooManyStatesError, TypeError, ValueError, LookupError):  # or values that the model cannot compare
             return None
         self.work -= work
@@ -89,24 +89,24 @@ class Entering:
             return None
         return [part.state(number) for number in numbers]
 
-    def look(self, calls: Sequence[Call], moment: int) -> Sequence[Call] | None:
+    def scan_before(self, calls: Sequence[Call], moment: int) -> Sequence[Call] | None:
         """The calls that began before an event; None once the limit on scanned calls is reached."""
         count = _position(calls, moment)
         self.looked -= count
         return calls[:count] if self.looked >= 0 else None
 
-    def without(self, calls: Sequence[Call], ops: Collection[int]) -> str:
+    def describe_without(self, calls: Sequence[Call], ops: Collection[int]) -> str:
         """Describe the states of an initially empty object as "any without 7"; "" if 7 may have been put in earlier."""
         named = [calls[_position(calls, op)] for op in sorted(ops)]
         puts = [call for call in named if call.f in PUTS]
         if not puts:
             return ""
-        before = self.look(calls, puts[0].invoke)
+        before = self.scan_before(calls, puts[0].invoke)
         values = [call.argument for call in puts]
         if before is None or any(call.f in PUTS and call.argument in values for call in before):
             return ""
         which = "any" if len(values) == 1 else "those"
-        return f"{which} without {states_text([format_value(value) for value in values])}"
+        return f"{which} without {join_states([format_value(value) for value in values])}"
 
 
 def _position(calls: Sequence[Call], event: int) -> int:
@@ -114,10 +114,10 @@ def _position(calls: Sequence[Call], event: int) -> int:
     return bisect_left(calls, event, key=attrgetter("invoke"))
 
 
-def entered(
+def add_prior_states(
     anomalies: Iterable[Anomaly], keys: Iterable[Sequence[Call]], name: str, header: Header
 ) -> tuple[Anomaly, ...]:
-    """Each anomaly with the states that its object may have been in before the first of its operations.
+    """Add to each anomaly the states that its object may have been in before the first of its operations.
 
     Args:
         anomalies: The anomalies that fast rules found.
@@ -125,25 +125,25 @@ def entered(
         name: The name of the objects' model.
         header: The header of the history.
     """
-    calls = {token_of(own[0].key): own for own in keys}
+    calls = {to_token(own[0].key): own for own in keys}
     declared: dict[Any, Model] = {}
-    entering = Entering()
+    finder = PriorStateFinder()
     annotated = list[Anomaly]()
     for anomaly in anomalies:
-        key = token_of(anomaly.key)
+        key = to_token(anomaly.key)
         if key not in declared:
             declared[key] = _model_of(name, calls[key])
-        annotated.append(_add_states(anomaly, calls[key], declared[key], header, entering))
+        annotated.append(_add_states(anomaly, calls[key], declared[key], header, finder))
     return tuple(annotated)
 
 
 def _add_states(
-    anomaly: Anomaly, calls: Sequence[Call], declared: Model, header: Header, entering: Entering
+    anomaly: Anomaly, calls: Sequence[Call], declared: Model, header: Header, finder: PriorStateFinder
 ) -> Anomaly:
     if anomaly.before:
         return anomaly
     moment = min(anomaly.ops)
-    before = entering.look(calls, moment)
+    before = finder.scan_before(calls, moment)
     if before is None:
         return anomaly
     element = ""
@@ -152,19 +152,19 @@ def _add_states(
         element = format_value(culprit.argument)
         before = [call for call in before if format_value(call.argument) == element]
     states = None
-    if len(before) <= entering.calls:
+    if len(before) <= finder.calls:
         try:
             target = ModelObject(model=declared, key=anomaly.key, initial=declared.initial_state(header))
             target.add_calls(before, header)
-            states = entering.states(target, moment)
+            states = finder.states(target, moment)
         except (TypeError, ValueError, LookupError):  # a value that the rule accepts and the model does not
             return anomaly
     if states is not None:
-        text = states_text([f"{element} {declared.describe_state(state)}".lstrip() for state in states])
+        text = join_states([f"{element} {declared.describe_state(state)}".lstrip() for state in states])
     elif header.initial:
         text = ""
     else:
-        text = entering.without(calls, anomaly.ops)
+        text = finder.describe_without(calls, anomaly.ops)
     return msgspec.structs.replace(anomaly, before=text)
 
 
