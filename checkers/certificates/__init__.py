@@ -5,16 +5,19 @@ only the declaration of a model, since it says what an object is.
 
     registers, objects, counters    linearizability
     sequential                      sequential consistency
-    sessions, token                 session guarantees, PRAM and causal consistency; session tokens
+    sessions, token                 session guarantees, PRAM and causal consistency, with `session_*`; session tokens
     staleness, eventual             bounded staleness; eventual consistency
     durability, durable_appends     acknowledged writes survive
     transactions                    isolation levels, with `transaction_*` and `repeated_values`
     invariants, total_queue         final sets, unique ids, banks, queues and other simple invariants
-    logs, offsets                   Kafka-like logs and their committed offsets, with `log_events`
+    logs, offsets                   Kafka-like logs and their committed offsets, with `log_*`
     watches                         watch streams
 
 Three modules serve them all: `events` pairs requests with answers, `accesses` finds the write that each read returned,
 and `orders` checks an order of operations or searches for one.
+
+A verifier confirms that an anomaly breaks its rule, and that the guarantee forbids this. Where several names share one
+rule, it does not confirm the choice of the name. Messages name an operation by the index of its invocation.
 
 A checker registers its verifier as its method `verify(history, verdict)`, which returns `Checks`.
 `checkers.recheck` runs them for as long as there is time.
@@ -37,3 +40,8 @@ class GaveUpError(Exception):
 def refute(problem: str) -> Callable[[], str]:
     """Return a check for a problem that is already known."""
     return lambda: problem
+
+
+def describe_unbroken_rule(invoke: int | None, rule: str) -> str:
+    """The problem with an anomaly whose rule does not apply to the operation that it blames."""
+    return f"operation {invoke} does not break the rule {rule}."

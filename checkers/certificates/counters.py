@@ -103,7 +103,7 @@ class CounterClaim:
 
     def _count_of(self, op: Operation) -> Any:
         if op.kind != "ok" or op.f == "add":
-            raise ValueError(f"event {op.invoke} shows no number")
+            raise ValueError(f"operation {op.invoke} returned no number")
         return self.initial if op.result is None else op.result
 
     def _has_wrong_difference(self, rule: str) -> bool:

@@ -3,13 +3,26 @@
 Definition (the D of ACID: Härder and Reuter, "Principles of transaction-oriented database recovery", 1983). A write
 that was acknowledged survives every later fault: a final read of its key returns it, or a write that may be later.
 
-    valid     for every key, a final read may have returned each acknowledged write or a later one; no write was missed,
-              never seen again and then overwritten; and no more writes are counted as verified than were returned
-    invalid   each lost write was acknowledged, and no final read can have returned it or a later one
+Final reads are those that began after the last fault and the last operation that is not a read. A certificate's field
+`by` says what "later" means for a key:
 
-Final reads are those that began after the last fault and the last operation that is not a read. A key needs none if
-the history says that their time ran out, and it was not asked for. A certificate's field `by` says what "later" means:
-"versions" compares versions, and anything else real time.
+    versions    a version that is at least as high; the key's versions must be consistent
+    real-time   a write that had not certainly taken effect before this one began
+
+An anomaly has the rule `lost-write`: `write` was acknowledged, and no final read can have returned it or a later write.
+
+A verdict is valid if
+
+1. for each key, the read `final` may have returned each acknowledged write or a later one. A key needs no final read
+   if the history says that the time for final reads ran out before the key was asked for;
+2. it counts no more writes as verified than final reads returned;
+3. no write was lost and then overwritten. The trace of such a write is an earlier read that missed it: the read began
+   after its acknowledgement, and returned something older. Lag explains the miss if a missed write was seen later.
+   Otherwise the verdict is refuted if
+   a. the leader answered the read, since a leader does not lag behind itself; or
+   b. a missed write was never seen at all, and nothing in the history suggests that reads lag.
+
+The leader is the node that has acknowledged the latest writes, with no fault since they began.
 """
 
 from bisect import bisect_left
@@ -28,7 +41,7 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 NODE_CHANGES_MIN: Final = 10
 WRITES_PER_NODE_CHANGE_MAX: Final = 5
-"""If the acknowledging node changes this often without a fault, nodes forward writes: it need not be the leader."""
+"""If the acknowledging node changes this often without a fault, nodes forward writes, and the leader is unknown."""
 
 
 def verify_durability(history: History, verdict: Verdict) -> Checks:
@@ -110,7 +123,7 @@ class _DurableKey:
         return max((observer.response for observer in self.observers.get(write.value, ())), default=-1)
 
     def list_misses(self, by: str) -> Iterator[tuple[TracedAccess, list[TracedAccess]]]:
-        """Yield each read before the final ones that missed acknowledged writes, with these."""
+        """Yield (read, the acknowledged writes that it missed) for each read that is not final and missed any."""
         writes = sorted(self.acknowledged.values(), key=lambda write: write.response)
         responses = [write.response for write in writes]
         # newest[i] is the newest of writes[: i + 1]. A read that reflects it reflects them all.
@@ -152,14 +165,14 @@ def _check_lost_write(keys: Mapping[bytes, _DurableKey], anomaly: Anomaly) -> st
     index = anomaly.certificate["write"]
     by = anomaly.certificate["by"]
     if index not in key.acknowledged:
-        return f"{index} is not an acknowledged write of the key."
+        return f"operation {index} is not an acknowledged write of the key."
     if anomaly.certificate["final"] not in key.final_reads:
-        return f"{anomaly.certificate['final']} is not a final read of the key."
+        return f"operation {anomaly.certificate['final']} is not a final read of the key."
     if by == "versions" and not key.is_versioned:
         return "the versions are missing or contradict each other."
     for read in key.final_reads.values():
         if key.may_reflect(read, key.acknowledged[index], by):
-            return f"the final read {read.invoke} may show {index} or what came after it."
+            return f"the final read {read.invoke} may show the write {index} or a later one."
     return ""
 
 
@@ -167,11 +180,13 @@ def _check_lost_write(keys: Mapping[bytes, _DurableKey], anomaly: Anomaly) -> st
 
 
 def _check_final_read(key: _DurableKey, entry: Mapping[str, Any] | None) -> str:
-    """Check that the final read in a certificate's entry is at least as new as every acknowledged write."""
+    """Clause 1: the final read in a certificate's entry is at least as new as every acknowledged write."""
     if not key.acknowledged:
         return ""
     if entry is None or entry["final"] not in key.final_reads:
         return "no final read of a key is named."
+    if entry["by"] == "versions" and not key.is_versioned:
+        return "the versions are missing or contradict each other."
     read = key.final_reads[entry["final"]]
     for write in key.acknowledged.values():
         if not key.may_reflect(read, write, entry["by"]):
@@ -180,6 +195,7 @@ def _check_final_read(key: _DurableKey, entry: Mapping[str, Any] | None) -> str:
 
 
 def _check_verified_count(keys: Mapping[bytes, _DurableKey], verdict: Verdict) -> str:
+    """Clause 2."""
     returned = 0
     for key in keys.values():
         final_values = {read.value for read in key.final_reads.values()}
@@ -193,10 +209,7 @@ def _check_verified_count(keys: Mapping[bytes, _DurableKey], verdict: Verdict) -
 def _check_missed_writes(
     history: History, keys: Mapping[bytes, _DurableKey], entries: Mapping[bytes, Mapping[str, Any]]
 ) -> str:
-    """Check that lag explains every read that missed a write. What compare-and-sets replaced is not re-checked.
-
-    A write may be lost and then overwritten, so that final reads cannot tell. Its only trace is a read that missed it.
-    """
+    """Clause 3: lag explains every read that missed a write. What compare-and-sets replaced is not re-checked."""
     suspects = []  # (a read whose missed writes nobody saw later, whether one of them was never seen at all)
     is_lag_seen = False
     for name, key in keys.items():
@@ -225,8 +238,9 @@ def _check_missed_writes(
     for read, is_never_seen in suspects:
         is_only_node = history.events[read.response].node is None  # the history does not tell nodes apart
         is_by_leader = is_only_node or (not are_writes_forwarded and _is_by_leader(history, read, acknowledged))
-        # A leader does not lag behind itself.
-        if is_by_leader or (is_never_seen and not may_lag):
+        if is_by_leader:  # 3a
+            return f"the leader's read {read.invoke} missed a write that nobody saw later."
+        if is_never_seen and not may_lag:  # 3b
             return f"the read {read.invoke} missed a write that nobody saw later."
     return ""
 

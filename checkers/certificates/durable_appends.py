@@ -3,10 +3,11 @@
 Definition (the D of ACID: Härder and Reuter, "Principles of transaction-oriented database recovery", 1983). What a
 committed transaction appended to a list survives every later fault: a final read of the list shows it.
 
-    valid     for each list, the certificate names final reads that together show every committed append
-    invalid   the append was committed, no final read shows it, and every node that serves final reads was asked
+    valid        for each list, the certificate names final `reads` that together show every committed append
+    lost-commit  the anomaly's first operation committed the append of `element`, no final read shows it, and every
+                 node that serves final reads answered for this list
 
-Final reads are those that began after the history's mark. Only appends that were committed before it count.
+Final reads are those that began after the mark, the event "final-reads". Only appends committed before it count.
 """
 
 from collections.abc import Collection, Mapping
@@ -71,17 +72,19 @@ def _check_list(appends: list[_CommittedAppend], reads: list[_FinalRead], named:
             shown |= read.elements
     for append in appends:
         if append.element not in shown:
-            return f"no final read in the certificate shows the append of event {append.invoke}."
+            return f"no final read in the certificate shows the append of operation {append.invoke}."
     return ""
 
 
 def _check_loss(
     anomaly: Anomaly, appends: Mapping[bytes, list[_CommittedAppend]], reads: Mapping[bytes, list[_FinalRead]]
 ) -> str:
+    if anomaly.rule != "lost-commit":
+        return f"there is no rule {anomaly.rule!r}."
     key = json_of(anomaly.key)
     element = json_of(anomaly.certificate["element"])
     if _CommittedAppend(invoke=anomaly.ops[0], element=element) not in appends.get(key, ()):
-        return f"event {anomaly.ops[0]} did not commit that append before the final reads."
+        return f"operation {anomaly.ops[0]} did not commit that append before the final reads."
     finals = reads.get(key, [])
     if any(element in read.elements for read in finals):
         return "a final read shows the append."

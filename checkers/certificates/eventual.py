@@ -7,20 +7,25 @@ The final reads stand for that moment. An anomaly has one of these rules:
     eventual:sum       a final read of a counter is not the sum of the acknowledged additions and some of the others
     eventual:invented  a read of a set, final or not, has an element whose addition had not begun
 
-The certificate of a valid verdict lists the final reads. That of a set's anomaly names the element.
+Final reads are those that are marked so, or that began after the event "final-reads". The culprit of an anomaly is the
+read, and for a set the certificate names the `element`.
+
+A verdict is valid if no read breaks a rule, and some final read ended after each acknowledged addition began. Its
+certificate lists the `final_reads`, and `counters` says whether the objects are counters or sets.
 """
 
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from splitbrain.checkers.certificates import Checks, GaveUpError, refute
+from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbroken_rule, refute
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, json_of, operations, select
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 BITS_MAX: Final = 1 << 26
+"""The widest range of sums that the verifier lists for a counter."""
 
 
 def verify_eventual(history: History, verdict: Verdict) -> Checks:
@@ -50,7 +55,7 @@ class _ReplicatedObject:
         self.adds = select(ops, "add", "increment")
         self.reads = select(ops, "read", kinds=["ok"])
         self.final_reads = [op for op in self.reads if op.invoke > mark or op.is_marked_final]
-        # By element: the event after which it may be there, and that after which it must be.
+        # By element: the event after which it may be in the set, and the event after which it must be.
         self.possible_after = dict.fromkeys(_elements(initial), -1)
         self.certain_after = dict(self.possible_after)
         for add in self.adds:
@@ -66,34 +71,38 @@ class _ReplicatedObject:
     def check_valid(self, is_counter: bool) -> str:
         for add in self.adds:
             if add.kind == "ok" and not any(read.response > add.invoke for read in self.final_reads):
-                return f"no final read follows the addition of event {add.invoke}."
+                return f"no final read follows the addition {add.invoke}."
         return self._check_counter() if is_counter else self._check_set()
 
     def _check_counter(self) -> str:
         for read in self.final_reads:
             checkpoint()
             if not self._is_sum(read):
-                return f"the final read of event {read.invoke} is no possible sum."
+                return f"the final read {read.invoke} is no possible sum."
         return ""
 
     def _check_set(self) -> str:
         for read in self.reads:
             checkpoint()
             if self._find_invented(read) or self._find_missing(read):
-                return f"the read of event {read.invoke} lacks an element, or has one too many."
+                return f"the read {read.invoke} lacks an element, or has one too many."
         return ""
 
     def check_anomaly(self, anomaly: Anomaly) -> str:
         read = next((read for read in self.reads if read.invoke == anomaly.culprit), None)
-        if read is None:
-            is_shown = False
-        elif anomaly.rule == "eventual:sum":
-            is_shown = read in self.final_reads and not self._is_sum(read)
-        elif anomaly.rule == "eventual:missing":
-            is_shown = json_of(anomaly.certificate["element"]) in self._find_missing(read)
-        else:
-            is_shown = json_of(anomaly.certificate["element"]) in self._find_invented(read)
-        return "" if is_shown else f"{anomaly.rule}: the events do not show it."
+        if read is not None and self._breaks_rule(read, anomaly):
+            return ""
+        return describe_unbroken_rule(anomaly.culprit, anomaly.rule)
+
+    def _breaks_rule(self, read: Operation, anomaly: Anomaly) -> bool:
+        match anomaly.rule:
+            case "eventual:missing":
+                return json_of(anomaly.certificate["element"]) in self._find_missing(read)
+            case "eventual:sum":
+                return read in self.final_reads and not self._is_sum(read)
+            case "eventual:invented":
+                return json_of(anomaly.certificate["element"]) in self._find_invented(read)
+        return False
 
     def _find_invented(self, read: Operation) -> set[bytes]:
         shown = _elements(read.result)

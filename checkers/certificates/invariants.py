@@ -9,7 +9,14 @@
 
 Each is written out below as a function that describes a violation. A valid verdict is checked against all operations.
 An anomaly is checked against only the operations that it names, plus the writes that they may have read, so these alone
-must violate the invariant.
+must violate the invariant. Which part of the invariant they violate is not compared with the anomaly's rule.
+
+A certificate has the parameters of its invariant:
+
+    element     final set: the only element that an anomaly is about
+    f           unique ids: the function that gives out ids
+    total       bank: the expected total, if it is known
+    overdraft   bank: whether debts are allowed
 """
 
 from collections import Counter
@@ -18,7 +25,7 @@ from functools import partial
 from itertools import combinations
 from typing import Any, Final
 
-from splitbrain.checkers.certificates import Checks, GaveUpError
+from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbroken_rule
 from splitbrain.checkers.certificates.counters import find_out_of_bounds
 from splitbrain.checkers.certificates.events import Operation, by_key, json_of, operations, select
 from splitbrain.harness.base.deadline import checkpoint
@@ -51,7 +58,7 @@ def verify_invariant(
         are_in_scope = set(anomaly.ops) <= {op.invoke for op in chosen}
         if are_in_scope and anomaly.culprit in anomaly.ops and definition(chosen, anomaly.certificate, initial):
             return ""
-        return f"{anomaly.rule}: the events do not show it."
+        return describe_unbroken_rule(anomaly.culprit, anomaly.rule)
 
     return [partial(check, anomaly) for anomaly in verdict.anomalies]
 

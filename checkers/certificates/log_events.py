@@ -1,4 +1,4 @@
-"""Reads what the operations on logs sent, read and committed, for the verifiers `logs` and `offsets`.
+"""Reads what the operations on logs sent, read and committed, for `logs`, `log_anomalies` and `offsets`.
 
 docs/reference/logs-and-watches.md describes the events. A message is the JSON text of [key, value].
 """
@@ -169,8 +169,12 @@ class GroupAct(NamedTuple):
     """What an operation did for a group in one log.
 
     Attributes:
-        kind: "read", by a member; "process", for a message that a transaction would commit; "commit", which may pass
-            messages; "rewind", which may reopen some; "roam", for a member that may do both at any time.
+        kind: One of
+            read     a member read the message at `offset`
+            process  a transaction read that message, and would commit the group past it
+            commit   it committed `offset`, which may move the group past messages that nobody read
+            rewind   it committed `offset` without reading this log, which may move the group back
+            roam     it subscribed without a start offset, so this member may seek anywhere from then on
     """
 
     kind: Literal["read", "process", "commit", "rewind", "roam"]
@@ -185,6 +189,17 @@ def collect_group_acts(ops: Ops) -> dict[tuple[bytes, str], list[GroupAct]]:
         if op.kind != "fail" and op.f != "drain":
             acts += _list_acts(op, subscription)
     return group(acts)
+
+
+def may_be_rewound(acts: Sequence[GroupAct], offset: int, first: Operation, second: Operation) -> bool:
+    """Whether a group may have gone back to an offset while or between two transactions ran."""
+    start = min(first.invoke, second.invoke)
+    end = max(end_of(first), end_of(second))
+    for act in acts:
+        is_rewind = act.kind == "rewind" and act.offset <= offset and start < act.op.response
+        if (is_rewind or act.kind == "roam") and act.op.invoke < end:
+            return True
+    return False
 
 
 def _list_acts(op: Operation, subscription: Operation | None) -> Iterator[tuple[tuple[bytes, str], GroupAct]]:

@@ -21,7 +21,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.certificates import Checks, GaveUpError, refute
+from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbroken_rule, refute
 from splitbrain.checkers.certificates.counters import CounterClaim
 from splitbrain.checkers.certificates.events import (
     NEVER,
@@ -125,7 +125,7 @@ def _list_order_checks(spec: Model, header: Header, objects: Objects, certificat
     checks = []
     unknown = orders.pop(None, [])
     if unknown:
-        checks.append(refute(f"event {unknown[0]} is no operation that may have happened."))
+        checks.append(refute(f"operation {unknown[0]} cannot have happened."))
     initial = spec.initial_state(header)
     for name, ops in objects.items():
         checks.append(partial(check_linearization, orders.get(name, ()), ops, initial, spec.step))
@@ -213,7 +213,7 @@ def _check_anomaly(
     family, _, rule = anomaly.rule.partition("-")
     if rule in ("values", "run") or family in ("grown", "lock"):
         return "the operations have an order." if _has_order_on_values(claim) else ""
-    return "" if _is_shown(claim) else "the events do not show it."
+    return "" if _is_shown(claim) else describe_unbroken_rule(anomaly.culprit, anomaly.rule)
 
 
 def _is_shown(claim: _ObjectClaim) -> bool:
@@ -255,7 +255,7 @@ def _cut_history_at(event: int, ops: Sequence[Operation]) -> list[Operation]:
 def _check_no_order(spec: Model, header: Header, ops: Mapping[int, TimedAction], anomaly: Anomaly) -> str:
     listed = set(anomaly.certificate["ops"])
     if not listed or not set(anomaly.ops) <= listed <= ops.keys():
-        return "an event that it names is no operation of this object that may have happened."
+        return "it names an operation that cannot have happened on this object."
     since = anomaly.certificate.get("since", 0)
     until = anomaly.certificate.get("until", max(ops[index].response for index in listed))
     if any(index < since or ops[index].response > until for index in listed):

@@ -76,23 +76,23 @@ def check_linearization(order: Sequence[int], ops: Mapping[int, TimedAction], st
     for index in with_checkpoints(order):
         op = unplaced.pop(index, None)
         if op is None:
-            return f"the order names event {index} twice, or it is no operation of this object that may have happened."
+            return f"the order names operation {index} twice, or it cannot have happened on this object."
         after = step(state, op.action)
         if after is IMPOSSIBLE:
             text = state.decode() if isinstance(state, bytes) else repr(state)
-            return f"in the order, event {index} cannot have found the state {text}."
+            return f"in the order, operation {index} is impossible in state {text}."
         state = after
 
     # 2. Only indeterminate operations are left out.
     for op in unplaced.values():
         if op.response != NEVER:
-            return f"the order leaves out event {op.invoke}, which happened."
+            return f"the order leaves out operation {op.invoke}, which happened."
 
     # 3. No operation began after one that comes later in the order had ended.
     earliest_end = NEVER  # of the operations that come later
     for index in reversed(order):
         if index > earliest_end:
-            return f"the order puts event {index} before an operation that had ended at event {earliest_end}."
+            return f"the order puts operation {index} before one that had ended at event {earliest_end}."
         earliest_end = min(earliest_end, ops[index].response)
     return ""
 
@@ -100,7 +100,7 @@ def check_linearization(order: Sequence[int], ops: Mapping[int, TimedAction], st
 def has_order(
     ops: Iterable[TimedAction], states: Iterable[Any], step: Transition, required: Collection[int], until: int = NEVER
 ) -> bool:
-    """Whether there is a linearization that has the required operations, and any of the others.
+    """Whether some linearization has the required operations that end by `until`, and any of the other operations.
 
     A cheap, relaxed pass comes first. It lets the other operations take effect any number of times, so it need not
     remember which did. If even that finds no order, none exists.
@@ -109,7 +109,7 @@ def has_order(
         ops: Everything that may have taken effect.
         states: The states that are possible at first.
         step: What an action does to a state.
-        required: Invocations of the operations that must take effect; at least one.
+        required: Invocations of the operations that must take effect if they end by `until`; at least one.
         until: The last event to consider.
 
     Raises:

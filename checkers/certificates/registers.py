@@ -4,9 +4,12 @@ Definition (Herlihy and Wing, 1990; see `orders`). The operations on each key ha
 which a read returns the value written last, and a compare-and-set succeeds exactly if it finds the expected value. A
 mutex is a register whose acquire changes "free" to "held", and whose release changes it back.
 
-A valid verdict has such an order for each key, which is replayed. An anomaly has one of these rules:
+A compare-and-set that failed with a mismatch found another value than it expected; the header's `fail_cas` may say that
+it returns this value, or that it is ignored. Other failed operations have no effect.
 
-    unwritten-value  an operation that happened saw a value that nothing can have written
+A valid verdict has such an order for each key, which is replayed. An anomaly lists `ops`, and has one of these rules:
+
+    unwritten-value  an operation that happened saw a value that nothing can have written, or contradicts itself
     double-cas       two compare-and-sets that happened replaced the same value, which was there once at most
     cas-cycle        compare-and-sets that happened, each of which needs another of them first
     chain-order      [first, then]: `first` must precede `then`, yet began after its end
@@ -27,7 +30,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.checkers.certificates import Checks, refute
+from splitbrain.checkers.certificates import Checks, describe_unbroken_rule, refute
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, entries, group, json_of, operations
 from splitbrain.checkers.certificates.orders import TimedAction, check_linearization, has_order, reachable
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
@@ -241,12 +244,12 @@ def _check_anomaly(registers: Mapping[bytes, _RegisterHistory], anomaly: Anomaly
     indices = anomaly.certificate.get("ops", ())  # None stands for the initial write
     listed = {index for index in indices if index is not None}
     if not listed or not listed <= register.ops.keys():
-        return "an event that it names is not an operation on this key that may have happened."
+        return "it names an operation that cannot have happened on this key."
 
     shown = set(anomaly.ops)
     is_excerpt_of_search = anomaly.rule == "search" and shown <= listed
     if not (listed <= shown or is_excerpt_of_search) or anomaly.culprit not in shown:
-        return "the operations that it shows are not those of its certificate."
+        return "it shows other operations than its certificate lists."
     if not listed <= register.happened:
         return "an operation that it names need not have happened."
 
@@ -255,7 +258,7 @@ def _check_anomaly(registers: Mapping[bytes, _RegisterHistory], anomaly: Anomaly
     ops = [None if index is None else register.ops[index] for index in indices]
     if anomaly.rule in _RULES and _RULES[anomaly.rule](register, *ops):
         return ""
-    return "the events do not show it."
+    return describe_unbroken_rule(anomaly.culprit, anomaly.rule)
 
 
 def _check_search(register: _RegisterHistory, listed: set[int], since: int, until: int) -> str:

@@ -1,28 +1,37 @@
 """Re-checks verdicts on sequential consistency.
 
 Definition (Lamport, "How to make a multiprocessor computer that correctly executes multiprocess programs", 1979). The
-operations on all keys have one order, in which those of each session keep their order, and each read returns the value
-that was last written to its key. Real time between sessions does not count.
+operations on all keys have one order, in which
+
+1. each read returns the value that was last written to its key;
+2. the operations of each session keep their order; real time between sessions does not count;
+3. every completed operation appears once, and each indeterminate operation at most once.
+
+A failed compare-and-set counts as a read if it returned the current value. Otherwise it is left out.
 
 A valid verdict has such an order, which is replayed. An anomaly has one of these rules:
 
     unwritten-value  an operation that happened saw a value that nothing wrote
     no-order         no order exists; the search is repeated
-    order-cycle      a cycle of edges
+    order-cycle      the edges in `circle` form a cycle of operations that happened; they may build on those in `edges`
 
-An edge says that `before` precedes `after` in every such order. It follows from the history and from earlier edges:
+An operation happened if it completed, or if only it can have written what an operation that happened saw.
+
+An edge says that `before` precedes `after` in every such order. It has one of these rules:
 
     session       both are in one session, and `before` completed before `after` began
     read-from     only `before` can have written what `after` read
     initial       `before` read the initial value, which was never written, and `after` writes the key
     overwrites    `read` returned the write `after`, and `before`, a write of the same key, precedes `read` by `path`
     overwritten   `before` returned a write that precedes `after`, a write of the same key, by `path`
+
+A path lists operations. Each precedes the next by an earlier edge, or by one of the first three rules.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.events import NEVER, Operation, json_of
@@ -34,8 +43,29 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 CONFIGURATIONS_MAX: Final = 300_000
-_DIRECT_RULES: Final = ("session", "read-from", "initial")
-"""Rules that need no other edge."""
+
+
+class _ClaimedPrecedence(NamedTuple):
+    """An edge of a certificate. Only the rules `overwrites` and `overwritten` use `read` and `path`."""
+
+    before: int
+    after: int
+    rule: str
+    read: Any
+    path: Sequence[int]
+
+
+def _parse_edges(encoded: Sequence[Mapping[str, Any]]) -> list[_ClaimedPrecedence]:
+    return [
+        _ClaimedPrecedence(
+            before=edge["before"],
+            after=edge["after"],
+            rule=edge["rule"],
+            read=edge.get("read"),
+            path=edge.get("path", ()),
+        )
+        for edge in encoded
+    ]
 
 
 def verify_sequential(history: History, verdict: Verdict) -> Checks:
@@ -70,18 +100,22 @@ class _SharedMemory:
         for index in order:
             checkpoint()
             op = self.ops[index]
+            # 1. It sees the value that was written last.
             after = take_effect(values.get(op.key, self.initial), self.effects[index])
             if after is IMPOSSIBLE:
-                return f"in the order, event {index} reads another value."
+                return f"in the order, operation {index} reads another value."
             values[op.key] = after
+            # 2. No operation so far began, in its session, after its end.
             session_invoke = last_invoke.get(op.session, -1)
             if session_invoke > op.response:
-                return f"the order puts {index} after what its session began later."
+                return f"the order puts operation {index} after a later operation of its session."
             last_invoke[op.session] = max(session_invoke, index)
+
+        # 3. Only indeterminate operations are left out, and none is repeated.
         placed = set(order)
         missing = self.completed - placed
         if missing:
-            return f"the order leaves out {min(missing)}, which happened."
+            return f"the order leaves out operation {min(missing)}, which happened."
         if len(placed) < len(order):
             return "the order names an operation twice."
         return ""
@@ -91,7 +125,8 @@ class _SharedMemory:
             [index] = anomaly.certificate["ops"]
             return self._check_unwritten(index)
         if anomaly.rule == "order-cycle":
-            return self._check_cycle(anomaly.certificate["edges"], anomaly.certificate["circle"])
+            edges = _parse_edges(anomaly.certificate["edges"])
+            return self._check_cycle(edges, _parse_edges(anomaly.certificate["circle"]))
         if anomaly.rule == "no-order":
             return "there is an order." if self._has_order() else ""
         return f"there is no rule {anomaly.rule!r}."
@@ -99,9 +134,9 @@ class _SharedMemory:
     def _check_unwritten(self, index: int) -> str:
         value = self.effects[index].sees
         if value is None or value == self.initial or (self.ops[index].key, value) in self.writers:
-            return f"the value that {index} read may have been written."
+            return f"the value that operation {index} read may have been written."
         if index not in self._happened:
-            return f"{index} need not have happened."
+            return f"operation {index} need not have happened."
         return ""
 
     @cached_property
@@ -126,59 +161,73 @@ class _SharedMemory:
 
     # ── a cycle ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _check_cycle(self, edges: Sequence[Mapping[str, Any]], cycle: Sequence[Mapping[str, Any]]) -> str:
+    def _check_cycle(self, edges: Sequence[_ClaimedPrecedence], cycle: Sequence[_ClaimedPrecedence]) -> str:
         """Check a cycle, after the `edges` that it builds on."""
         proven: set[tuple[int, int]] = set()
         for edge in [*edges, *cycle]:
-            pair = (edge["before"], edge["after"])
-            if pair not in proven and not self._follows(edge, proven):
-                return f"{edge['before']} need not precede {edge['after']}."
+            pair = (edge.before, edge.after)
+            if pair not in proven and not self._holds(edge, proven):
+                return f"operation {edge.before} need not precede operation {edge.after}."
             proven.add(pair)
-        if not cycle or any(edge["after"] != following["before"] for edge, following in pairwise([*cycle, cycle[0]])):
+        if not cycle or any(edge.after != following.before for edge, following in pairwise([*cycle, cycle[0]])):
             return "the edges do not form a cycle."
         for edge in cycle:
-            if edge["before"] not in self._happened:
-                return f"{edge['before']} need not have happened."
+            if edge.before not in self._happened:
+                return f"operation {edge.before} need not have happened."
         return ""
 
-    def _follows(self, edge: Mapping[str, Any], proven: set[tuple[int, int]]) -> bool:
-        """Whether an edge follows from the history and the proven edges; see the module docstring."""
-        before = edge["before"]
-        after = edge["after"]
-        rule = edge["rule"]
-        if before == after:
+    def _holds(self, edge: _ClaimedPrecedence, proven: set[tuple[int, int]]) -> bool:
+        """Whether an edge follows from the history and the proven edges."""
+        if edge.before == edge.after:
             return False
-        if rule in _DIRECT_RULES:
-            return self._is_direct(before, after, rule)
-
-        read = edge["read"]
-        path = edge["path"]
-        for start, end in pairwise(path):
-            if (start, end) not in proven and not any(self._is_direct(start, end, name) for name in _DIRECT_RULES):
-                return False
-        source = self._find_only_writer(read)
-        if self.ops[before].key != self.ops[after].key:
-            return False
-        if rule == "overwrites":
-            if source != after or before == read or not self._is_write(before):
-                return False
-            return bool(path[0] == before and path[-1] == read)
-        if rule == "overwritten":
-            if read != before or source in (None, after) or not self._is_write(after):
-                return False
-            return bool(path[0] == source and path[-1] == after)
+        match edge.rule:
+            case "session":
+                return self._is_session_edge(edge.before, edge.after)
+            case "read-from":
+                return self._is_read_from_edge(edge.before, edge.after)
+            case "initial":
+                return self._is_initial_edge(edge.before, edge.after)
+            case "overwrites":
+                return self._is_overwrites_edge(edge) and self._is_path(edge.path, proven)
+            case "overwritten":
+                return self._is_overwritten_edge(edge) and self._is_path(edge.path, proven)
         return False
 
-    def _is_direct(self, before: int, after: int, rule: str) -> bool:
+    def _is_session_edge(self, before: int, after: int) -> bool:
         first = self.ops[before]
         second = self.ops[after]
-        if rule == "session":
-            return bool(first.session == second.session and first.response < second.invoke)
-        if rule == "read-from":
-            return self._find_only_writer(after) == before
+        return bool(first.session == second.session and first.response < second.invoke)
+
+    def _is_read_from_edge(self, before: int, after: int) -> bool:
+        return self._find_only_writer(after) == before
+
+    def _is_initial_edge(self, before: int, after: int) -> bool:
         saw_initial = self.effects[before].sees == self.initial
-        is_initial_rewritten = (first.key, self.initial) in self.writers
-        return saw_initial and not is_initial_rewritten and first.key == second.key and self._is_write(after)
+        is_initial_rewritten = (self.ops[before].key, self.initial) in self.writers
+        return saw_initial and not is_initial_rewritten and self._have_same_key(before, after) and self._is_write(after)
+
+    def _is_overwrites_edge(self, edge: _ClaimedPrecedence) -> bool:
+        if self._find_only_writer(edge.read) != edge.after or edge.before == edge.read:
+            return False
+        is_write_of_key = self._is_write(edge.before) and self._have_same_key(edge.before, edge.after)
+        return is_write_of_key and edge.path[0] == edge.before and edge.path[-1] == edge.read
+
+    def _is_overwritten_edge(self, edge: _ClaimedPrecedence) -> bool:
+        source = self._find_only_writer(edge.before)
+        if edge.read != edge.before or source in (None, edge.after):
+            return False
+        is_write_of_key = self._is_write(edge.after) and self._have_same_key(edge.before, edge.after)
+        return is_write_of_key and edge.path[0] == source and edge.path[-1] == edge.after
+
+    def _is_path(self, path: Sequence[int], proven: set[tuple[int, int]]) -> bool:
+        direct_rules = (self._is_session_edge, self._is_read_from_edge, self._is_initial_edge)
+        for before, after in pairwise(path):
+            if (before, after) not in proven and not any(is_edge(before, after) for is_edge in direct_rules):
+                return False
+        return True
+
+    def _have_same_key(self, first: int, second: int) -> bool:
+        return self.ops[first].key == self.ops[second].key
 
     # ── no order ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -186,7 +235,7 @@ class _SharedMemory:
         """Try every order that the sessions allow. A configuration is (operations done, pairs of key and value)."""
         predecessors = {}
         for index in self.ops:
-            predecessors[index] = {other for other in self.ops if self._is_direct(other, index, "session")}
+            predecessors[index] = {other for other in self.ops if self._is_session_edge(other, index)}
 
         def successors(configuration: Any) -> Iterator[Any]:
             done, pairs = configuration

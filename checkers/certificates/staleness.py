@@ -8,8 +8,10 @@ returned. Two figures say how stale the read is:
     delta   the time from the end of the first of them to the start of the read (Golab, Li and Shah, "Analyzing
             consistency properties for fun and profit", 2011)
 
-In a valid verdict, the stalest read is as stale as the certificate says, which is within the bounds. In an anomaly, the
-read has the figures that are claimed, and one of them is above its bound.
+A certificate has `bounds` for both figures:
+
+    valid       `worst` has the highest k, the highest delta and the number of reads, and is within the bounds
+    too-stale   `read` has the figures `k` and `delta_ns`, and one of them is above its bound
 
 Writes are ranked by version if the key's versions are consistent, and otherwise by invocation. In that case a value
 that was read ranks at the first completion that wrote or returned it, so a write counts as newer only if it must be.
@@ -64,13 +66,15 @@ def _check_valid(reads: Mapping[int, _ReadStaleness], certificate: Mapping[str, 
 
 
 def _check_anomaly(reads: Mapping[int, _ReadStaleness], anomaly: Anomaly) -> str:
+    if anomaly.rule != "too-stale":
+        return f"there is no rule {anomaly.rule!r}."
     claim = anomaly.certificate
     index = claim["read"]
     if index not in reads:
-        return f"the read {index} has other figures: None."
+        return f"operation {index} is not a read whose source is known."
     measured = reads[index]
     if measured.k != claim["k"] or measured.delta_ns != claim["delta_ns"]:
-        return f"the read {index} has other figures: {tuple(measured)}."
+        return f"the read {index} has other figures: k is {measured.k}, and delta is {measured.delta_ns} ns."
     if not _exceeds(measured, claim["bounds"]):
         return f"the read {index} is not staler than allowed."
     return ""

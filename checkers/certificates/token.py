@@ -6,7 +6,10 @@ has applied that version, and its answer reflects every write up to the version 
 
     token-ignored     the token of `read` is newer than the applied version
     token-dishonest   `write` shows that the key had a version that is newer than `read` returned, and already applied
-    valid             neither holds for any read
+    valid             neither holds for any read; `reads` is the number of reads that report an applied version
+
+An acknowledged operation shows that its key had the version in its answer. A read of the initial value is the
+exception, because the key may never have been written.
 """
 
 from bisect import bisect_right
@@ -14,7 +17,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from splitbrain.checkers.certificates import Checks
+from splitbrain.checkers.certificates import Checks, describe_unbroken_rule
 from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess, accesses_of
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
@@ -35,15 +38,21 @@ def verify_token(history: History, verdict: Verdict) -> Checks:
 
 def _check_anomaly(accesses: Accesses, anomaly: Anomaly) -> str:
     read = accesses.by_index[anomaly.certificate["read"]]
-    applied = _applied_version(read)
-    if applied is not None and anomaly.rule == "token-ignored" and _ignores_token(read):
+    if anomaly.rule == "token-ignored" and _ignores_token(read):
         return ""
-    if applied is not None and anomaly.rule == "token-dishonest":
+    if anomaly.rule == "token-dishonest":
         write = accesses.by_index[anomaly.certificate["write"]]
-        missed = _proven_version(write, accesses.initial)
-        if write.key == read.key and missed is not None and _returned_version(read) < missed <= applied:
+        if _misses_applied_write(read, write, accesses.initial):
             return ""
-    return f"{read.invoke} is not {anomaly.rule}."
+    return describe_unbroken_rule(read.invoke, anomaly.rule)
+
+
+def _misses_applied_write(read: TracedAccess, write: TracedAccess, initial: bytes) -> bool:
+    applied = _applied_version(read)
+    missed = _proven_version(write, initial)
+    if applied is None or missed is None:
+        return False
+    return write.key == read.key and _returned_version(read) < missed <= applied
 
 
 def _check_valid(accesses: Accesses, claimed_read_count: int) -> str:
@@ -52,7 +61,7 @@ def _check_valid(accesses: Accesses, claimed_read_count: int) -> str:
         return f"{len(reads)} reads report an applied version, not {claimed_read_count}."
     for read in reads:
         if _ignores_token(read):
-            return f"{read.invoke} was answered before its token was reached."
+            return f"the read {read.invoke} was answered before its token was reached."
     for of_key in accesses.by_key.values():
         checkpoint()
         if problem := _check_honesty(of_key, accesses.initial):
@@ -62,20 +71,19 @@ def _check_valid(accesses: Accesses, claimed_read_count: int) -> str:
 
 def _check_honesty(of_key: Sequence[TracedAccess], initial: bytes) -> str:
     """Check that each read of a key returned the newest version that its node had applied."""
-    versions = [NO_VERSION]  # that the key is known to have had
-    reads = []
+    versions = []  # that the key is known to have had
     for access in of_key:
         proven = _proven_version(access, initial)
         if proven is not None:
             versions.append(proven)
-        applied = _applied_version(access)
-        if applied is not None:
-            reads.append((applied, _returned_version(access), access.invoke))
     versions.sort()
-    for applied, returned, index in sorted(reads):
+    for read in of_key:
+        applied = _applied_version(read)
+        if applied is None:
+            continue
         applied_count = bisect_right(versions, applied)
-        if applied_count and returned < versions[applied_count - 1]:
-            return f"{index} returned something older than its node had."
+        if applied_count and _returned_version(read) < versions[applied_count - 1]:
+            return f"the read {read.invoke} returned something older than its node had applied."
     return ""
 
 
@@ -89,9 +97,10 @@ def _applied_version(access: TracedAccess) -> Version | None:
 
 def _ignores_token(read: TracedAccess) -> bool:
     end = read.operation.end
-    if end is None or end.token is None or end.applied is None:
+    applied = _applied_version(read)
+    if end is None or end.token is None or applied is None:
         return False
-    return tuple(end.token) > tuple(end.applied)
+    return tuple(end.token) > applied
 
 
 def _returned_version(access: TracedAccess) -> Version:

@@ -7,13 +7,14 @@ Definition (after `total-queue` in Jepsen, jepsen.io). What goes in comes out, o
     queue-lost      the queue was found empty after more acknowledged elements had vanished than indeterminate dequeues
                     can have taken
 
-The certificate of a valid verdict pairs each element that vanished with an indeterminate dequeue that may have it.
+An element has vanished if its enqueue was acknowledged and no dequeue returned it. In the certificate of a valid
+verdict, `doubtful` pairs each such enqueue with an indeterminate dequeue of its own, which may have taken the element.
 """
 
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from splitbrain.checkers.certificates import Checks
+from splitbrain.checkers.certificates import Checks, describe_unbroken_rule
 from splitbrain.checkers.certificates.events import Operation, by_key, entries, group, json_of, operations, select
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
@@ -54,7 +55,7 @@ class _QueueHistory:
         for element, enqueues in self.enqueues_of.items():
             untaken = [op for op in enqueues if op.kind == "ok" and not self._may_take(takers.get(op.invoke), op)]
             if len(untaken) > len(self.dequeues_of.get(element, ())):
-                return f"no client can have received the element of event {untaken[-1].invoke}."
+                return f"no client can have received the element of operation {untaken[-1].invoke}."
         return ""
 
     def _may_take(self, taker: Operation | None, enqueue: Operation) -> bool:
@@ -71,13 +72,16 @@ class _QueueHistory:
         claim = anomaly.certificate
         if anomaly.culprit not in anomaly.ops or not set(anomaly.ops) <= self.by_index.keys():
             return False
-        if anomaly.rule == "queue-invented":
-            dequeue = self.by_index[claim["dequeue"]]
-            return dequeue.kind == "ok" and self._is_invented(dequeue)
-        if anomaly.rule == "queue-twice":
-            [element] = {json_of(self.by_index[index].result) for index in claim["dequeues"]}
-            return len(self.dequeues_of[element]) > len(self.enqueues_of[element])
-        return self._are_lost(claim["pairs"]) and anomaly.rule == "queue-lost"
+        match anomaly.rule:
+            case "queue-invented":
+                dequeue = self.by_index[claim["dequeue"]]
+                return dequeue in self.dequeues_of.get(json_of(dequeue.result), ()) and self._is_invented(dequeue)
+            case "queue-twice":
+                [element] = {json_of(self.by_index[index].result) for index in claim["dequeues"]}
+                return len(self.dequeues_of[element]) > len(self.enqueues_of[element])
+            case "queue-lost":
+                return self._are_lost(claim["pairs"])
+        return False
 
     def _is_invented(self, dequeue: Operation) -> bool:
         enqueues = self.enqueues_of.get(json_of(dequeue.result), ())
@@ -103,4 +107,4 @@ class _QueueHistory:
 def _check_anomaly(queues: Mapping[bytes, _QueueHistory], anomaly: Anomaly) -> str:
     if queues[json_of(anomaly.key)].shows(anomaly):
         return ""
-    return "the events do not show it."
+    return describe_unbroken_rule(anomaly.culprit, anomaly.rule)

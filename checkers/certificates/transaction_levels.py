@@ -8,6 +8,9 @@ consistency models with atomic visibility" (2015).
 from enum import IntEnum, auto
 from typing import Final, NamedTuple
 
+_ORDERS: Final = ("", "session", "real-time")
+"""Each includes those before it."""
+
 
 class Strength(IntEnum):
     """What a level demands of reads and writes. Each includes those before it."""
@@ -17,17 +20,17 @@ class Strength(IntEnum):
     COMMITTED = auto()
     """A read returns the transaction's own write, or a state that an earlier commit left."""
     MONOTONIC = auto()
-    """Once a transaction has read from another, its later reads see all writes of that one."""
+    """Once a transaction has read from a writer, its later reads see all writes of that writer."""
     ATOMIC = auto()
-    """All its reads see them, the earlier ones too."""
+    """If a transaction reads from a writer, all its reads see all writes of that writer."""
     CAUSAL = auto()
-    """It also sees what the other had seen."""
+    """A transaction that sees a writer also sees all that the writer had seen."""
     PARALLEL = auto()
     """Of two transactions that write the same key, one sees the other."""
     SNAPSHOT = auto()
     """A transaction sees a prefix of the order of commits."""
     SERIAL = auto()
-    """It sees all that commit before it."""
+    """A transaction sees all transactions that commit before it."""
 
 
 class LevelDefinition(NamedTuple):
@@ -35,6 +38,10 @@ class LevelDefinition(NamedTuple):
 
     strength: Strength
     order: str = ""
+
+    def implies(self, other: "LevelDefinition") -> bool:
+        """Whether this level demands all that the other demands."""
+        return self.strength >= other.strength and _ORDERS.index(self.order) >= _ORDERS.index(other.order)
 
 
 LEVELS: Final = {

@@ -6,13 +6,32 @@ makes visible to it. `transaction_levels` says what each level makes visible.
 
 `transaction_orders` checks the order of a valid verdict. An anomaly has one of these rules:
 
-    txn-read     a read that is wrong in any order, such as a read of an aborted write; checked here
+    txn-read     a read that is wrong in any order; see the table below
     txn-cycle    a cycle of dependencies; see `transaction_edges`
     txn-proof    decisions about the order of versions, each forced because its opposite would close a cycle; then a
                  cycle, or two cases with a proof each
     txn-witness  a few transactions that no order explains; see `repeated_values`
 
-The names of the wrong reads are those of Adya (1999) and of Elle (Kingsbury and Alvaro, 2020).
+A certificate is about one `level`. A valid verdict may claim no other, and an anomaly only one that implies it.
+
+The field `found` names a wrong read, after Adya (1999) and Elle (Kingsbury and Alvaro, 2020):
+
+    found                forbidden from    meaning
+    garbage-read         read uncommitted  no transaction wrote the element that was read
+    stray-row                              a scan returned a key that it did not ask for
+    duplicate-elements                     a list has an element more than once, and more often than it was appended
+    incompatible-order                     two transactions read lists of which neither is a prefix of the other
+    write-order                            a list has one of a transaction's appends without an earlier one before it
+    G1a                  read committed    only transactions that failed wrote the element
+    G1b                                    the read returned a state that its writer went on to change
+    dirty-update                           in a list, a committed append follows an aborted one
+    future-read                            a transaction read a value that it wrote only afterwards
+    lost-start                             a list lacks its initial elements
+    internal                               a transaction missed its own writes
+    non-repeatable-read  read atomic       two of a transaction's reads of one key differ
+    lost-update          parallel SI       two transactions read the same version, and both wrote the key
+
+The name of a cycle, such as G-single, is not re-checked: only that the level forbids the cycle.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,7 +39,7 @@ from functools import partial
 from itertools import combinations, pairwise, product
 from typing import Any, Final
 
-from splitbrain.checkers.certificates import Checks
+from splitbrain.checkers.certificates import Checks, describe_unbroken_rule
 from splitbrain.checkers.certificates.events import json_of
 from splitbrain.checkers.certificates.repeated_values import WitnessOrders
 from splitbrain.checkers.certificates.transaction_edges import EdgeRules
@@ -38,15 +57,23 @@ def verify_transactions(history: History, verdict: Verdict) -> Checks:
         for txn in facts.txns.values():
             facts.allow_phantoms(txn)
     if verdict.answer == "valid":
-        return [lambda: next(list_order_problems(facts, verdict.certificate), "")]
+        return [partial(_check_valid, facts, verdict)]
     return [partial(_check_anomaly, facts, anomaly) for anomaly in verdict.anomalies]
+
+
+def _check_valid(facts: TxnHistory, verdict: Verdict) -> str:
+    level = verdict.certificate["level"]
+    for claimed in verdict.guarantees:
+        if claimed in LEVELS and claimed != level:
+            return f"its certificate is about {level}, not {claimed}."
+    return next(list_order_problems(facts, verdict.certificate), "")
 
 
 def _check_anomaly(facts: TxnHistory, anomaly: Anomaly) -> str:
     are_ops_listed = set(anomaly.ops) <= set(anomaly.certificate["ops"]) and anomaly.culprit in anomaly.ops
     if are_ops_listed and _is_shown(facts, anomaly):
         return ""
-    return f"rule {anomaly.rule}: the events do not show it."
+    return describe_unbroken_rule(anomaly.culprit, anomaly.rule)
 
 
 def _is_shown(facts: TxnHistory, anomaly: Anomaly) -> bool:
@@ -54,6 +81,8 @@ def _is_shown(facts: TxnHistory, anomaly: Anomaly) -> bool:
     if anomaly.rule == "txn-read":
         return _WrongRead(facts, certificate, LEVELS[anomaly.guarantee].strength).shows(certificate["found"])
     level = LEVELS[certificate["level"]]
+    if not LEVELS[anomaly.guarantee].implies(level):
+        return False
     if anomaly.rule == "txn-witness":
         return WitnessOrders(facts, certificate, level).is_confirmed()
     if anomaly.rule == "txn-cycle":

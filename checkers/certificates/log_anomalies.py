@@ -1,0 +1,270 @@
+"""Re-checks anomalies of Kafka-like logs. `logs` has the definition (docs/reference/logs-and-watches.md).
+
+An anomaly is about one log, and blames one operation, the culprit. Its certificate names a message, and for some rules
+another: `values` is [message] or [message, other]. The anomaly's name is its rule:
+
+    inconsistent-offsets  the two messages have the same offset
+    duplicate             the message has two offsets
+    invented-message      the culprit read the message before its send began
+    aborted-read       *  the culprit read the message, although its send failed
+    precommitted-read  *  the culprit read its own message
+    circular-read      *  each operation of `chain` read a message of the one before it; the last is the culprit, and
+                          the first is also the culprit, or began after its end
+    lost-write            the message was acknowledged or read. Yet the culprit passed over it, or is a drain that began
+                          after its commit and lacks it
+    torn-transaction   *  the same, for a message of a transaction, whatever proves its commit
+    poll-skip          +  the culprit passed over the message
+    nonmonotonic-poll  +  the culprit read an offset at or below its position
+    nonmonotonic-send  +  the culprit's process sent the other message first, but the message has the lower offset
+    offset-goes-back      the other message was committed before the culprit began to send the message, but the message
+                          has the lower offset
+    group-skip            the culprit read beyond the message, although its group had not read it, had not committed a
+                          later offset, and had no member that may seek
+    processed-twice       two committed transactions of one group processed `offset`, and the group did not go back
+
+    *  only with isolation: the level read-uncommitted allows it
+    +  also with the prefix "int-", for a case within one operation; that part of the claim is not re-checked
+
+A reader's position is the offset that it read last, or the one before the offset that it sought. It passes over the
+offsets between its position and the next offset that it reads.
+"""
+
+from collections.abc import Callable, Mapping
+from functools import cached_property
+from itertools import pairwise
+from typing import Final
+
+from splitbrain.checkers.certificates import describe_unbroken_rule
+from splitbrain.checkers.certificates.events import NEVER, Operation, group
+from splitbrain.checkers.certificates.log_events import (
+    GroupAct,
+    Ops,
+    ReaderMove,
+    collect_group_acts,
+    end_of,
+    find_promised_offsets,
+    list_moves,
+    list_reads,
+    list_sends,
+    may_be_rewound,
+    message_of,
+)
+from splitbrain.harness.base.deadline import with_checkpoints
+from splitbrain.harness.history.verdict import Anomaly
+
+
+def check_log_anomaly(ops: Ops, anomaly: Anomaly, *, is_isolated: bool) -> str:
+    """Describe why the operations do not show an anomaly, or return ""."""
+    rule = anomaly.name
+    if rule not in _RULES:
+        return f"there is no rule {rule!r}."
+    if rule in _RULES_OF_ISOLATION and not is_isolated:
+        return f"read-uncommitted allows {rule}."
+    if not _RULES[rule](_LogClaim(ops, anomaly, is_isolated=is_isolated)):
+        return describe_unbroken_rule(anomaly.culprit, rule)
+    return ""
+
+
+def _has_read(op: Operation, message: bytes) -> bool:
+    return any(read == message for read, _ in list_reads(op))
+
+
+class _LogClaim:
+    """An anomaly, with all operations. It has one public method for each rule in the module docstring."""
+
+    def __init__(self, ops: Ops, anomaly: Anomaly, *, is_isolated: bool) -> None:
+        self.ops = ops
+        self.anomaly = anomaly
+        self.key = anomaly.key
+        self.is_isolated = is_isolated
+        [self.culprit] = (op for op in ops if op.invoke == anomaly.culprit)
+        self.same_process = [op for op in ops if op.begin.process == self.culprit.begin.process]
+
+    def has_inconsistent_offsets(self) -> bool:
+        shared = self._find_offsets(self._message) & self._find_offsets(self._other)
+        return self._message != self._other and bool(shared)
+
+    def is_duplicate(self) -> bool:
+        return len(self._find_offsets(self._message)) > 1
+
+    def is_invented_message(self) -> bool:
+        is_unsent = self._writer is None or self._writer.invoke > end_of(self.culprit)
+        return is_unsent and _has_read(self.culprit, self._message)
+
+    def is_aborted_read(self) -> bool:
+        has_failed = self._writer is not None and self._writer.kind == "fail"
+        return has_failed and _has_read(self.culprit, self._message)
+
+    def is_precommitted_read(self) -> bool:
+        return self._writer is self.culprit and _has_read(self.culprit, self._message)
+
+    def is_circular_read(self) -> bool:
+        chain = [op for index in self.anomaly.certificate["chain"] for op in self.ops if op.invoke == index]
+        if chain[-1] is not self.culprit or len(chain) < 2:
+            return False
+        if chain[0] is not self.culprit and chain[0].invoke < end_of(self.culprit):
+            return False
+        for writer, reader in pairwise(chain):
+            if not any(_has_read(reader, message) for message in list_sends(writer)):
+                return False
+        return True
+
+    def is_lost_write(self) -> bool:
+        is_acknowledged = self._writer is not None and self._writer.kind == "ok"
+        if not is_acknowledged and not any(_has_read(op, self._message) for op in self.ops):
+            return False
+        return self._is_committed_but_missed()
+
+    def is_torn_transaction(self) -> bool:
+        return self._writer is not None and self._writer.f == "txn" and self._is_committed_but_missed()
+
+    def is_poll_skip(self) -> bool:
+        offsets = self._find_offsets(self._message)
+        return any(move.position < offset < move.offset for move in self._list_moves() for offset in offsets)
+
+    def is_nonmonotonic_poll(self) -> bool:
+        return any(move.offset <= move.position for move in self._list_moves())
+
+    def is_nonmonotonic_send(self) -> bool:
+        return self._are_sent_in_order(self._other, self._message) and self._has_lower_offset_than_other()
+
+    def does_offset_go_back(self) -> bool:
+        is_sent_later = self._writer is self.culprit and self._find_proof_of_commit(self._other) < self.culprit.invoke
+        return is_sent_later and self._has_lower_offset_than_other()
+
+    def is_group_skip(self) -> bool:
+        return any(self._is_skipped_by_group(offset) for offset in self._find_offsets(self._message))
+
+    def is_processed_twice(self) -> bool:
+        offset = self.anomaly.certificate["offset"]
+        acts = self._list_acts_of_group("process")
+        processors = [act.op for act in acts if act.kind == "process" and act.offset == offset]
+        committed = [op for op in processors if op.invoke in self.anomaly.ops and self._is_surely_committed(op)]
+        return len(committed) == 2 and not may_be_rewound(acts, offset, *committed)
+
+    # ── messages ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    @cached_property
+    def _message(self) -> bytes:
+        return message_of(self.key, self.anomaly.certificate["values"][0])
+
+    @cached_property
+    def _other(self) -> bytes:
+        return message_of(self.key, self.anomaly.certificate["values"][-1])
+
+    @cached_property
+    def _writer(self) -> Operation | None:
+        """The operation that sent the message, or tried to."""
+        return next((op for op in self.ops if self._message in list_sends(op)), None)
+
+    def _list_moves(self) -> list[ReaderMove]:
+        """The culprit's moves in this log."""
+        return [move for move in list_moves(self.same_process) if move.op is self.culprit and move.key == self.key]
+
+    def _is_committed_but_missed(self) -> bool:
+        """Whether the culprit passed over the committed message, or is a later drain that lacks it."""
+        if self._writer is None:
+            return False
+        committed_by = self._find_proof_of_commit(self._message)
+        if committed_by != NEVER and self.is_poll_skip():
+            return True
+        is_drain = self.culprit.f == "drain" and self.culprit.kind == "ok" and self.key in self.culprit.argument
+        return is_drain and committed_by < self.culprit.invoke and not _has_read(self.culprit, self._message)
+
+    def _are_sent_in_order(self, first: bytes, then: bytes) -> bool:
+        """Whether the culprit's process sent each once, in this order, in acknowledged operations or in the culprit."""
+        sent: list[bytes] = []
+        for op in self.same_process:
+            if op.kind == "ok" or op is self.culprit:
+                sent += [message for message in list_sends(op) if message in (first, then)]
+        return sent == [first, then]
+
+    def _has_lower_offset_than_other(self) -> bool:
+        """Whether some offset of the message is below some offset of the other message."""
+        offsets = self._find_offsets(self._message)
+        other_offsets = self._find_offsets(self._other)
+        return bool(offsets and other_offsets) and min(offsets) < max(other_offsets)
+
+    def _find_offsets(self, message: bytes) -> set[int]:
+        """All offsets at which a message was read, and the offset that its send returned if it is committed."""
+        offsets: set[int] = set()
+        for op in with_checkpoints(self.ops):
+            offsets |= {offset for read, offset in list_reads(op) if read == message}
+        for op in with_checkpoints(self.ops):
+            promised = find_promised_offsets(op).get(message)
+            if promised is None:
+                continue
+            if offsets or op.kind == "ok" or self._find_proof_of_commit(message) != NEVER:
+                return offsets | {promised}
+        return offsets
+
+    def _find_proof_of_commit(self, message: bytes) -> int:
+        """The first event that proves a message's commit; NEVER if none does.
+
+        That is an acknowledgement or a read of the message. With isolation, it is also what proves the commit of
+        another message of its transaction, or of a transaction that read it.
+        """
+        writers = {sent: op for op in self.ops for sent in list_sends(op)}
+        readers_of = group((read, op) for op in with_checkpoints(self.ops) for read, _ in list_reads(op))
+        first = NEVER
+        queue = [message]  # the messages whose commit implies that of `message`; it grows during the loop
+        queued = {message}
+        for current in queue:
+            writer = writers[current]
+            readers = readers_of.get(current, [])
+            if writer.kind == "ok":
+                first = min(first, writer.response)
+            for reader in readers:
+                first = min(first, end_of(reader))
+            for op in (writer, *readers):
+                if self.is_isolated and op.f == "txn" and op.invoke < first:
+                    queue += [sent for sent in list_sends(op) if sent not in queued]
+                    queued.update(list_sends(op))
+        return first
+
+    # ── consumer groups ───────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _list_acts_of_group(self, kind: str) -> list[GroupAct]:
+        """Return what the culprit's group did in this log. The culprit's act of this `kind` identifies the group."""
+        for (_, key), acts in collect_group_acts(self.ops).items():
+            if key == self.key and any(act.kind == kind and act.op is self.culprit for act in acts):
+                return acts
+        return []
+
+    def _is_skipped_by_group(self, skipped: int) -> bool:
+        """Whether the culprit read beyond an offset that nothing had moved its group past."""
+        acts = [act for act in self._list_acts_of_group("read") if act.op.invoke < end_of(self.culprit)]
+        for act in acts:
+            has_read = act.kind == "read" and act.offset == skipped
+            has_jumped = act.kind == "commit" and act.offset > skipped
+            if has_read or has_jumped or act.kind == "roam":
+                return False
+        return any(act.kind == "read" and act.op is self.culprit and act.offset > skipped for act in acts)
+
+    def _is_surely_committed(self, txn: Operation) -> bool:
+        if txn.kind == "ok":
+            return True
+        sent = list_sends(txn)
+        return self.is_isolated and bool(sent) and self._find_proof_of_commit(sent[0]) != NEVER
+
+
+_RULES: Final[Mapping[str, Callable[[_LogClaim], bool]]] = {
+    "inconsistent-offsets": _LogClaim.has_inconsistent_offsets,
+    "duplicate": _LogClaim.is_duplicate,
+    "invented-message": _LogClaim.is_invented_message,
+    "aborted-read": _LogClaim.is_aborted_read,
+    "precommitted-read": _LogClaim.is_precommitted_read,
+    "circular-read": _LogClaim.is_circular_read,
+    "lost-write": _LogClaim.is_lost_write,
+    "torn-transaction": _LogClaim.is_torn_transaction,
+    "poll-skip": _LogClaim.is_poll_skip,
+    "int-poll-skip": _LogClaim.is_poll_skip,
+    "nonmonotonic-poll": _LogClaim.is_nonmonotonic_poll,
+    "int-nonmonotonic-poll": _LogClaim.is_nonmonotonic_poll,
+    "nonmonotonic-send": _LogClaim.is_nonmonotonic_send,
+    "int-nonmonotonic-send": _LogClaim.is_nonmonotonic_send,
+    "offset-goes-back": _LogClaim.does_offset_go_back,
+    "group-skip": _LogClaim.is_group_skip,
+    "processed-twice": _LogClaim.is_processed_twice,
+}
+_RULES_OF_ISOLATION: Final = ("aborted-read", "precommitted-read", "circular-read", "torn-transaction")

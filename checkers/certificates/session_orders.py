@@ -1,0 +1,294 @@
+"""Re-checks valid verdicts on session guarantees. `session_guarantees` has the definition (Terry et al., 1994).
+
+The source of every read must be known: one write, or the initial value. An order of writes explains the reads if
+
+1. it has every write that was acknowledged or read, once, and nothing but writes;
+2. the writes of a key are in the order of their versions, if they have any; the level `causal` does not promise this;
+3. each write comes after the writes that the guarantees make it follow, and in the variant "real-time" also after those
+   that ended before it began;
+4. no read sees a write of its key that comes after the one that it returned.
+
+The certificate's field `by` says where the order is:
+
+    order      in the field `order`, as invocations
+    versions   the versions give it
+    orders     in the field `orders`, as [session, order] for each session; only in the variant "weak"
+    closure    there is none; only for the level `causal`, where it is enough that
+               5. no read returned a value that it sees overwritten
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from typing import Any, TypeAlias
+
+from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess
+from splitbrain.checkers.certificates.events import NEVER, group, json_of, timeline
+from splitbrain.checkers.certificates.session_guarantees import (
+    CAUSAL_VARIANT,
+    MONOTONIC_READS,
+    MONOTONIC_WRITES,
+    READ_YOUR_WRITES,
+    WRITES_FOLLOW_READS,
+    SessionVariant,
+    expand_levels,
+    parse_variant,
+)
+from splitbrain.harness.base.deadline import checkpoint
+
+_WriteSet: TypeAlias = int
+"""A set of writes, with one bit for each position in the order: 0b101 has the first and the third write.
+
+So `writes >= bit` means that the set has the write with this bit, or a later one.
+"""
+
+
+def check_write_order(accesses: Accesses, claimed: set[str], certificate: Mapping[str, Any]) -> str:
+    """Describe why a certificate does not show the `claimed` guarantees and levels, or return ""."""
+    variant = parse_variant(certificate)
+    is_causal = claimed == {"causal"}
+    if variant.guarantees != expand_levels(claimed) or (is_causal and variant != CAUSAL_VARIANT):
+        return "its certificate is about other guarantees."
+    for op in accesses.by_index.values():
+        if not op.wrote and not op.traced:
+            return f"no single write explains the read {op.invoke}."
+
+    match certificate["by"]:
+        case "order":
+            return _check_order(accesses, variant, certificate["order"], must_match_versions=not is_causal)
+        case "versions":
+            return _check_version_order(accesses, variant)
+        case "orders" if variant.order == "weak":
+            return _check_order_per_session(accesses, variant, certificate["orders"])
+        case "closure" if is_causal:
+            return _check_nothing_overwritten(accesses, variant)
+    return f"a certificate by {certificate['by']!r} does not show these guarantees."
+
+
+def _check_version_order(accesses: Accesses, variant: SessionVariant) -> str:
+    if accesses.by_key.keys() - accesses.versioned:
+        return "the versions are missing or contradict each other."
+    writes = [op for op in accesses.by_index.values() if op.wrote and op.version is not None]
+    writes.sort(key=lambda write: write.version or ())
+    # These two do not relate writes of different keys, and per-key orders that respect real time can be merged.
+    if variant.guarantees <= {READ_YOUR_WRITES, MONOTONIC_READS}:
+        variant = replace(variant, per_key=True)
+    return _check_order(accesses, variant, [write.invoke for write in writes])
+
+
+def _check_order_per_session(accesses: Accesses, variant: SessionVariant, pairs: Sequence[Any]) -> str:
+    orders = {json_of(session): order for session, order in pairs}
+    readers = {json_of(op.operation.session) for op in accesses.by_index.values() if not op.wrote}
+    for session in readers:
+        if problem := _check_order(accesses, variant, orders[session], only_session=session):
+            return problem
+    return ""
+
+
+def _check_order(
+    accesses: Accesses,
+    variant: SessionVariant,
+    order: Sequence[int],
+    *,
+    only_session: bytes | None = None,
+    must_match_versions: bool = True,
+) -> str:
+    """Check that an order of writes explains the reads of all sessions, or of the one whose JSON text is given."""
+    ops = accesses.by_index
+
+    # 1. The order has the right writes.
+    positions = {index: position for position, index in enumerate(order)}
+    if len(positions) < len(order) or not all(ops[index].wrote for index in order):
+        return "the order names a write twice, or an operation that is not a write."
+    acknowledged = {op.invoke for op in ops.values() if op.wrote and op.response != NEVER}
+    returned = {op.source.invoke for op in ops.values() if op.source is not None}
+    missing = (acknowledged | returned) - positions.keys()
+    if missing:
+        return f"the order leaves out the write {min(missing)}."
+
+    # 2. It agrees with the versions.
+    if must_match_versions:
+        writes = (ops[index] for index in order)
+        versions = group((write.key, write.version) for write in writes if write.version is not None)
+        for of_key in versions.values():
+            if any(earlier >= later for earlier, later in pairwise(of_key)):
+                return "the order contradicts the versions."
+
+    sets = _WriteSets(accesses, positions)
+    for op, required in _list_requirements(accesses, variant, sets):
+        checkpoint()
+        if op.wrote:
+            # 3. A write comes after all that it must follow.
+            if variant.per_key:
+                required &= sets.of_key[op.key]
+            if op.invoke in positions and required >= sets.bit(op):
+                return f"the write {op.invoke} does not come after all that it has to follow."
+        elif only_session is None or only_session == json_of(op.operation.session):
+            # 4. A read sees nothing newer than it returned. Every write is newer than the initial value.
+            first_newer = 1 if op.source is None else sets.bit(op.source) << 1
+            if (required & sets.of_key[op.key]) >= first_newer:
+                return f"the read {op.invoke} returned something older than it had to see."
+    return ""
+
+
+def _check_nothing_overwritten(accesses: Accesses, variant: SessionVariant) -> str:
+    """Check clause 5. The positions only give each write a bit; their order means nothing."""
+    positions = {index: position for position, index in enumerate(accesses.by_index)}
+    sets = _WriteSetsWithOverwrites(accesses, positions)
+    for op, seen in _list_requirements(accesses, variant, sets):
+        if op.wrote:
+            continue
+        if op.source is None:
+            forbidden = sets.of_key[op.key]  # any write overwrites the initial value
+        else:
+            forbidden = sets.mark_overwritten(sets.bit(op.source))
+        if seen & forbidden:
+            return f"the read {op.invoke} returned what its session knew to be overwritten."
+    return ""
+
+
+# ── what each operation must see or follow ───────────────────────────────────────────────────────────────────────────
+
+
+class _WriteSets:
+    """Builds sets of writes.
+
+    Attributes:
+        of_key: All writes of each key.
+        implied: For each write, by invocation, the other writes that a read sees if it sees this one.
+    """
+
+    def __init__(self, accesses: Accesses, positions: Mapping[int, int]) -> None:
+        self.positions = positions
+        self.implied: dict[int, _WriteSet] = {}
+        self.of_key = defaultdict[bytes, _WriteSet](int)
+        for op in accesses.by_index.values():
+            if op.wrote:
+                self.of_key[op.key] |= self.bit(op)
+
+    def bit(self, write: TracedAccess) -> _WriteSet:
+        """The set with only this write; empty if the write is not in the order."""
+        if write.invoke not in self.positions:
+            return 0
+        return 1 << self.positions[write.invoke]
+
+    def seen_with(self, write: TracedAccess) -> _WriteSet:
+        """All that a read sees if it sees this write."""
+        return self.bit(write) | self.implied.get(write.invoke, 0)
+
+
+class _WriteSetsWithOverwrites(_WriteSets):
+    """Sets that also say which of their writes are overwritten, with a second row of bits above the first.
+
+    With three positions, 0b001_011 has the first and the second write, and the first is overwritten.
+    """
+
+    def mark_overwritten(self, writes: _WriteSet) -> _WriteSet:
+        return writes << len(self.positions)
+
+    def seen_with(self, write: TracedAccess) -> _WriteSet:
+        # A write overwrites the writes of its key that it had seen.
+        overwritten = self.implied.get(write.invoke, 0) & self.of_key[write.key]
+        return super().seen_with(write) | self.mark_overwritten(overwritten)
+
+
+def _list_requirements(
+    accesses: Accesses, variant: SessionVariant, sets: _WriteSets
+) -> Iterator[tuple[TracedAccess, _WriteSet]]:
+    """Yield each write with the writes that it must directly follow, and each read with the writes that it sees."""
+    if not accesses.timed:
+        # Without real time, a read may be listed before its write. Replay until `implied` stops growing.
+        before = None
+        while before != sets.implied:
+            checkpoint()
+            before = dict(sets.implied)
+            for _ in _SessionReplay(accesses, variant, sets).run():
+                pass
+    return _SessionReplay(accesses, variant, sets).run()
+
+
+@dataclass(slots=True)
+class _SessionPast:
+    """What the finished operations of a session did. With `per_key`, there is one for each session and key.
+
+    Attributes:
+        written, read: The writes that it made and that it read, each with the writes that they imply.
+        precedes_next_write: The writes that its next write must directly follow.
+    """
+
+    written: _WriteSet = 0
+    read: _WriteSet = 0
+    precedes_next_write: _WriteSet = 0
+
+
+class _SessionReplay:
+    """One pass over the events, which applies the four guarantees. It adds to `sets.implied`."""
+
+    def __init__(self, accesses: Accesses, variant: SessionVariant, sets: _WriteSets) -> None:
+        self.accesses = accesses
+        self.variant = variant
+        self.sets = sets
+        self.acknowledged: _WriteSet = 0
+        self.seen_by_open_read: dict[int, _WriteSet] = {}
+        self.readers_left = Counter(op.source.invoke for op in accesses.by_index.values() if op.source is not None)
+
+    def run(self) -> Iterator[tuple[TracedAccess, _WriteSet]]:
+        pasts = defaultdict[Any, _SessionPast](_SessionPast)
+        for index, op in timeline(self.accesses.by_index.values()):
+            scope = op.key if self.variant.per_key else None
+            past = pasts[op.operation.session, scope]
+            if op.wrote and index == op.invoke:
+                yield op, self._begin_write(op, past)
+            elif op.wrote:
+                self._end_write(op, past)
+            elif index == op.invoke:
+                self._begin_read(op, past)
+            else:
+                yield op, self._end_read(op, past)
+
+    def _begin_write(self, write: TracedAccess, past: _SessionPast) -> _WriteSet:
+        """Note what the write implies, and return the writes that it must directly follow."""
+        implied = self.sets.implied.get(write.invoke, 0)
+        if MONOTONIC_WRITES in self.variant.guarantees:
+            implied |= past.written
+        if WRITES_FOLLOW_READS in self.variant.guarantees:
+            implied |= past.read
+        self.sets.implied[write.invoke] = implied
+        if self.variant.order == "real-time":
+            return past.precedes_next_write | self.acknowledged
+        return past.precedes_next_write
+
+    def _end_write(self, write: TracedAccess, past: _SessionPast) -> None:
+        bit = self.sets.bit(write)
+        self.acknowledged |= bit
+        past.written |= self.sets.seen_with(write)
+        if MONOTONIC_WRITES in self.variant.guarantees:
+            past.precedes_next_write |= bit
+        self._forget_if_unused(write, now=write.response)
+
+    def _begin_read(self, read: TracedAccess, past: _SessionPast) -> None:
+        seen = 0
+        if READ_YOUR_WRITES in self.variant.guarantees:
+            seen |= past.written
+        if MONOTONIC_READS in self.variant.guarantees:
+            seen |= past.read
+        self.seen_by_open_read[read.invoke] = seen
+
+    def _end_read(self, read: TracedAccess, past: _SessionPast) -> _WriteSet:
+        """Return the writes that the read sees: because of its session's past, and because of what it returned."""
+        seen_from_session = self.seen_by_open_read.pop(read.invoke)
+        if read.source is None:
+            return seen_from_session
+        seen_from_source = self.sets.seen_with(read.source)
+        past.read |= seen_from_source
+        if WRITES_FOLLOW_READS in self.variant.guarantees:
+            past.precedes_next_write |= self.sets.bit(read.source)
+        self.readers_left[read.source.invoke] -= 1
+        self._forget_if_unused(read.source, now=read.response)
+        return seen_from_session | seen_from_source
+
+    def _forget_if_unused(self, write: TracedAccess, now: int) -> None:
+        """Save memory: the sets are large, and with real time the history is replayed only once."""
+        if self.accesses.timed and write.response <= now and not self.readers_left[write.invoke]:
+            del self.sets.implied[write.invoke]
