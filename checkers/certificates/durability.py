@@ -6,7 +6,7 @@ that was acknowledged survives every later fault: a final read of its key return
 Final reads are those that began after the last fault and the last operation that is not a read. A certificate's field
 `by` says what "later" means for a key:
 
-    versions    a version that is at least as high; the key's versions must be consistent
+    versions    a higher version; to show a loss, the key's versions must be consistent (see `accesses`)
     real-time   a write that had not certainly taken effect before this one began
 
 An anomaly has the rule `lost-write`: `write` was acknowledged, and no final read can have returned it or a later write.
@@ -185,10 +185,10 @@ def _check_final_read(key: _DurableKey, entry: Mapping[str, Any] | None) -> str:
         return ""
     if entry is None or entry["final"] not in key.final_reads:
         return "no final read of a key is named."
-    if entry["by"] == "versions" and not key.is_versioned:
-        return "the versions are missing or contradict each other."
     read = key.final_reads[entry["final"]]
     for write in key.acknowledged.values():
+        if entry["by"] == "versions" and write.operation.version is None:
+            return f"the write {write.invoke} has no version to compare."
         if not key.may_reflect(read, write, entry["by"]):
             return f"the final read {read.invoke} is older than the write {write.invoke}."
     return ""

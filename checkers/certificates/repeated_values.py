@@ -6,7 +6,13 @@ a source for each read, such that each read returns the newest write that is vis
 The certificate (rule txn-witness) names a few transactions and reads that no order explains, and the verifier tries all
 their orders. The rest of the history is irrelevant if no other transaction can have written what these reads returned.
 
-A large witness has too many orders. There the verifier first derives what must precede what, and looks for a cycle.
+A large witness has too many orders. There the verifier first looks for a cycle among the arcs that every order has:
+
+1. the initial state, and the transactions that sessions or real time put before a transaction, commit before it starts;
+2. two committed writers of a key do not overlap: if one starts before the other commits, it commits before the other
+   starts;
+3. the only possible source of a read commits before the reader starts, and a read without one is a cycle by itself;
+4. from snapshot isolation on, no other writer of the key commits between that source and the reader.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -193,15 +199,17 @@ class WitnessOrders:
 
     def _list_forced_arcs(self, txn: Txn, past: Mapping[Any, set[Any]]) -> Iterator[tuple[Any, Any]]:
         """Yield the arcs that a transaction forces, given the nodes that are known to precede each node."""
+        # 1. Its predecessors.
         for earlier in (None, *self.predecessors[txn]):
             yield self._commit_of(earlier), txn
         # Only transactions that certainly committed constrain each other.
         others = [other for other in self.txns if other is not txn and other.kind == "ok" and txn.kind == "ok"]
-        # Two writers of a key don't overlap: one that starts before this commit also commits before this start.
+        # 2. Writers of the same key.
         started_before_commit = past[self._commit_of(txn)]
         for other in others:
             if other in started_before_commit and other.conflicts_with(txn):
                 yield self._commit_of(other), txn
+        # 3 and 4. Its reads.
         for read in self.reads.get(txn, ()):
             checkpoint()
             writers: set[Any] = set()  # at the weak levels, a read need not see a writer that precedes it

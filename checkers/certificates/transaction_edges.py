@@ -1,12 +1,20 @@
 """Re-checks the edges, cycles and proofs in certificates of transactions.
 
 Definition (Adya, "Weak consistency", 1999). Transactions depend on each other through what they read and write, and
-each isolation level forbids some cycles of these dependencies; `EdgeRules.is_forbidden_cycle` says which.
+each isolation level forbids some cycles of these dependencies:
+
+1. every level forbids a cycle without rw edges, except that read uncommitted allows those with wr or cm edges;
+2. the levels up to causal forbid a cycle with an rw edge if its reader returned the initial state, although the rest of
+   the cycle makes the writer visible to it;
+3. parallel snapshot isolation forbids a cycle with one rw edge;
+4. snapshot isolation forbids a cycle without two adjacent rw edges (Fekete et al., "Making snapshot isolation
+   serializable", 2005);
+5. serializability forbids every cycle.
 
 An edge [first, then, kind, key] says that `first` must precede `then`:
 
-    rt  `first` completed before `then` began
-    so  `first` came earlier in the same session
+    rt  `first` completed before `then` began; only if the level respects real time
+    so  `first` came earlier in the same session; only if the level respects sessions or real time
     wr  `then` read what `first` wrote
     ww  `then` wrote a later version than `first`
     rw  `first` read a version before the one that `then` wrote
@@ -14,7 +22,18 @@ An edge [first, then, kind, key] says that `first` must precede `then`:
 
 A list shows the order of its elements, and elements that it lacks were appended later. Under read uncommitted only
 acknowledged transactions count, since reads may show aborted ones. A register shows less: a transaction
-that reads a version and writes the key comes after that version. A proof decides the order of other versions.
+that reads a version and writes the key comes after that version. A proof decides the order of other versions:
+
+    decisions     each says that the version of `first` precedes that of `then` in `key`, because the opposite order
+                  would give the first of `edges`, which form a forbidden cycle
+    edges         after the decisions, a forbidden cycle; or else
+    split, cases  two writers of a key, and a proof for each order of their versions
+
+A path of wr and so edges makes its first transaction visible to its last:
+
+    monotonic atomic view   if it is one wr edge, and the reader took that edge in an earlier step
+    read atomic             if it is one edge
+    causal                  always
 """
 
 from __future__ import annotations
@@ -70,20 +89,22 @@ class EdgeRules:
         strength = self.level.strength
         rw_positions = [position for position, edge in enumerate(edges) if edge.kind == "rw"]
         if not rw_positions:
-            # Every level forbids a cycle of writes (G0). All but the weakest also forbid one with reads (G1c).
+            # 1. These are Adya's G0 and, with reads, G1c.
             return strength > Strength.UNCOMMITTED or all(edge.kind in ("ww", "so", "rt") for edge in edges)
         if strength <= Strength.CAUSAL:
-            # The reader returned the initial state, although the rest of the cycle makes the writer visible to it.
+            # 2. The rest of the cycle is a path from the writer to the reader that missed it.
             position = rw_positions[0]
             missed = edges[position]
             rest = edges[position + 1 :] + edges[:position]
             return self._must_see(reader=missed.first, writer=missed.then, key=missed.key, source=None, path=rest)
         if strength == Strength.PARALLEL:
+            # 3. Exactly one rw edge.
             return len(rw_positions) == 1
         if strength == Strength.SNAPSHOT:
-            # Snapshot isolation allows a cycle only if it has two adjacent rw edges (Fekete et al. 2005).
+            # 4. The last edge is adjacent to the first.
             has_adjacent = any((position + 1) % len(edges) in rw_positions for position in rw_positions)
             return len(rw_positions) == 1 or not has_adjacent
+        # 5. Any cycle.
         return True
 
     # ── proofs ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -115,7 +136,7 @@ class EdgeRules:
     def _decide(self, key: bytes, first: int, then: int) -> EdgeRules:
         txns = [self.facts.txns[first], self.facts.txns[then]]
         if first == then or not all(self.facts.happened(txn) and key in txn.wrote for txn in txns):
-            raise ValueError(f"events {first} and {then} are not two writers of key {key.decode()}")
+            raise ValueError(f"operations {first} and {then} are not two writers of key {key.decode()}")
         return replace(self, decided=self.decided | {(key, first, then)})
 
     def _would_hold(self, edge: _ClaimedEdge, key: bytes, *, earlier: int, later: int) -> bool:

@@ -1,10 +1,19 @@
 """Re-checks valid verdicts on transactions: replays the order in the certificate and checks every read against it.
 
-Definitions. Under serializability, transactions run one at a time. Under snapshot isolation (Berenson et al., "A
-critique of ANSI SQL isolation levels", 1995), a transaction reads the state at its start, and of two concurrent writers
-of a key only the first commits. The weak levels, from monotonic atomic view to parallel snapshot isolation, share one
-axiom (Biswas and Enea 2019): a read returns the newest of the writes that are visible to it. They differ only in what
-is visible; see `transaction_levels`.
+Definition (Biswas and Enea 2019; for snapshot isolation Berenson et al., "A critique of ANSI SQL isolation levels",
+1995). At every level, the order
+
+1. has every acknowledged transaction once, each indeterminate one at most once, and none that failed;
+2. respects sessions or real time, if the level does.
+
+The rest depends on the level. Above read uncommitted, a transaction also sees its own writes.
+
+3. Snapshot isolation: a transaction reads the state at its start, and no other transaction commits a key that it
+   writes between its start and its commit. Serializability: the same, and each commit directly follows its start.
+4. Read uncommitted: each value that was read was written, and acknowledged writes follow the order of commits.
+5. Read committed: each read returns the initial state, or a state that an earlier commit left.
+6. The weak levels, from monotonic atomic view to parallel snapshot isolation: each read returns what its source
+   committed earlier, and no newer write is visible to it. `transaction_levels` says what is visible.
 
 The certificate has one of these fields:
 
@@ -64,17 +73,20 @@ class _PlacedTxn(NamedTuple):
 
 
 def _check_placement(facts: TxnHistory, placed: Sequence[_PlacedTxn], order: str) -> Iterator[str]:
-    """Check that the right transactions are placed, and that they respect sessions or real time as `order` says."""
+    """Clauses 1 and 2. `order` is what the level respects: "session", "real-time" or nothing."""
+    # 1. The right transactions are placed.
     places = {place.txn: place for place in placed}
     if len(places) < len(placed) or any(txn.kind == "fail" for txn in places):
         yield "the order has a transaction twice, or one that failed."
     for txn in facts.txns.values():
         if txn.kind == "ok" and txn not in places:
-            yield f"the transaction of event {txn.invoke} happened and is not in the order."
+            yield f"transaction {txn.invoke} happened and is not in the order."
+
+    # 2. A transaction starts after the commits that precede it.
     if order == "session":
         for txn, previous in _find_session_predecessors(places).items():
             if previous is not None and places[previous].commit > places[txn].start:
-                yield f"in the order, event {txn.invoke} comes before event {previous.invoke} of its session."
+                yield f"in the order, transaction {txn.invoke} comes before {previous.invoke} of its session."
     if order == "real-time":
         last = None  # of the transactions that have ended, the one that commits last
         for index, txn in timeline(places):
@@ -84,7 +96,7 @@ def _check_placement(facts: TxnHistory, placed: Sequence[_PlacedTxn], order: str
                     last = place
             elif last is not None and place.start < last.commit:
                 ended = last.txn.invoke
-                yield f"in the order, event {txn.invoke} comes before event {ended}, which was over when it began."
+                yield f"in the order, transaction {txn.invoke} comes before {ended}, which had ended when it began."
 
 
 def _find_session_predecessors(txns: Iterable[Txn]) -> dict[Txn, Txn | None]:
@@ -102,7 +114,7 @@ def _find_session_predecessors(txns: Iterable[Txn]) -> dict[Txn, Txn | None]:
 
 
 def _check_schedule(facts: TxnHistory, schedule: Iterable[tuple[int, int]], order: str) -> Iterator[str]:
-    """Replay starts and commits: a transaction reads at its start, and the first of two concurrent writers wins."""
+    """Clause 3. Replay the starts and the commits."""
     starts: dict[Txn, int] = {}
     placed = []
     written = defaultdict[bytes, list[bytes]](list)  # by key, the committed values in order
@@ -114,10 +126,10 @@ def _check_schedule(facts: TxnHistory, schedule: Iterable[tuple[int, int]], orde
             starts[txn] = position
             for read in txn.reads:
                 if read.value != _state_after(facts, read.key, written[read.key]):
-                    yield f"event {index} does not read what was committed when it started."
+                    yield f"transaction {index} does not read what was committed when it started."
             continue
         if txn.inconsistent_keys or any(last_commit.get(key, -1) > starts[txn] for key in txn.wrote):
-            yield f"event {index} misses its own writes, or writes a key that changed after it started."
+            yield f"transaction {index} misses its own writes, or writes a key that changed after it started."
         for key, values in txn.wrote.items():
             written[key] += values
             last_commit[key] = position
@@ -160,7 +172,7 @@ def _is_prefix(value: tuple[bytes, ...] | bytes, elements: Sequence[bytes]) -> b
 
 
 def _check_read_uncommitted(facts: TxnHistory, txns: Sequence[Txn]) -> Iterator[str]:
-    """Each value that was read was written, and acknowledged writes follow the order of commits."""
+    """Clause 4."""
     positions = {txn: position for position, txn in enumerate(txns)}
     acknowledged = [txn for txn in txns if txn.kind == "ok"]
     written = _collect_writes(acknowledged)
@@ -170,29 +182,29 @@ def _check_read_uncommitted(facts: TxnHistory, txns: Sequence[Txn]) -> Iterator[
             versions = [(read.key, element) for element in read.elements]
             is_written = all(version in facts.writers or version in facts.aborted_writers for version in versions)
             if not is_written and read.value != facts.initial[read.key]:
-                yield f"event {txn.invoke} reads a value that nobody wrote."
+                yield f"transaction {txn.invoke} reads a value that nobody wrote."
             if isinstance(read.value, tuple):
                 lasting = facts.keep_acknowledged(read.key, read.value)
                 if not _is_prefix(lasting, written[read.key]):
-                    yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
+                    yield f"transaction {txn.invoke} reads a list whose elements are not in the order of commits."
         for key in txn.wrote:
             if any(positions[other] > positions[txn] for other in facts.overwritten_by(txn, key)):
-                yield f"event {txn.invoke} overwrites what is committed after it."
+                yield f"transaction {txn.invoke} overwrites what is committed after it."
 
 
 def _check_read_committed(facts: TxnHistory, txns: Sequence[Txn]) -> Iterator[str]:
-    """Each read returns the initial state, or a state that an earlier commit left."""
+    """Clause 5."""
     committed: set[tuple[bytes, bytes]] = set()  # (key, the last value that a transaction wrote to it)
     written = defaultdict[bytes, list[bytes]](list)
     for txn in txns:
         checkpoint()
         if txn.inconsistent_keys:
-            yield f"event {txn.invoke} misses its own writes."
+            yield f"transaction {txn.invoke} misses its own writes."
         for read in txn.reads:
             if not facts.is_initial(read) and (read.key, read.elements[-1]) not in committed:
-                yield f"event {txn.invoke} reads a value that was not committed before it."
+                yield f"transaction {txn.invoke} reads a value that was not committed before it."
             if read.key in facts.lists and not _is_prefix(read.value, written[read.key]):
-                yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
+                yield f"transaction {txn.invoke} reads a list whose elements are not in the order of commits."
         for key, values in txn.wrote.items():
             committed.add((key, values[-1]))
             written[key] += values
@@ -201,7 +213,7 @@ def _check_read_committed(facts: TxnHistory, txns: Sequence[Txn]) -> Iterator[st
 def _check_weak_level(
     facts: TxnHistory, txns: Sequence[Txn], level: LevelDefinition, named_sources: Any
 ) -> Iterator[str]:
-    """Each read returns what its source committed, and no newer write is visible to it."""
+    """Clause 6. Find the source of each read, and check that it committed the value."""
     written = _collect_writes(txns)
     named = {(reader, step, json_of(key)): writer for reader, step, key, writer in named_sources or ()}
     sources: dict[Txn, dict[ExternalRead, Txn | None]] = {}
@@ -215,9 +227,9 @@ def _check_weak_level(
                 index = _look_up_source(named, txn, read)
                 source = None if index is None else facts.txns[index]
             if not _explains(facts, source, read):
-                yield f"event {txn.invoke} reads a value that its source did not commit."
+                yield f"transaction {txn.invoke} reads a value that its source did not commit."
             if read.key in facts.lists and not _is_prefix(read.value, written[read.key]):
-                yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
+                yield f"transaction {txn.invoke} reads a list whose elements are not in the order of commits."
             sources[txn][read] = source
     yield from _check_visibility(sources, level)
 
@@ -239,7 +251,7 @@ def _look_up_source(named: Mapping[tuple[int, int, bytes], int | None], txn: Txn
 def _check_visibility(
     sources: Mapping[Txn, Mapping[ExternalRead, Txn | None]], level: LevelDefinition
 ) -> Iterator[str]:
-    """Check the axiom of the weak levels. `sources` is in commit order; the source None is the initial state."""
+    """Clause 6: no newer write is visible. `sources` is in commit order; the source None is the initial state."""
     positions = {txn: position for position, txn in enumerate([None, *sources])}
     predecessors = _find_session_predecessors(sources) if level.order else {}
     writers = defaultdict[bytes, list[Txn]](list)  # by key, those that have committed so far
@@ -256,7 +268,7 @@ def _check_visibility(
     for txn, source_of in sources.items():
         checkpoint()
         if txn.inconsistent_keys or any(positions[source] >= positions[txn] for source in source_of.values()):
-            yield f"event {txn.invoke} misses its own writes, or reads what is committed after it."
+            yield f"transaction {txn.invoke} misses its own writes, or reads what is committed after it."
         if level.strength >= Strength.CAUSAL:
             seen_directly = [predecessors.get(txn), *source_of.values()]
             if level.strength == Strength.PARALLEL:
@@ -269,7 +281,7 @@ def _check_visibility(
                     break
                 # A newer write of the same value would explain the read just as well.
                 if is_visible(newer, txn, read) and newer.wrote[read.key][-1] != read.value:
-                    yield f"event {txn.invoke} must see event {newer.invoke}, but reads an older version of a key."
+                    yield f"transaction {txn.invoke} must see {newer.invoke}, but reads an older version of a key."
         for key in txn.wrote:
             writers[key].append(txn)
 

@@ -11,20 +11,40 @@ of a correct store explains it. In such an execution:
 The certificate of a valid verdict is such an execution: {"writes": [[invocation, revision], …]}. The verifier replays
 it on an empty store, and compares every answer and every stream with the result.
 
-For an anomaly, the raw events must show it at the operation that it blames, the `culprit`.
+An anomaly blames one operation, the culprit. It names a key, and its certificate names a `revision`. The anomaly's name
+is its rule. These rules are about the culprit's stream, and its last event with this key and revision:
+
+    lost-event, resume-gap  the stream got past a change that it asked for, and has no such event
+    wrong-filter            the event is of another key, or from before the start
+    repeated-event          the stream has the event twice
+    bad-bookmark            the event is at or below an earlier bookmark, or is a bookmark that goes back
+    unordered-event         the stream had reached a higher revision before the event
+    split-revision          the revision is in two responses
+
+These are about the whole history. Names in one row share their check, so the choice among them is not re-checked:
+
+    revision-goes-back      the culprit is a write, and a client had seen its revision, or a higher one, before it
+                            began; a write that changed nothing may repeat the highest. For a stream, see the next row
+    divergent-event, invented-event, partial-transaction
+                            no write can have made the revision: two reports of it disagree, or no write is left that
+                            fits its events
+    vanished-key, resurrected-key, wrong-previous, missing-event
+                            the culprit reports a state of the key, before the revision, that no write can have left
+
+A write owns a revision if its answer has that revision and shows that it changed something.
 
 Limits: the verifier gives up on an anomaly that only a search among several indeterminate writes can show.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
-from splitbrain.checkers.certificates import Checks, GaveUpError
+from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbroken_rule
 from splitbrain.checkers.certificates.events import Operation, group, json_of, operations, select
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history import History
@@ -47,7 +67,7 @@ def verify_watch(history: History, verdict: Verdict) -> Checks:
     def check_anomaly(anomaly: Anomaly) -> str:
         if _is_shown(operations(history), anomaly):
             return ""
-        return f"{anomaly.name}: the events do not show it."
+        return describe_unbroken_rule(anomaly.culprit, anomaly.name)
 
     if verdict.anomalies:
         return [partial(check_anomaly, anomaly) for anomaly in verdict.anomalies]
@@ -156,6 +176,13 @@ def _parse_response(response: Any) -> list[_KeyChange]:
     return changes
 
 
+def _find_highest_revision(response: Any) -> Any:
+    """The highest revision in a response, or -1. It is faster than `_parse_response`, which encodes the values."""
+    if isinstance(response, int):
+        return response
+    return max((revision for _, _, _, revision, *_ in response), default=-1)
+
+
 def _list_changes(*ops: Operation) -> Iterator[_KeyChange]:
     """Yield the events and bookmarks that operations got, and the changes whose revision their answers give."""
     for op in ops:
@@ -183,8 +210,7 @@ class _SeenRevisions:
                 sightings.append((op.response, _revision_of(op)))
         for op in select(ops, "events", kinds=["ok"]):
             for response in op.result:
-                revisions = [response] if isinstance(response, int) else [event[3] for event in response]
-                sightings.append((op.response, max(revisions, default=-1)))
+                sightings.append((op.response, _find_highest_revision(response)))
         sightings.sort()
         self._events = [event for event, _ in sightings]
         # _highest[i] is the highest revision among the first i sightings.
@@ -205,6 +231,7 @@ def _check_execution(ops: Ops, execution: Sequence[Sequence[int]]) -> str:
     store_revision = -1
     last_invoke = -1
     for invoke, revision in with_checkpoints(execution):
+        # 1. Each write happens once, in an order that respects real time, and finds the keys that its answer reports.
         op = unplaced.pop(invoke)
         if op.response < last_invoke:
             return f"write {invoke} comes after a write that began when it had ended."
@@ -215,22 +242,26 @@ def _check_execution(ops: Ops, execution: Sequence[Sequence[int]]) -> str:
             before = store.get(key, GONE)
             existed = before != GONE
             if write.existed is not None and write.existed != existed:
-                return f"write {invoke} was told otherwise whether {key} existed."
+                return f"write {invoke} disagrees with the execution about whether {key} existed."
             if existed or write.state != GONE:
                 previous = before if existed else NULL
                 log.append(_KeyChange(revision=revision, key=key, state=write.state, previous=previous))
                 has_changed = True
             store[key] = write.state
 
+        # 2. Revisions never go back, and a change gets a new one.
         least = max(store_revision, seen.before(invoke))
         if has_changed:
             least += 1
         if revision < least or _revision_of(op) not in (None, revision):
             return f"write {invoke} cannot have revision {revision}."
         store_revision = revision
+
+    # 1. Only indeterminate writes are left out.
     if any(op.kind == "ok" for op in unplaced.values()):
         return "an acknowledged write is missing from the execution."
 
+    # 3. Each stream delivers its part of the log.
     log_of_key = group((change.key, change) for change in log)
     for stream in _list_streams(ops):
         asked = stream.watch.argument
@@ -241,7 +272,7 @@ def _check_execution(ops: Ops, execution: Sequence[Sequence[int]]) -> str:
 
 
 def _delivers(stream: _WatchStream, log: list[_KeyChange]) -> bool:
-    """Whether each response has exactly the wanted changes between the one before it and its own last revision."""
+    """Whether each response has exactly the wanted changes after the previous response, up to its last revision."""
     position = stream.start - 1
     for response in with_checkpoints(stream.responses):
         events = _parse_response(response)
@@ -275,10 +306,7 @@ def _is_shown(ops: Ops, anomaly: Anomaly) -> bool:
     witnesses = [op for op in ops if op.invoke in anomaly.ops]
     match anomaly.name:
         case "revision-goes-back" if culprit.f in WRITES:
-            least = _SeenRevisions(witnesses).before(culprit.invoke)
-            if _owns_revision(culprit):
-                least += 1
-            return bool(_revision_of(culprit) == revision and revision < least)
+            return _has_old_revision(culprit, revision, witnesses)
         case "revision-goes-back" | "divergent-event" | "invented-event" | "partial-transaction":
             # If two reports of the revision disagree, no write can have made both.
             return _disagree(ops, revision) or _KnownRevisions(ops).lacks_writer(revision)
@@ -286,12 +314,17 @@ def _is_shown(ops: Ops, anomaly: Anomaly) -> bool:
             return _KnownRevisions(ops).contradicts(culprit, anomaly.key, revision)
         case "lost-event" | "resume-gap":
             changes = _list_changes(*witnesses)
-            if not any(change.revision == revision and change.key == anomaly.key for change in changes):
-                return False
-    for stream in _list_streams(ops):
-        if culprit in stream.batches:
-            return _is_shown_by_stream(stream, anomaly)
-    return False
+            is_known = any(change.revision == revision and change.key == anomaly.key for change in changes)
+            return is_known and _is_shown_by_stream(ops, culprit, anomaly)
+    return _is_shown_by_stream(ops, culprit, anomaly)
+
+
+def _has_old_revision(write: Operation, revision: int, witnesses: Ops) -> bool:
+    """Whether a write got this revision, although the witnesses show that the store had passed it."""
+    least = _SeenRevisions(witnesses).before(write.invoke)
+    if _owns_revision(write):
+        least += 1
+    return bool(_revision_of(write) == revision and revision < least)
 
 
 def _disagree(ops: Ops, revision: int) -> bool:
@@ -306,36 +339,69 @@ def _disagree(ops: Ops, revision: int) -> bool:
     return len(owners) > 1
 
 
-def _is_shown_by_stream(stream: _WatchStream, anomaly: Anomaly) -> bool:
-    """Apply the rules that concern only one stream. They are about its last event of a key and revision."""
-    key = anomaly.key
-    revision = anomaly.certificate["revision"]
-    is_wanted = bool(revision >= stream.start and stream.wants(key))
-    delivered = list(_list_changes(*stream.batches))
-    copies = [index for index, event in enumerate(delivered) if event.revision == revision and event.key == key]
-    earlier = delivered[: copies[-1]] if copies else delivered
-    reached = max([stream.start - 1, *(event.revision for event in earlier)])
-    if anomaly.name in ("lost-event", "resume-gap"):
-        return is_wanted and revision <= reached and not copies
-    if not copies:
+def _is_shown_by_stream(ops: Ops, culprit: Operation, anomaly: Anomaly) -> bool:
+    stream = next((stream for stream in _list_streams(ops) if culprit in stream.batches), None)
+    if stream is None:
         return False
+    claim = _StreamClaim(stream, anomaly.key, anomaly.certificate["revision"])
+    return _STREAM_RULES[anomaly.name](claim)
 
-    match anomaly.name:
-        case "wrong-filter":
-            return not is_wanted
-        case "repeated-event":
-            return len(copies) > 1
-        case "bad-bookmark" if key is not None:  # an event at or below an earlier bookmark
-            return any(event.key is None and revision <= event.revision for event in earlier)
-        case "bad-bookmark" | "unordered-event":
-            return bool(revision < reached)
-        case "split-revision":
-            responses_with_revision = 0
-            for response in stream.responses:
-                if any(event.key is not None and event.revision == revision for event in _parse_response(response)):
-                    responses_with_revision += 1
-            return responses_with_revision > 1
-    raise KeyError(anomaly.name)
+
+class _StreamClaim:
+    """A stream, and its last event with a key and a revision. It has one method for each rule about a stream.
+
+    Attributes:
+        copy_count: How often the stream has that event.
+        earlier: The events and bookmarks before it; all of them if the stream lacks the event.
+        reached: The revision that the stream had reached with these.
+    """
+
+    def __init__(self, stream: _WatchStream, key: str | None, revision: int) -> None:
+        self.stream = stream
+        self.key = key
+        self.revision = revision
+        self.is_wanted = revision >= stream.start and stream.wants(key)
+        delivered = list(_list_changes(*stream.batches))
+        copies = [index for index, event in enumerate(delivered) if event.revision == revision and event.key == key]
+        self.copy_count = len(copies)
+        self.earlier = delivered[: copies[-1]] if copies else delivered
+        self.reached: int = max([stream.start - 1, *(event.revision for event in self.earlier)])
+
+    def is_lost(self) -> bool:
+        return self.copy_count == 0 and self.is_wanted and self.revision <= self.reached
+
+    def is_unwanted(self) -> bool:
+        return self.copy_count > 0 and not self.is_wanted
+
+    def is_repeated(self) -> bool:
+        return self.copy_count > 1
+
+    def breaks_bookmark(self) -> bool:
+        if self.key is None:  # the event is itself a bookmark
+            return self.is_unordered()
+        bookmarks = [event.revision for event in self.earlier if event.key is None]
+        return self.copy_count > 0 and any(self.revision <= bookmark for bookmark in bookmarks)
+
+    def is_unordered(self) -> bool:
+        return self.copy_count > 0 and self.revision < self.reached
+
+    def is_split(self) -> bool:
+        responses_with_revision = 0
+        for response in self.stream.responses:
+            if any(event.key is not None and event.revision == self.revision for event in _parse_response(response)):
+                responses_with_revision += 1
+        return self.copy_count > 0 and responses_with_revision > 1
+
+
+_STREAM_RULES: Final[Mapping[str, Callable[[_StreamClaim], bool]]] = {
+    "lost-event": _StreamClaim.is_lost,
+    "resume-gap": _StreamClaim.is_lost,
+    "wrong-filter": _StreamClaim.is_unwanted,
+    "repeated-event": _StreamClaim.is_repeated,
+    "bad-bookmark": _StreamClaim.breaks_bookmark,
+    "unordered-event": _StreamClaim.is_unordered,
+    "split-revision": _StreamClaim.is_split,
+}
 
 
 class _KnownRevisions:

@@ -281,8 +281,8 @@ def test_the_verifier_refuses_a_false_loss(by):
         )
         return verify(history, Verdict("durability", "invalid", anomalies=(anomaly,)))
 
-    assert f"may show {write}" in problems(write=write, final=final, by=by)[0]
-    assert f"may show {first}" in problems(write=first, final=final, by=by)[0]
+    assert f"may show the write {write}" in problems(write=write, final=final, by=by)[0]
+    assert f"may show the write {first}" in problems(write=first, final=final, by=by)[0]
     assert "is not a final read" in problems(write=write, final=early, by=by)[0]
     assert "is not an acknowledged write" in problems(write=indeterminate, final=final, by=by)[0]
 

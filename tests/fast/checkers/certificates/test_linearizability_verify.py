@@ -56,14 +56,14 @@ def test_a_legal_order_is_confirmed_with_or_without_indeterminate_operations(ord
 @pytest.mark.parametrize(
     ("order", "problem"),
     [
-        ([0, 1, 8], "cannot have found the state 1"),
-        ([1, 0], "leaves out event 8"),
-        (None, "leaves out event 0"),
-        ([1, 0, 4, 8], "cannot have found the state 2"),
+        ([0, 1, 8], "is impossible in state 1"),
+        ([1, 0], "leaves out operation 8"),
+        (None, "leaves out operation 0"),
+        ([1, 0, 4, 8], "is impossible in state 2"),
         ([1, 0, 8, 8], "twice"),
-        ([1, 0, 6, 8], "may have happened"),
-        ([1, 0, 2, 8], "may have happened"),
-        ([1, 4, 0, 8, 99], "may have happened"),
+        ([1, 0, 6, 8], "cannot have happened"),
+        ([1, 0, 2, 8], "cannot have happened"),
+        ([1, 4, 0, 8, 99], "cannot have happened"),
     ],
 )
 def test_an_order_that_is_wrong_is_refused(order: list[int] | None, problem: str) -> None:
@@ -77,7 +77,7 @@ def test_an_order_against_real_time_is_refused() -> None:
     )
     entry = {"key": None, "order": [2, 0]}
     [message] = verify(history, Verdict("linearizability", "valid", certificate={"keys": [entry]}))
-    assert message.endswith("puts event 2 before an operation that had ended at event 1.")
+    assert message.endswith("puts operation 2 before one that had ended at event 1.")
 
 
 def test_an_order_of_a_key_that_is_not_there_is_refused() -> None:

@@ -3,8 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.checkers.delivery.kafka import LogConsistency
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Causal, CausalConvergent, ReadYourWrites
+from splitbrain.checkers.staleness import Staleness
+from splitbrain.checkers.transactions.durability import DurableAppends
 from splitbrain.harness.base import registry
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS
@@ -39,7 +42,7 @@ def with_header(history, **fields):
     return History(replace(history.header, **fields), history.events)
 
 
-# ── sessions
+# ── sessions ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def own_write_is_missed():
@@ -89,7 +92,7 @@ def test_a_causal_certificate_has_one_variant_and_a_known_form():
     assert verify(history, replace(verdict, certificate=verdict.certificate | {"by": "guess"}))
 
 
-# ── logs
+# ── logs ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 SEND_7 = ["send", "a", 7]
 SEND_8 = ["send", "a", 8]
@@ -128,7 +131,7 @@ def check_log(plant):
     story = Story(model="kafka")
     plant(story)
     history = story.history()
-    verdict = check(load("kafka"), history)
+    verdict = check(LogConsistency(), history)
     assert [anomaly.name for anomaly in verdict.anomalies] == [plant.__name__.replace("_", "-")]
     return history, verdict
 
@@ -136,7 +139,7 @@ def check_log(plant):
 @pytest.mark.parametrize("plant", [aborted_read, precommitted_read, circular_read, torn_transaction])
 def test_what_read_uncommitted_allows_is_no_anomaly_of_a_log(plant):
     history, verdict = check_log(plant)
-    [problem] = verify(with_header(history, level="read-uncommitted"), verdict)
+    [problem] = verify(with_header(history, level="read-uncommitted"), verdict, LogConsistency())
     assert "read-uncommitted allows" in problem
 
 
@@ -146,10 +149,10 @@ def test_what_read_uncommitted_allows_is_no_anomaly_of_a_log(plant):
 )
 def test_a_relabelled_anomaly_of_a_log_is_refuted(plant, name):
     history, verdict = check_log(plant)
-    assert verify(history, relabel(verdict, name=name))
+    assert verify(history, relabel(verdict, name=name), LogConsistency())
 
 
-# ── transactions
+# ── transactions ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def write_skew():
@@ -176,7 +179,7 @@ def test_an_order_shows_only_the_level_of_its_certificate():
     assert "not serializable" in problem
 
 
-# ── the others
+# ── the others ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_a_dequeue_that_found_nothing_invented_nothing():
@@ -196,7 +199,7 @@ def test_missing_versions_do_not_show_durability():
     verdict = check(load("durability"), history)
     entries = [entry | {"by": "versions"} for entry in verdict.certificate["keys"]]
     [problem] = verify(history, replace(verdict, certificate={"keys": entries}))
-    assert "versions are missing" in problem
+    assert "has no version" in problem
 
 
 def invented_element():
@@ -212,7 +215,7 @@ def lost_append():
     run(story, 0, "txn", [["append", "x", 1]], [["append", "x", 1]])
     story.event(NEMESIS, "info", FINAL_READS)
     run(story, 0, "txn", [["r", "x", None]], [["r", "x", []]])
-    return load("durable-appends"), story.history()
+    return DurableAppends(), story.history()
 
 
 def stale_read():
@@ -220,7 +223,7 @@ def stale_read():
     story.write(0, 1)
     story.write(0, 2)
     story.read(1, 1)
-    return registry.load("checkers", "staleness")(k_max=1), story.history()
+    return Staleness(k_max=1), story.history()
 
 
 @pytest.mark.parametrize("build", [invented_element, lost_append, stale_read])

@@ -120,10 +120,10 @@ def test_the_verifier_refuses_false_claims():
         anomaly = Anomaly(name=rule, guarantee="token", sentence="", rule=rule, certificate=certificate)
         return verify(history, Verdict("token", "invalid", anomalies=(anomaly,)))
 
-    assert "is not token-ignored" in problems("token-ignored", read=honest)[0]
-    assert "is not token-dishonest" in problems("token-dishonest", read=honest, write=write)[0]
-    assert "is not token-ignored" in problems("token-ignored", read=write)[0]
-    assert "is not guess" in problems("guess", read=honest)[0]
+    assert "does not break the rule token-ignored" in problems("token-ignored", read=honest)[0]
+    assert "does not break the rule token-dishonest" in problems("token-dishonest", read=honest, write=write)[0]
+    assert "does not break the rule token-ignored" in problems("token-ignored", read=write)[0]
+    assert "does not break the rule guess" in problems("guess", read=honest)[0]
     assert "cannot be read" in problems("token-ignored")[0]
     assert verify(history, Verdict("token", "invalid")) == ["it shows no anomaly."]
     valid = Token().check(history, Budget(10))

@@ -145,7 +145,9 @@ def test_the_verifier_refuses_wrong_figures():
     certificate = invalid.anomalies[0].certificate
 
     def verify_with(**fields):
-        anomaly = Anomaly(name="stale-read", guarantee="staleness", sentence="", certificate=certificate | fields)
+        anomaly = Anomaly(
+            name="stale-read", guarantee="staleness", sentence="", rule="too-stale", certificate=certificate | fields
+        )
         return verify(history, msgspec.structs.replace(invalid, anomalies=(anomaly,)))
 
     assert "has other figures" in verify_with(k=9)[0]
