@@ -11,7 +11,7 @@ from splitbrain.checkers.transactions.durability import DurableAppends
 from splitbrain.harness.base import registry
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS
-from splitbrain.harness.history.verdict import flat
+from splitbrain.harness.history.verdict import flatten_verdicts
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 
@@ -78,7 +78,7 @@ def test_a_cycle_that_needs_an_order_of_writes_does_not_refute_causal_consistenc
     history = story.history()
     assert check(Causal(), history).answer == "valid"
     verdict = check(CausalConvergent(), history)
-    anomaly = next(anomaly for part in flat([verdict]) for anomaly in part.anomalies)
+    anomaly = next(anomaly for part in flatten_verdicts([verdict]) for anomaly in part.anomalies)
     forged = replace(verdict, parts=(), anomalies=(replace(anomaly, guarantee="causal"),))
     [problem] = verify(history, forged, Causal())
     assert "causal consistency does not promise" in problem
