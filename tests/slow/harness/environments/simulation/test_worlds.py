@@ -13,9 +13,9 @@ from splitbrain.system_under_test.leader_follower.server import server
 from tests.support.campaigns import make_here
 from tests.support.torture import many
 
-HARD = (
-    "scheduler=random,delay=heavy-tail,loss=0.02,survivors=subset,names=subset,torn=sector,"
-    "offset_ms=500,recovery_crashes=0.3"
+HARD = (  # in alphabetical order, as a repeated command has it
+    "delay=heavy-tail,loss=0.02,names=subset,offset_ms=500,recovery_crashes=0.3,scheduler=random,"
+    "survivors=subset,torn=sector"
 )
 FAST = ("--nodes", "3", "--time-limit", "4", "--interval", "1", "--duration", "1", "--quiet-period", "3")
 FAULTS = ("--nemesis", "partition,kill,power,pause,clock", "--combine")
@@ -102,9 +102,9 @@ def test_a_hunt_names_the_first_step_that_differs_though_no_client_saw_it(monkey
     monkeypatch.setattr(server.NodeServer, "_reply", leaking)
     plan = resolve({"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3}).plan
     finding = make_here(Round(name="leak", plan=plan, twice=True)).facts
-    assert finding.differs.startswith("At event ")
-    assert "first run" in finding.differs
-    assert "n" in finding.differs
+    assert finding.difference.startswith("At event ")
+    assert "first run" in finding.difference
+    assert "n" in finding.difference
 
 
 @pytest.mark.parametrize(
