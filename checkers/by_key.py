@@ -17,16 +17,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, Future, as_completed
 from dataclasses import dataclass
-from typing import Any, Final, Protocol, overload
+from typing import Any, Final, Protocol, overload, runtime_checkable
 
 import numpy as np
 
 from splitbrain.checkers.compose import run_checker
 from splitbrain.checkers.facts import build_failure_verdict, with_facts
 from splitbrain.checkers.protocol import Budget, Checker, CheckerInfo
+from splitbrain.checkers.separate_process import Isolated
 from splitbrain.checkers.wording import format_key
 from splitbrain.harness.base.workers import open_pool
-from splitbrain.harness.history import History
+from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Verdict, pick_worst_answer
 
@@ -62,8 +63,13 @@ class EventSubset(Sequence[Op]):
         return iter(self._events.values())
 
 
+@runtime_checkable
 class Keyed(Checker, Protocol):
     """A checker whose guarantee applies to each key separately."""
+
+    def divides(self, header: Header) -> bool:
+        """Whether the keys of a history with this header are independent, so that it can be divided."""
+        ...
 
     def summary(self, counts: Mapping[str, int]) -> str:
         """Write the summary of a verdict from its counts, which may be the sums over several parts."""
@@ -90,15 +96,19 @@ def check_by_key(history: History, checker: Keyed, budget: Budget, executor: Exe
     """Run a checker on parts of a history in parallel. The verdict is as if it had checked the whole.
 
     Args:
-        budget: The time for all parts together.
+        budget: The time for all parts together, and the memory for each of them.
 
     Returns:
         The merged verdict: invalid if any part is, with the counts added up and the greatest of each measure.
     """
+    limited_checker = Isolated(checker) if budget.mebibytes else checker
     parts = split_by_key(history, PARTS)
     if len(parts) < 2:
-        return run_checker(history, checker, budget)
-    futures = [executor.submit(run_checker, part, checker, Budget(budget.left_s())) for part in parts]
+        return run_checker(history, limited_checker, budget)
+    futures = []
+    for part in parts:
+        part_budget = Budget(budget.left_s(), mebibytes=budget.mebibytes)  # without the listener, which stays here
+        futures.append(executor.submit(run_checker, part, limited_checker, part_budget))
     for done, _ in enumerate(as_completed(futures), 1):
         budget.report(f"{done} of {len(parts)} parts are done")
     return merge_verdicts(checker, [_get_verdict(future, checker.info) for future in futures])

@@ -9,11 +9,11 @@ stays as it is.
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, Protocol, runtime_checkable
 
 from splitbrain.checkers.certificates import Checks, GaveUpError
 from splitbrain.checkers.compose import ends_by_itself
-from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
+from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, Checker
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
@@ -21,6 +21,23 @@ from splitbrain.harness.history.verdict import Verdict
 EVENTS_PER_S: Final = 250_000
 """How fast verifiers read events. A history that cannot be read in time is skipped, to save time and memory."""
 TOO_LONG: Final = "that takes longer than there is time"
+
+
+@runtime_checkable
+class Verifiable(Checker, Protocol):
+    """A checker that has a verifier."""
+
+    def verify(self, history: History, verdict: Verdict, /) -> Checks:
+        """List the checks that confirm the certificates of a verdict."""
+
+
+@runtime_checkable
+class CheckerWrapper(Checker, Protocol):
+    """A checker that runs another one in a special way, such as `Isolated`."""
+
+    @property
+    def checker(self) -> Checker:
+        """The checker that does the work."""
 
 
 class Rechecked(NamedTuple):
@@ -35,20 +52,21 @@ class Rechecked(NamedTuple):
     missing: str = ""
 
 
-def recheck(history: History, verdict: Verdict, checker: Any, seconds: float) -> Rechecked:
+def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds: float) -> Rechecked:
     """Verify the certificates of a verdict, key by key, until the time is over.
 
     Args:
         checker: Its method `verify` is the verifier. Without one, nothing is re-checked.
     """
-    if verifier_of(checker) is None:
+    verifiable = _find_verifiable(checker)
+    if verifiable is None:
         return skip_recheck(verdict, checker, f"{verdict.checker} has no verifier")
     if verdict.answer == "unknown":
         return Rechecked()
     if seconds <= 0 or len(history.events) > seconds * EVENTS_PER_S:
         return Rechecked(missing=f"not re-checked: {TOO_LONG}")
     run = partial(_recheck_here, history, verdict, checker)
-    if ends_by_itself(_unwrap(checker), history.header):
+    if ends_by_itself(verifiable, history.header):
         return run(Budget(seconds))
     from splitbrain.checkers.separate_process import ProcessError, call_isolated
 
@@ -60,7 +78,7 @@ def recheck(history: History, verdict: Verdict, checker: Any, seconds: float) ->
         return Rechecked(missing=f"not re-checked: {error}")
 
 
-def _recheck_here(history: History, verdict: Verdict, checker: Any, budget: Budget) -> Rechecked:
+def _recheck_here(history: History, verdict: Verdict, checker: Checker | None, budget: Budget) -> Rechecked:
     checks: Checks = []
     results: list[str] = []  # for each finished check, its problem or ""
     obstacles: list[str] = []  # why other checks did not finish
@@ -89,7 +107,7 @@ def _recheck_here(history: History, verdict: Verdict, checker: Any, budget: Budg
     return Rechecked(missing=f"re-checked {len(results)} of {len(checks)} {unit}")
 
 
-def skip_recheck(verdict: Verdict, checker: Any, reason: str) -> Rechecked:
+def skip_recheck(verdict: Verdict, checker: Checker | None, reason: str) -> Rechecked:
     """Say that a verdict is not re-checked for this reason, unless it has nothing to re-check."""
     if verifier_of(checker) is not None:
         has_something_to_check = verdict.answer != "unknown"
@@ -101,7 +119,7 @@ def skip_recheck(verdict: Verdict, checker: Any, reason: str) -> Rechecked:
     return Rechecked()
 
 
-def verify(history: History, verdict: Verdict, checker: Any) -> list[str]:
+def verify(history: History, verdict: Verdict, checker: Checker | None) -> list[str]:
     """Re-check all certificates of a verdict, however long it takes. Returns what is wrong with them.
 
     Raises:
@@ -118,7 +136,7 @@ def _run_check(check: Callable[[], str]) -> str:
         return f"the certificate cannot be read: {type(error).__name__}: {error}."
 
 
-def _collect_checks(history: History, verdict: Verdict, checker: Any) -> Checks:
+def _collect_checks(history: History, verdict: Verdict, checker: Checker | None) -> Checks:
     """List the checks for a verdict and its parts. A part without evidence follows from another, and is skipped."""
     verifier = verifier_of(checker)
     if verdict.answer == "unknown" or verifier is None:
@@ -129,13 +147,16 @@ def _collect_checks(history: History, verdict: Verdict, checker: Any) -> Checks:
     return [check for part in (*parts, verdict) for check in verifier(history, part)]
 
 
-def verifier_of(checker: Any) -> Callable[[History, Verdict], Checks] | None:
+def verifier_of(checker: Checker | None) -> Callable[[History, Verdict], Checks] | None:
     """The method `verify` of a checker, or of the one that it wraps; None if it has none."""
-    return getattr(_unwrap(checker), "verify", None)
+    verifiable = _find_verifiable(checker)
+    return None if verifiable is None else verifiable.verify
 
 
-def _unwrap(checker: Any) -> Any:
+def _find_verifiable(checker: Checker | None) -> Verifiable | None:
     """Unwrap a checker until one has a verifier; None if none has."""
-    while checker is not None and not hasattr(checker, "verify"):
-        checker = getattr(checker, "checker", None)
-    return checker
+    if isinstance(checker, Verifiable):
+        return checker
+    if isinstance(checker, CheckerWrapper):
+        return _find_verifiable(checker.checker)
+    return None

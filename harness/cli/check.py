@@ -16,7 +16,10 @@ from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.history.reader import follow_latest
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import checking, suites
+from splitbrain.harness.runs import suites
+from splitbrain.harness.runs.checking import check
+from splitbrain.harness.runs.checking.options import CheckOptions
+from splitbrain.harness.runs.checking.result import make_inconclusive, validate_page
 from splitbrain.harness.runs.progress import show_progress
 
 
@@ -89,19 +92,21 @@ def main(argv: Sequence[str]) -> int:
         return _convert(parser, args)
     if args.format is not None:
         parser.error("--format needs --convert-to FILE")
-    options = checking.CheckOptions.of(args)
+    options = CheckOptions.of(args)
     if args.html is not None:
-        checking.validate_page(args.html, args.path)
+        validate_page(args.html, args.path)
     try:
         with show_progress("reading the history") as step:
-            checked = checking.check(options, step)
+            checked = check(options, step)
+            if checked.warning:
+                sys.stderr.write(f"{checked.warning}\n")
             if args.html is not None:
                 step("writing the page")
                 checked.write_page(args.html, options)
     except BudgetError as error:
         if not args.json:
             raise
-        checked = checking.make_inconclusive(args.path, str(error))
+        checked = make_inconclusive(args.path, str(error))
     system_files.warn_unless_loaded(str(checked.result.plan.get("system", "")))
     print_result(checked.run, checked.result, checked.story, as_json=args.json, details=args.details)
     if args.html is not None and not args.json:

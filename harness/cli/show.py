@@ -19,7 +19,9 @@ from splitbrain.harness.cli.runs.listing import print_runs
 from splitbrain.harness.cli.stored_runs import find_latest, find_run, read_hunt
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import checking, keep, overview, stories
+from splitbrain.harness.runs import keep, overview, stories
+from splitbrain.harness.runs.checking.options import CheckOptions
+from splitbrain.harness.runs.checking.result import validate_page
 from splitbrain.harness.runs.progress import show_progress
 
 if TYPE_CHECKING:
@@ -101,9 +103,11 @@ def _show_history(file: Path, form: str | None, *, web: bool) -> None:
     if form not in (None, "files"):
         raise UsageError(f"{file} is a history file. Use `splitbrain check` to print its verdict.")
     page = Path(f"{file.stem}.html")
-    checking.validate_page(page, file)
+    from splitbrain.harness.runs.checking.whole_history import check_for_page
+
+    validate_page(page, file)
     with show_progress("reading the history") as step:
-        checking.check_for_page(file, step).write_page(page, checking.CheckOptions(file))
+        check_for_page(file, step).write_page(page, CheckOptions(file))
     if web:
         _open_in_browser(page)
     sys.stdout.write(f"{page}\n")

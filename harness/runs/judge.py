@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, ParamSpec, TypeVar
 
 import msgspec
 
@@ -24,7 +24,7 @@ from splitbrain.harness.runs.promises import classify_anomalies, find_untested_p
 from splitbrain.harness.runs.repeat_command import repeat_command_of
 
 if TYPE_CHECKING:
-    from splitbrain.checkers.protocol import Budget
+    from splitbrain.checkers.protocol import Budget, Checker
     from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.runs.resolve import Test
 
@@ -145,7 +145,7 @@ def read_failure(run: Run) -> Failure | None:
 
 
 def verify_certificates(
-    history: History, result: Result, checkers: Sequence[Any], budget: Budget, verify: str = "quick"
+    history: History, result: Result, checkers: Sequence[Checker], budget: Budget, verify: str = "quick"
 ) -> Result:
     """Verify the certificate of each verdict with its checker's independent verifier.
 
@@ -265,7 +265,7 @@ def read_servers(run: Run, failure: Failure | None = None) -> Servers | None:
     return servers
 
 
-def find_log_checkers(run: Run, plan: Plan, system: System, history: History) -> tuple[list[Any], list[str]]:
+def find_log_checkers(run: Run, plan: Plan, system: System, history: History) -> tuple[list[Checker], list[str]]:
     """Return the checker of the nodes' logs (an empty list if no node has logs), and the nodes whose log is missing.
 
     Raises:

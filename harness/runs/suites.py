@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError
@@ -139,14 +139,14 @@ _REGISTERS: Final = ("cas-register", "register")
 """The most common models. Without real-time order, they are checked for sequential consistency."""
 
 
-def _create_built_in(location: str) -> Any:
+def _create_built_in(location: str) -> Checker:
     """Create a built-in checker from "module:class". This skips the registry, whose scan costs as much as a check."""
     module, _, class_name = location.partition(":")
-    checker_class = getattr(import_module(f"splitbrain.checkers.{module}"), class_name)
+    checker_class: type[Checker] = getattr(import_module(f"splitbrain.checkers.{module}"), class_name)
     return checker_class()
 
 
-def _create_linearizability(header: Header) -> Any:
+def _create_linearizability(header: Header) -> Checker:
     from splitbrain.checkers.linearizability import Linearizability
 
     return Linearizability(header.model)
@@ -185,7 +185,7 @@ def is_model(name: str) -> bool:
     return name in _SUITES or name in (*_REGISTERS, "queue") or name in list_models()
 
 
-def suite_of(header: Header, level: str = "", functions: Collection[str] = ()) -> list[Any]:
+def suite_of(header: Header, level: str = "", functions: Collection[str] = ()) -> list[Checker]:
     """Create the checkers of a history.
 
     Args:

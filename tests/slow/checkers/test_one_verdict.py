@@ -17,8 +17,10 @@ from splitbrain.harness.cli import check as command
 from splitbrain.harness.history import History, columnar, reader
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.runs import checking
-from splitbrain.harness.runs.checking import CheckOptions
+from splitbrain.harness.runs.checking.loading import load_history
+from splitbrain.harness.runs.checking.options import CheckOptions
+from splitbrain.harness.runs.checking.streaming import try_streaming
+from splitbrain.harness.runs.checking.whole_history import judge_once
 from tests.support.oracle.spoiled_files import File, spoiled
 from tests.support.torture import some_and_many
 
@@ -35,7 +37,7 @@ def read(path: Path, text: str, options: Any) -> History | Outcome:
     """The history that `splitbrain check` reads from a text, or the sentence that refuses it."""
     path.write_text(text, encoding="utf-8")
     try:
-        return checking.load_history(path, options)
+        return load_history(path, options)
     except SplitbrainError as error:
         return "refused", str(error).removeprefix(str(path))
 
@@ -45,7 +47,7 @@ def judge(history: History | Outcome, options: Any) -> Outcome:
     if not isinstance(history, History):
         return history
     try:
-        return list_answers(checking._judge(history, options, options.new_budget(str)))
+        return list_answers(judge_once(history, options, options.new_budget(str)))
     except SplitbrainError as error:
         return "refused", str(error).removeprefix(str(options.path))
 
@@ -54,7 +56,7 @@ def judge_streamed(path: Path, text: str, options: Any) -> Outcome:
     """Return the outcome of `splitbrain check --stream`."""
     path.write_text(text, encoding="utf-8")
     try:
-        result = checking._check_stream(options, str)
+        result = try_streaming(options, str)
         assert result is not None
         return list_answers(result)
     except SplitbrainError as error:

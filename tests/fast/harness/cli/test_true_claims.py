@@ -12,6 +12,7 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import checking, pages, suites
+from splitbrain.harness.runs.checking.options import CheckOptions
 from splitbrain.reports.levels import find_level_states
 
 FILE = "history.jsonl"
@@ -38,7 +39,7 @@ def save(model, operations, end="ok"):
 
 
 def find_levels():
-    checked = checking.check(checking.CheckOptions(Path(FILE)), lambda _: None)
+    checked = checking.check(CheckOptions(Path(FILE)), lambda _: None)
     return find_level_states([*checked.result.verdicts, *pages.judge_levels(checked.result, checked.history)])
 
 

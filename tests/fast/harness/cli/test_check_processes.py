@@ -1,0 +1,75 @@
+"""`splitbrain check` applies --memory and --jobs to every kind of input, or refuses them. No process is started."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from splitbrain.checkers import by_key, separate_process
+from splitbrain.checkers.compose import check_here
+from splitbrain.harness.cli import main
+
+
+@pytest.fixture
+def memory_limits(monkeypatch):
+    """The MiB of each check that would have run in a separate process."""
+    limits = []
+
+    def fake_check_isolated(history, checker, budget):
+        limits.append(budget.mebibytes)
+        return check_here(history, checker, budget)
+
+    monkeypatch.setattr(separate_process, "check_isolated", fake_check_isolated)
+    return limits
+
+
+@pytest.fixture
+def pool_sizes(monkeypatch):
+    """The size of each pool of processes that would have been started."""
+    sizes = []
+
+    def fake_open_pool(count):
+        sizes.append(count)
+        return ThreadPoolExecutor(1)
+
+    monkeypatch.setattr(by_key, "open_pool", fake_open_pool)
+    return sizes
+
+
+@pytest.fixture
+def stored_run(tmp_path):
+    assert main(["run", "--time-limit", "1", "--seed", "1", "--nemesis", "none", "--store", str(tmp_path)]) == 0
+    return str(tmp_path / "latest")
+
+
+def write_history(folder, key_count):
+    """Write a file with one write for each key, and return its path."""
+    events = [{"splitbrain": 1, "model": "register"}]
+    for key in range(key_count):
+        events += [{"process": 0, "type": kind, "f": "write", "key": key, "value": 1} for kind in ("invoke", "ok")]
+    path = folder / "history.jsonl"
+    path.write_text("".join(json.dumps(event) + "\n" for event in events))
+    return str(path)
+
+
+@pytest.mark.parametrize("key_count", [1, 3])
+def test_every_job_has_the_memory_limit(tmp_path, memory_limits, pool_sizes, key_count):
+    assert main(["check", write_history(tmp_path, key_count), "--jobs", "2", "--memory", "70"]) == 0
+    assert pool_sizes == [2]
+    assert memory_limits == [70] * key_count
+
+
+def test_a_stored_run_is_judged_with_the_memory_limit(stored_run, memory_limits):
+    assert main(["check", stored_run, "--memory", "70"]) == 0
+    assert set(memory_limits) == {70}
+
+
+def test_a_stored_run_is_divided_among_the_jobs(stored_run, pool_sizes):
+    assert main(["check", stored_run, "--jobs", "3"]) == 0
+    assert pool_sizes == [3]
+
+
+@pytest.mark.parametrize("flag", ["--memory", "--jobs"])
+def test_a_stream_refuses_options_that_need_other_processes(tmp_path, capsys, flag):
+    assert main(["check", write_history(tmp_path, 1), "--stream", flag, "2"]) == 254
+    assert f"leave out {flag}, or --stream" in capsys.readouterr().err
