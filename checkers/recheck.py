@@ -24,7 +24,7 @@ TOO_LONG: Final = "that takes longer than there is time"
 
 
 @runtime_checkable
-class Verifiable(Checker, Protocol):
+class Verifiable(Protocol):
     """A checker that has a verifier."""
 
     def verify(self, history: History, verdict: Verdict, /) -> Checks:
@@ -32,7 +32,7 @@ class Verifiable(Checker, Protocol):
 
 
 @runtime_checkable
-class CheckerWrapper(Checker, Protocol):
+class CheckerWrapper(Protocol):
     """A checker that runs another one in a special way, such as `Isolated`."""
 
     @property
@@ -58,15 +58,14 @@ def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds
     Args:
         checker: Its method `verify` is the verifier. Without one, nothing is re-checked.
     """
-    verifiable = _find_verifiable(checker)
-    if verifiable is None:
+    if checker is None or verifier_of(checker) is None:
         return skip_recheck(verdict, checker, f"{verdict.checker} has no verifier")
     if verdict.answer == "unknown":
         return Rechecked()
     if seconds <= 0 or len(history.events) > seconds * EVENTS_PER_S:
         return Rechecked(missing=f"not re-checked: {TOO_LONG}")
     run = partial(_recheck_here, history, verdict, checker)
-    if ends_by_itself(verifiable, history.header):
+    if ends_by_itself(_unwrap(checker), history.header):
         return run(Budget(seconds))
     from splitbrain.checkers.separate_process import ProcessError, call_isolated
 
@@ -149,14 +148,14 @@ def _collect_checks(history: History, verdict: Verdict, checker: Checker | None)
 
 def verifier_of(checker: Checker | None) -> Callable[[History, Verdict], Checks] | None:
     """The method `verify` of a checker, or of the one that it wraps; None if it has none."""
-    verifiable = _find_verifiable(checker)
-    return None if verifiable is None else verifiable.verify
+    if checker is None:
+        return None
+    inner = _unwrap(checker)
+    return inner.verify if isinstance(inner, Verifiable) else None
 
 
-def _find_verifiable(checker: Checker | None) -> Verifiable | None:
-    """Unwrap a checker until one has a verifier; None if none has."""
-    if isinstance(checker, Verifiable):
-        return checker
-    if isinstance(checker, CheckerWrapper):
-        return _find_verifiable(checker.checker)
-    return None
+def _unwrap(checker: Checker) -> Checker:
+    """Unwrap a checker until one has a verifier, or wraps no other."""
+    while isinstance(checker, CheckerWrapper) and not isinstance(checker, Verifiable):
+        checker = checker.checker
+    return checker
