@@ -63,7 +63,7 @@ class OffsetConsistency:
         )
         if verdict.anomalies and not anomalies:
             reason = "only an indeterminate transaction can explain a group's offsets, and its answer names none."
-            return Verdict(self.info.name, "unknown", "Undecided.", reason=reason)
+            return Verdict(checker=self.info.name, answer="unknown", summary="Undecided.", reason=reason)
         if verdict.answer == "valid":
             verdict = replace(verdict, summary="Each group was told the offsets that it had committed last.")
         return replace(verdict, checker=self.info.name, anomalies=anomalies)

@@ -179,21 +179,3 @@ def guarding_streams() -> Iterator[None]:
         finally:
             sys.stdout = stdout
             sys.stderr = stderr
-
-
-class MarkdownTable:
-    """A Markdown table on standard output that grows row by row. If it is `quiet`, it prints nothing."""
-
-    def __init__(self, columns: Iterable[str], *, quiet: bool = False) -> None:
-        self._quiet = quiet
-        names = list(columns)
-        self.add(*names)
-        if not quiet:
-            sys.stdout.write("|" + "---|" * len(names) + "\n")
-
-    def add(self, *cells: object) -> None:
-        """Print a row."""
-        if not self._quiet:
-            row = " | ".join(str(cell) for cell in cells)
-            sys.stdout.write(f"| {row} |\n")
-            sys.stdout.flush()

@@ -20,6 +20,7 @@ from splitbrain.harness.archive.triage import Triage, triage
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.campaigns.tally import SURPRISE_CODE, pick_most_urgent
+from splitbrain.harness.interfaces.arguments import add_store
 from splitbrain.harness.runs import overview, records
 
 if TYPE_CHECKING:
@@ -29,12 +30,7 @@ if TYPE_CHECKING:
 def add_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that `finish_night` reads, except --known, whose default depends on the command."""
     parser.add_argument("--fail-on", choices=("any", "new"), default="any", help="exit with 1 for these (default: any)")
-    parser.add_argument(
-        "--store",
-        type=Path,
-        default=default_store(),
-        help="where runs are kept (default: $SPLITBRAIN_STORE, else ./store)",
-    )
+    add_store(parser, default=default_store())
     parser.add_argument(
         "--keep", type=parse_limit, metavar="LIMIT", help="afterwards, remove the oldest runs beyond 30d, 500 or 20GB"
     )

@@ -20,7 +20,6 @@ from splitbrain.harness.plan import Plan
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain demo bugs`."""
     parser = Parser(
         prog="splitbrain demo bugs",
         description="Check that every planted bug is found and that the correct store is not flagged.",

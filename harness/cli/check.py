@@ -24,7 +24,6 @@ from splitbrain.harness.runs.progress import show_progress
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain check`."""
     parser = Parser(prog="splitbrain check", description="Judge a history file or a stored run.", epilog=_EXAMPLES)
     parser.add_argument(
         "path", type=Path, nargs="?", help="a history file, or a run directory (docs/reference/histories.md)"

@@ -21,7 +21,6 @@ from splitbrain.harness.interfaces.environment_kind import CleanupRequest, all_e
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain cleanup`."""
     kinds = {name: kind for name, kind in all_environments().items() if kind.clean}
     parser = Parser(
         prog="splitbrain cleanup",

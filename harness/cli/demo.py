@@ -27,7 +27,7 @@ RUNS: Final[tuple[tuple[str, Outcome, str], ...]] = (
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain demo` without one of `COMMANDS`."""
+    """Build the parser for the plain demo. Each of `COMMANDS` has its own."""
     lines = [f"  splitbrain demo {name:<10} {summary}" for name, summary in COMMANDS.items()]
     parser = Parser(
         prog="splitbrain demo",

@@ -22,7 +22,6 @@ exit codes: 255 if the named environment cannot work here, else 0
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain doctor`."""
     from splitbrain.harness.environments.ssh.environment import OPTIONS
 
     parser = Parser(

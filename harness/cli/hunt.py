@@ -51,7 +51,7 @@ _EXAMPLES: Final = """examples:
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain hunt`. It leaves the options of `splitbrain run` to that command's parser."""
+    """Build a parser that leaves the options of `splitbrain run` to that command's parser."""
     parser = Parser(
         prog="splitbrain hunt",
         usage="splitbrain hunt [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]",

@@ -45,7 +45,6 @@ as `splitbrain run {name}`, install it: pip install -e {folder}
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain init`."""
     parser = Parser(prog="splitbrain init", description="Write a working starter file for your own system.")
     parser.add_argument("name", metavar="NAME", help="name of the system, such as my-store")
     parser.add_argument("--folder", type=Path, help="where to write it (default: ./NAME)")

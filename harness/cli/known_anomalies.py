@@ -44,7 +44,6 @@ exit codes: 0 all found and all controls valid, 1 a control showed a violation,
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain demo anomalies`."""
     parser = Parser(
         prog="splitbrain demo anomalies",
         description="Reproduce published anomalies, each with a control. Resumes where it stopped.",

@@ -16,7 +16,6 @@ GROUPS: Final = ("systems", "workloads", "faults", "checkers", "models", "enviro
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain list`."""
     parser = Parser(
         prog="splitbrain list",
         description="List what is installed, with one line about each.",

@@ -26,7 +26,6 @@ from splitbrain.harness.runs.resolve import require_available, resolve
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain run --matrix`."""
     parser = Parser(
         prog="splitbrain run --matrix",
         usage="splitbrain run [SYSTEM] --matrix [OPTIONS]",

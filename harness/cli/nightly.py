@@ -41,7 +41,7 @@ class _NightPart:
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain nightly`. Any other option is one of `splitbrain run`, and applies to every plan."""
+    """Build a parser of the night's own options. Any other is one of `splitbrain run`, and applies to every plan."""
     parser = Parser(
         prog="splitbrain nightly",
         usage="splitbrain nightly FILE [OPTIONS] [options of splitbrain run]",

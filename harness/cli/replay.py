@@ -16,7 +16,6 @@ from splitbrain.harness.shrink.replay import replay
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain replay`."""
     parser = Parser(
         prog="splitbrain replay",
         description="Repeat a simulated run and check that it is identical.",

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain run` for the default system, workload and environment."""
+    """Build the parser with the options of the default system, workload and environment."""
     selection = select({})
     parser = run_options.build_parser(selection, selection.plan)
     parser.add_argument("subject", nargs="*", type=Path, help="a system, a plan or scenarios")

@@ -51,7 +51,7 @@ HELP_LINES: Final = 50
 
 
 def build_parser(selection: Selection, defaults: Plan) -> Parser:
-    """The parser of all options of `splitbrain run`. Each is None unless it is typed, or False for a switch.
+    """Build the parser of `splitbrain run`. Each option is None unless it is typed, or False for a switch.
 
     Args:
         selection: The system, workload and environment, whose options are added.

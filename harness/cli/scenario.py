@@ -25,7 +25,6 @@ from splitbrain.harness.runs.scenario_runs import ScenarioResult, resolve_scenar
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain run SCENARIO.txt`."""
     parser = Parser(
         prog="splitbrain run",
         usage="splitbrain run [SYSTEM] SCENARIO.txt... [OPTIONS]",

@@ -43,7 +43,6 @@ EXAMPLES: Final = """examples:
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain show`."""
     parser = Parser(prog="splitbrain show", description=DESCRIPTION, epilog=EXAMPLES)
     parser.add_argument(
         "run",
@@ -62,7 +61,7 @@ def build_parser() -> Parser:
         " or write the run's report files again (files)",
     )
     arguments.add_store(parser)
-    parser.add_argument("--known", type=Path, metavar="FILE", help="findings marked as known (default: known.toml)")
+    arguments.add_known(parser)
     return parser
 
 

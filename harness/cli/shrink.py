@@ -14,7 +14,6 @@ import msgspec
 from splitbrain.harness.archive import trust
 from splitbrain.harness.archive.store import Run, default_store, open_run
 from splitbrain.harness.base.errors import SplitbrainError, UsageError
-from splitbrain.harness.base.output import MarkdownTable
 from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.campaigns.reduction import (
     REAL_LIMIT_S,
@@ -42,7 +41,6 @@ STORY_LINES_MAX: Final = 60
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain shrink`."""
     parser = Parser(
         prog="splitbrain shrink",
         description="Repeat a failing run, and reduce it to the faults that it needs. A simulated run also loses"
@@ -153,12 +151,22 @@ def _shrink_bugs(args: argparse.Namespace) -> int:
     sizes = ("operations", "faults", "clients", "nodes")
     bugs = planted_bugs.load()
     rows = []
-    table = MarkdownTable(("bug", "anomaly", *sizes, "runs", "seconds", "minimal"), quiet=args.json)
+    columns = ("bug", "anomaly", *sizes, "runs", "seconds", "minimal")
+
+    def print_row(*cells: object) -> None:
+        """Print a row of Markdown at once, since the next one can take minutes."""
+        if not args.json:
+            sys.stdout.write(f"| {' | '.join(map(str, cells))} |\n")
+            sys.stdout.flush()
+
+    print_row(*columns)
+    if not args.json:
+        sys.stdout.write("|" + "---|" * len(columns) + "\n")
     for name in bugs.choose(args.bugs):
         _, first = bugs.find_first_failure(name, 1, SEARCH_LIMIT)
         if first is None or first.exact is None:
             rows.append({"bug": name, "found": False})
-            table.add(name, f"not found in {SEARCH_LIMIT} runs", *[""] * 7)
+            print_row(name, f"not found in {SEARCH_LIMIT} runs", *[""] * 7)
             continue
         failing = execute_in_scratch(resolve(first.exact))
         wanted = choose_anomalies(failing.result)
@@ -170,7 +178,7 @@ def _shrink_bugs(args: argparse.Namespace) -> int:
         rows.append({"bug": name, "found": True, "seed": first.plan.seed, **facts})
         changes = (f"{facts['before'][size]} → {facts['after'][size]}" for size in sizes)
         minimal = "yes" if shrunk.is_minimal else "no"
-        table.add(name, anomaly.name, *changes, shrunk.runs, facts["seconds"], minimal)
+        print_row(name, anomaly.name, *changes, shrunk.runs, facts["seconds"], minimal)
     if args.json:
         arguments.print_json(rows)
     return 1 if all(row["found"] for row in rows) else 2

@@ -105,9 +105,18 @@ class Parser(argparse.ArgumentParser):
         return f"unknown option {typed}. {hint}"
 
 
-def add_store(parser: argparse.ArgumentParser | argparse._ArgumentGroup) -> None:
+def add_store(parser: argparse.ArgumentParser | argparse._ArgumentGroup, default: Path | None = None) -> None:
     """Add --store."""
-    parser.add_argument("--store", type=Path, help="folder for results (default: $SPLITBRAIN_STORE, else ./store)")
+    parser.add_argument(
+        "--store", type=Path, default=default, help="folder for results (default: $SPLITBRAIN_STORE, else ./store)"
+    )
+
+
+def add_known(parser: argparse.ArgumentParser, default: Path | None = None) -> None:
+    """Add --known."""
+    parser.add_argument(
+        "--known", type=Path, default=default, metavar="FILE", help="findings marked as known (default: known.toml)"
+    )
 
 
 def add_json(parser: argparse.ArgumentParser | argparse._ArgumentGroup) -> None:

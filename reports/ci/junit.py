@@ -23,6 +23,7 @@ from xml.etree import ElementTree
 
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import FAILED, Anomaly, Verdict
+from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.story import Story
 from splitbrain.reports.summary import (
     count_anomalies,
@@ -61,11 +62,7 @@ def render_junit(result: Result, story: Story | None = None, scenario: ScenarioO
     if scenario is not None:
         _add_scenario_case(suite, result, scenario)
     _add_totals(suite, result)
-    suites = ElementTree.Element("testsuites", {**suite.attrib, "name": "splitbrain"})
-    suites.append(suite)
-    ElementTree.indent(suites)
-    text = ElementTree.tostring(suites, encoding="unicode")
-    return f"<?xml version='1.0' encoding='utf-8'?>\n{text}\n".encode()
+    return serialize_suite(suite, root_attributes=suite.attrib)
 
 
 def _flatten_verdicts(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
@@ -180,10 +177,8 @@ def _describe_anomaly(anomaly: Anomaly) -> str:
 
 
 def _add_totals(suite: ElementTree.Element, result: Result) -> None:
-    cases = suite.findall("testcase")
-    for name, tag in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
-        suite.set(name, str(sum(case.find(tag) is not None for case in cases)))
-    suite.set("tests", str(len(cases)))
+    add_outcome_counts(suite)
+    suite.set("tests", str(len(suite.findall("testcase"))))
     suite.set("time", _format_seconds(result))
 
 

@@ -8,6 +8,7 @@ from urllib.parse import quote
 from xml.etree import ElementTree
 
 from splitbrain.harness.archive.triage import STATES, URGENT, TriagedFinding
+from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.ci.markdown import escape_markdown
 from splitbrain.reports.night import DETAIL_MAX, SEEN, NightCombination, NightSummary, describe_place, format_frequency
 from splitbrain.reports.text import format_json, sanitize
@@ -114,13 +115,8 @@ def render_night_junit(summary: NightSummary) -> bytes:
         error.text = sanitize(gap.detail, DETAIL_MAX)
     for combination in combinations:
         _add_case(suite, combination)
-    for name, tag in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
-        suite.set(name, str(len(suite.findall(f"testcase/{tag}"))))
-    suites = ElementTree.Element("testsuites", name="splitbrain")
-    suites.append(suite)
-    ElementTree.indent(suites)
-    text: bytes = ElementTree.tostring(suites, encoding="utf-8", xml_declaration=True)
-    return text + b"\n"
+    add_outcome_counts(suite)
+    return serialize_suite(suite, root_attributes={})
 
 
 def _add_case(suite: ElementTree.Element, combination: NightCombination) -> None:

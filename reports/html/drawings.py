@@ -17,7 +17,7 @@ from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.reports.html.svg import element, group, join_classes
 from splitbrain.reports.levels import IMPLIED, LatticeLevel, LevelState
 from splitbrain.reports.rows import CertifiedDependency, find_rows, list_dependencies
-from splitbrain.reports.story.calls import READS, ClientCall, describe_transaction_step, normalize_steps, read_call
+from splitbrain.reports.story.calls import KEY_READS, ClientCall, describe_transaction_step, normalize_steps, read_call
 from splitbrain.reports.text import format_moment, format_name, sanitize
 
 SIGNS: Final = {"held": "✓", "broken": "✗", "unknown": "?"}
@@ -199,7 +199,7 @@ def _find_steps(steps: Steps, key: Any, *, reads: bool) -> list[int]:
     """Return the positions of the reads of a key, or else of its writes."""
     positions = []
     for position, (f, step_key, _) in enumerate(steps):
-        if _key_as_text(step_key) == _key_as_text(key) and (f in READS) == reads:
+        if _key_as_text(step_key) == _key_as_text(key) and (f in KEY_READS) == reads:
             positions.append(position)
     return positions
 

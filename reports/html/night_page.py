@@ -82,7 +82,8 @@ def _format_comparison(store: str, finding: TriagedFinding) -> str:
 
 
 def _describe_combination(combination: NightCombination) -> dict[str, Any]:
-    runs = sum(record.decided for record in combination.records)
+    decided = sum(record.decided for record in combination.records)
+    runs = max(decided, combination.failed)  # a run that lacks coverage can fail without counting as decided
     outage_s = find_longest_outage_s(combination.records)
     example = next((record for record in combination.records if record.findings), combination.records[0])
     return {

@@ -24,7 +24,8 @@ LABEL_MAX: Final = 20
 STEPS_MAX: Final = 2
 """How many steps of a transaction a sentence names, unless it is known which keys matter."""
 RELEVANT_STEPS_MAX: Final = 5
-READS: Final = frozenset({"read", "get", "r", "rr", "rp"})
+KEY_READS: Final = frozenset({"read", "get", "r", "rr", "rp"})
+"""Operations and steps that only look up keys. Unlike `history.functions.READS`, this leaves out queues and logs."""
 _ON_KEYS: Final = frozenset({"read", "write", "cas", "get", "put", "delete", "append"})
 """Operations whose key is called a key, and not a queue or a lock."""
 _CHANGE_PHRASES: Final = {  # what the client does, and where
@@ -80,8 +81,8 @@ class ClientCall:
     def is_read(self) -> bool:
         """Whether it is read-only. A transaction is if all its steps are."""
         if self.f == "txn" and isinstance(self.argument, list):
-            return all(step[0] in READS for step in self.argument if isinstance(step, list) and step)
-        return self.f in READS
+            return all(step[0] in KEY_READS for step in self.argument if isinstance(step, list) and step)
+        return self.f in KEY_READS
 
     @property
     def is_indeterminate(self) -> bool:
@@ -350,7 +351,7 @@ def describe_transaction_step(step: list[Any]) -> str:
         if value == {}:
             return f"finds no key with a value {condition}"
         return f"reads all keys with a value {condition}: {format_call_value(value)}"
-    if f in READS:
+    if f in KEY_READS:
         return f"reads {format_key(key)}: {format_call_value(value)}"
     verb = "appends" if f == "append" else "writes"
     return f"{verb} {format_call_value(value)} to {format_key(key)}"

@@ -193,10 +193,8 @@ def _explain_reads(switches: Switches) -> str:
             return "a node answers once it has applied what the session's token names"
         case "lease":
             return "while the lease lasts, no other node is elected"
-        case "leader-local":
-            return "no other node leads"
-        case _ if switches["replication"] == "async":
-            return "no other node leads"
+    if switches["read"] == "leader-local" or switches["replication"] == "async":
+        return "no other node leads"
     return "a majority confirms the leader after the read has arrived"
 
 

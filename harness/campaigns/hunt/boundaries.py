@@ -21,7 +21,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import math
-import sys
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -69,7 +68,7 @@ class Boundary:
 
 
 def now_ns() -> int:
-    """Return the virtual time of the running simulation."""
+    """Return the simulated time. Inside a node, this reads that node's monotonic clock, which may drift."""
     return round(asyncio.get_running_loop().time() * 1e9)
 
 
@@ -122,7 +121,15 @@ class BoundaryCollector(Observer):
         return boundaries
 
 
-def list_rounds(test: Test, most: int | None) -> list[tuple[PlannedFault, ...]]:
+@dataclass(frozen=True)
+class SingleFaultRounds:
+    """The faults of each round, and a line for the user that counts the boundaries and the faults."""
+
+    faults: list[tuple[PlannedFault, ...]]
+    summary: str
+
+
+def list_rounds(test: Test, most: int | None) -> SingleFaultRounds:
     """List the faults of each round: one fault at every boundary of a run without faults.
 
     Args:
@@ -133,16 +140,7 @@ def list_rounds(test: Test, most: int | None) -> list[tuple[PlannedFault, ...]]:
         UsageError: The test is not simulated, it has other kinds of faults than `KINDS`, or it has no boundary.
     """
     plan = test.plan
-    if not test.environment.is_simulated:
-        raise UsageError(f"--single-faults repeats one run exactly, which is impossible on {plan.on}: leave it out.")
-    if plan.target != Plan().target or plan.partition != Plan().partition:
-        raise UsageError("--single-faults hits every node and every link: leave out --target and --partition.")
-    kinds = [kind for kind in KINDS if kind in plan.nemesis]
-    others = [kind for kind in plan.nemesis if kind not in kinds]
-    if others or not kinds:
-        asked = ", ".join(others) or "none"
-        raise UsageError(f"--single-faults needs --nemesis with some of {', '.join(KINDS)}, not {asked}.")
-
+    kinds = _choose_kinds(test)
     boundaries = find_boundaries(with_warm_up(plan), _warm_up_s(plan))
     all_faults = list_single_faults(boundaries, kinds, duration_s=2 * unit_s(plan))
     if not all_faults:
@@ -153,11 +151,26 @@ def list_rounds(test: Test, most: int | None) -> list[tuple[PlannedFault, ...]]:
 
     disk_uses = sum(boundary.event in DISK_EVENTS for boundary in boundaries)
     messages = sum(boundary.event == SEND for boundary in boundaries)
-    sys.stderr.write(
+    summary = (
         f"{disk_uses} uses of disks, {messages} messages, {' and '.join(kinds)}: "
-        f"{len(singles)} of {len(all_faults)} single faults, {len(pairs)} pairs\n"
+        f"{len(singles)} of {len(all_faults)} single faults, {len(pairs)} pairs"
     )
-    return [*singles, *pairs]
+    return SingleFaultRounds(faults=[*singles, *pairs], summary=summary)
+
+
+def _choose_kinds(test: Test) -> list[str]:
+    """Return the kinds of faults that the plan asks for. Raises UsageError if the test does not suit single faults."""
+    plan = test.plan
+    if not test.environment.is_simulated:
+        raise UsageError(f"--single-faults repeats one run exactly, which is impossible on {plan.on}: leave it out.")
+    if plan.target != Plan().target or plan.partition != Plan().partition:
+        raise UsageError("--single-faults hits every node and every link: leave out --target and --partition.")
+    kinds = [kind for kind in KINDS if kind in plan.nemesis]
+    others = [kind for kind in plan.nemesis if kind not in kinds]
+    if others or not kinds:
+        asked = ", ".join(others) or "none"
+        raise UsageError(f"--single-faults needs --nemesis with some of {', '.join(KINDS)}, not {asked}.")
+    return kinds
 
 
 def with_warm_up(plan: Plan) -> Plan:

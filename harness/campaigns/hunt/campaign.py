@@ -11,6 +11,7 @@ many run at the same time.
 from __future__ import annotations
 
 import math
+import sys
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -136,7 +137,9 @@ class Hunt(Campaign):
         self._last_number = options.rounds or math.inf
         self._single_faults = None
         if options.single_faults:
-            self._single_faults = boundaries.list_rounds(self.swarm.test, options.rounds)
+            rounds = boundaries.list_rounds(self.swarm.test, options.rounds)
+            sys.stderr.write(f"{rounds.summary}\n")
+            self._single_faults = rounds.faults
             self._last_number = len(self._single_faults)
 
         plan = self.swarm.plan.masked()

@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain runs compare`."""
     parser = Parser(
         prog="splitbrain runs compare",
         description="Compare two stored runs: findings, service, settings and versions.",

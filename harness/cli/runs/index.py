@@ -8,18 +8,17 @@ from pathlib import Path
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.store import default_store
-from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.interfaces.arguments import Parser, add_known, add_store
 from splitbrain.harness.runs import overview, records
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain runs index`."""
     parser = Parser(
         prog="splitbrain runs index",
         description="Write store/index.html: all runs, with what is new, open, flaky, known, resolved and untested.",
     )
-    parser.add_argument("--store", type=Path, help="where runs are kept (default: $SPLITBRAIN_STORE, else ./store)")
-    parser.add_argument("--known", type=Path, metavar="FILE", help="findings marked as known (default: known.toml)")
+    add_store(parser)
+    add_known(parser)
     parser.add_argument("--again", action="store_true", help="make the index from the run directories first")
     return parser
 

@@ -8,12 +8,11 @@ from pathlib import Path
 
 from splitbrain.harness.archive.marks import KNOWN
 from splitbrain.harness.archive.store import default_store
-from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.interfaces.arguments import Parser, add_known, add_store
 from splitbrain.harness.runs import overview
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain runs known`."""
     parser = Parser(
         prog="splitbrain runs known",
         description="List the findings of a store, or mark one as known.",
@@ -22,8 +21,8 @@ def build_parser() -> Parser:
     parser.add_argument("finding", nargs="?", help="its eight digits, as the list and the pages show them")
     parser.add_argument("reason", nargs="?", help="why it is known")
     parser.add_argument("--link", default="", help="where to read more")
-    parser.add_argument("--store", type=Path, help="where runs are kept (default: $SPLITBRAIN_STORE, else ./store)")
-    parser.add_argument("--known", type=Path, default=Path(KNOWN), metavar="FILE", help="(default: known.toml)")
+    add_store(parser)
+    add_known(parser, default=Path(KNOWN))
     return parser
 
 

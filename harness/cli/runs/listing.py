@@ -13,7 +13,6 @@ from splitbrain.harness.interfaces.arguments import Parser, add_store
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain runs list`."""
     parser = Parser(prog="splitbrain runs list", description="List the stored runs, newest last.")
     add_store(parser)
     return parser

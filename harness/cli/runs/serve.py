@@ -16,7 +16,7 @@ import msgspec
 from splitbrain.harness.archive.marks import KNOWN
 from splitbrain.harness.archive.store import Run, default_store, open_run
 from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError, UsageError
-from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.interfaces.arguments import Parser, add_known, add_store
 from splitbrain.harness.runs import overview
 
 HOST: Final = "127.0.0.1"
@@ -38,14 +38,13 @@ class _Mark(msgspec.Struct):
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain runs serve`."""
     parser = Parser(
         prog="splitbrain runs serve",
         description="Show all runs in the browser, compare two, and mark findings. It prints a private address.",
     )
     parser.add_argument("--port", type=int, default=8000, help="(default: 8000; 0 for any that is free)")
-    parser.add_argument("--store", type=Path, help="where runs are kept (default: $SPLITBRAIN_STORE, else ./store)")
-    parser.add_argument("--known", type=Path, default=Path(KNOWN), metavar="FILE", help="(default: known.toml)")
+    add_store(parser)
+    add_known(parser, default=Path(KNOWN))
     return parser
 
 

@@ -9,18 +9,17 @@ from splitbrain.harness.archive.marks import KNOWN, read_marks
 from splitbrain.harness.archive.merging import merge_night
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns import night_summary
-from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.interfaces.arguments import Parser, add_known
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain runs summary`."""
     parser = Parser(
         prog="splitbrain runs summary",
         description="Copy the runs of several jobs into one store as one night, and write its summary.",
         epilog="example:\n  splitbrain runs summary jobs/* --fail-on new\n",
     )
     parser.add_argument("sources", type=Path, nargs="+", metavar="STORE", help="the store that each job wrote")
-    parser.add_argument("--known", type=Path, default=KNOWN, metavar="FILE", help=f"marks (default: {KNOWN})")
+    add_known(parser, default=Path(KNOWN))
     parser.add_argument(
         "--expect-jobs", type=int, default=0, metavar="N", help="how many jobs there are (default: as the night before)"
     )

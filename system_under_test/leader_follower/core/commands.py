@@ -176,6 +176,4 @@ def _has_valid_arguments(command: list[Any]) -> bool:
     arguments = command[2:]
     if len(arguments) != len(validators):
         return False
-    if len(arguments) == 1:  # a shortcut for the common case: every follower checks every entry
-        return validators[0](arguments[0])
     return all(is_valid(argument) for is_valid, argument in zip(validators, arguments, strict=True))

@@ -104,3 +104,11 @@ def test_a_run_with_a_violation_proved_nothing_only_if_that_fails_the_night() ->
     again = summary(make_record(1, "kill", "lost-write"), tonight)
     assert again.exit_code("new") == 2
     assert again.lead.endswith("1 run proved nothing.")
+
+
+def test_the_page_shows_a_combination_with_more_failed_than_decided_runs() -> None:
+    violation_without_coverage = make_record(2, "kill", "lost-write", decided=0)
+    another = replace(violation_without_coverage, run="s/another")
+    valid = replace(make_record(2, "kill"), run="s/valid")
+    page = render_night(summary(violation_without_coverage, another, valid)).decode()
+    assert '<td class="num">2 of 2</td>' in page
