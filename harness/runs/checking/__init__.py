@@ -54,7 +54,7 @@ def check(options: CheckOptions, progress: Progress) -> CheckResult:
     try:
         streamed = try_streaming(options, progress)
         if streamed is not None:
-            return CheckResult(result=streamed, story=stories.story_without_history(streamed))
+            return CheckResult(result=streamed, story=stories.build_story_without_history(streamed))
         if run is not None:
             from splitbrain.harness.runs.checking.stored_run import check_run
 

@@ -64,7 +64,7 @@ def _create_checkers(history: History, options: CheckOptions) -> list[Checker]:
 
 def _describe_missing_model(history: History, functions: set[str]) -> str:
     """Say why a history has no model, and which ones the user can choose."""
-    all_models = ", ".join(suites.models())
+    all_models = ", ".join(suites.list_models())
     if history.header.model:
         return f"its header says {history.header.model!r}; give --model, one of {all_models}"
     named_functions = sorted(function for function in functions if function)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.output import encodable
+from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.runs import stories
@@ -68,9 +68,9 @@ def make_inconclusive(path: Path, reason: str) -> CheckResult:
     result = Result(
         outcome="inconclusive",
         headline="The history could not be judged.",
-        title=encodable(path.name),
+        title=escape_unencodable(path.name),
         counts=Counts(operations=0, ok=0, fail=0, info=0),
         verdicts=(),
-        reason=encodable(reason),
+        reason=escape_unencodable(reason),
     )
-    return CheckResult(result=result, story=stories.story_without_history(result))
+    return CheckResult(result=result, story=stories.build_story_without_history(result))

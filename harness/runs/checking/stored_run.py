@@ -83,5 +83,5 @@ def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
 
 def _keep_violation(run: Run, stored: Result) -> CheckResult:
     warning = "This check was less conclusive than an earlier one, so the stored violation stands."
-    story = records.read_story(run) or stories.story_without_history(stored)
+    story = records.read_story(run) or stories.build_story_without_history(stored)
     return CheckResult(result=stored, story=story, run=run, warning=warning)

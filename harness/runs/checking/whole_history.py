@@ -51,7 +51,7 @@ def check_whole_history(options: CheckOptions, progress: Progress, run: Run | No
         history, result = _judge_from_any_start(history, options, budget, run)
 
     progress("looking for the simplest example")
-    story = stories.story_within(budget.limit_s(REPORTS_END), result, history)
+    story = stories.build_story_within(budget.limit_s(REPORTS_END), result, history)
     return CheckResult(result=result, story=story, history=history)
 
 
@@ -65,7 +65,7 @@ def check_for_page(path: Path, progress: Progress) -> CheckResult:
     except (HistoryError, UsageError) as error:
         result = judge_history(history, [], budget, path.name)
         result = msgspec.structs.replace(result, outcome="inconclusive", headline="Not judged.", reason=str(error))
-    story = stories.story_within(budget.limit_s(REPORTS_END), result, history)
+    story = stories.build_story_within(budget.limit_s(REPORTS_END), result, history)
     return CheckResult(result=result, story=story, history=history)
 
 
@@ -101,9 +101,9 @@ def _judge_from_any_start(
     is_start_known = header.splitbrain or header.initial is not None or options.initial is not None
     if result.outcome != "violation" or is_start_known or header.model not in ("register", "cas-register"):
         return ordered, result
-    from splitbrain.harness.runs.initial_values import reconsider
+    from splitbrain.harness.runs.initial_values import rejudge_if_not_empty
 
-    return reconsider(ordered, result, options.path, judge_variant)
+    return rejudge_if_not_empty(ordered, result, options.path, judge_variant)
 
 
 def _judge_with_ties(
