@@ -39,14 +39,18 @@ STORY_AT_S = 21.3
 def page_of(folder: Path, history: History, result: Result) -> Path:
     """Store a run, write its reports, and return the path of its page."""
     run = write_run(folder, history, result)
-    run.log("history", clock_ns=0)  # when on the wall clock it began
+    run.log("history", clock_ns=0)  # the wall-clock time at which the history began
     keep.write_reports(run, result)
     return run.report_path
 
 
 def browser_path() -> str:
-    named = os.environ.get("SPLITBRAIN_CHROMIUM")
-    return named or next(path for name in BROWSERS if (path := shutil.which(name) or shutil.which(f"/usr/bin/{name}")))
+    """Return the browser that SPLITBRAIN_CHROMIUM names, or else the first one that is installed."""
+    configured = os.environ.get("SPLITBRAIN_CHROMIUM")
+    if configured:
+        return configured
+    paths = (shutil.which(name) or shutil.which(f"/usr/bin/{name}") for name in BROWSERS)
+    return next(path for path in paths if path)
 
 
 class WatchedPage:
@@ -59,8 +63,16 @@ class WatchedPage:
         self.problems: list[str] = []
         self.page.on("request", lambda request: self.requests.append(request.url))
         self.page.on("pageerror", lambda error: self.problems.append(str(error)))
-        self.page.on("console", lambda message: self.problems.append(message.text) if message.type != "log" else None)
-        self.page.on("dialog", lambda dialog: (self.problems.append(dialog.message), dialog.dismiss()))
+        self.page.on("console", self._record_console_message)
+        self.page.on("dialog", self._record_and_dismiss_dialog)
+
+    def _record_console_message(self, message: Any) -> None:
+        if message.type != "log":
+            self.problems.append(message.text)
+
+    def _record_and_dismiss_dialog(self, dialog: Any) -> None:
+        self.problems.append(dialog.message)
+        dialog.dismiss()
 
     def open(self, path: Path, address_hash: str = "", timeline: bool = True) -> Any:
         self.page.goto(path.as_uri() + address_hash)
@@ -83,7 +95,8 @@ class WatchedPage:
 
         def used_ms() -> float:
             metrics = session.send("Performance.getMetrics")["metrics"]
-            return float(next(metric["value"] for metric in metrics if metric["name"] == "TaskDuration")) * 1000
+            seconds = next(metric["value"] for metric in metrics if metric["name"] == "TaskDuration")
+            return float(seconds) * 1000
 
         return used_ms
 
@@ -107,22 +120,24 @@ class WatchedPage:
         if text is not None:
             self.page.locator("#filter").fill(text)
         self.until("document.documentElement.dataset.filter === document.getElementById('filter').value.trim()")
-        return int(self.page.locator("#shown").inner_text().removeprefix("all ").split(" ")[0].replace(",", ""))
+        label = self.page.locator("#shown").inner_text()
+        number = label.removeprefix("all ").split(" ")[0]
+        return int(number.replace(",", ""))
 
     def details(self) -> str:
         return str(self.page.locator("#details").inner_text())
 
     def pixel_of(self, moment_us: float, start: float, stop: float) -> float:
-        """Where a moment lies on a plot."""
-        plot = self.page.evaluate("document.getElementById('plots').clientWidth") - GUTTER - EDGE
-        return float(GUTTER + (moment_us - start) / (stop - start) * plot)
+        """Return the x coordinate of a moment on a plot that shows the time from `start` to `stop`."""
+        plot_width = self.page.evaluate("document.getElementById('plots').clientWidth") - GUTTER - EDGE
+        return float(GUTTER + (moment_us - start) / (stop - start) * plot_width)
 
     def spot(self, moment_us: float, y: float) -> dict[str, float]:
         """A place on the canvas, for the pointer."""
         return {"x": self.pixel_of(moment_us, *self.window()), "y": y}
 
     def colours(self, top: int = 0, bottom: int = 10_000) -> dict[str, int]:
-        """How many pixels of the canvas, between two heights, have which colour."""
+        """Count the opaque pixels of the canvas between two heights, by colour ("rrggbb")."""
         self.drawn()
         counted: dict[str, int] = self.page.evaluate(
             """([top, bottom]) => {
@@ -144,13 +159,29 @@ class WatchedPage:
 
 
 def two_anomalies(history: History, invocations: list[int]) -> list[Anomaly]:
-    others = [op.index for op in history.events if op.type == "invoke" and op.key == "k3"][40:43]
-    return [
-        Anomaly("non-linearizable", "linearizability", "p902 read 3 after p907 had read 5.", "k17",
-                tuple(invocations), invocations[-1], "3", "register-order", {"ops": invocations}),
-        Anomaly("slow-recovery", "availability", "It took 3 s until k3 was served again.", "k3",
-                tuple(others), others[-1]),
-    ]  # fmt: skip
+    """Return a stale read that consists of `invocations`, and a slow recovery of the key k3."""
+    stale_read = Anomaly(
+        name="non-linearizable",
+        guarantee="linearizability",
+        sentence="p902 read 3 after p907 had read 5.",
+        key="k17",
+        ops=tuple(invocations),
+        culprit=invocations[-1],
+        before="3",
+        rule="register-order",
+        certificate={"ops": invocations},
+    )
+    invocations_of_k3 = [op.index for op in history.events if op.type == "invoke" and op.key == "k3"]
+    delayed = invocations_of_k3[40:43]
+    slow_recovery = Anomaly(
+        name="slow-recovery",
+        guarantee="availability",
+        sentence="It took 3 s until k3 was served again.",
+        key="k3",
+        ops=tuple(delayed),
+        culprit=delayed[-1],
+    )
+    return [stale_read, slow_recovery]
 
 
 Violation = tuple[Path, History, list[Anomaly]]

@@ -7,17 +7,20 @@ MS = 1_000_000
 
 
 class Story:
-    """Events one after another, a millisecond apart; each call adds one or two and gives the invocation's index."""
+    """Builds a history whose events are a millisecond apart. An operation's method returns its invocation's index."""
 
     def __init__(self, **header):
-        self.header = Header(1, **({"model": "register"} | header))
+        header.setdefault("model", "register")
+        self.header = Header(splitbrain=1, **header)
         self.events = []
         self.time = 0
 
     def event(self, process, type_, f, value=None, **more):
         key = None if process == NEMESIS else more.pop("key", "k")
         index = len(self.events)
-        self.events.append(Op(index, self.time, process, type_, f, key, value, **more))
+        self.events.append(
+            Op(index=index, time=self.time, process=process, type=type_, f=f, key=key, value=value, **more)
+        )
         self.time += MS
         return index
 
@@ -41,6 +44,7 @@ class Story:
         return begin
 
     def fault(self, verb, kind="partition", proven=True, end="ok"):
+        """Start or stop a fault, as `verb` says. Return the index of the completion."""
         self.event(NEMESIS, "invoke", f"{verb}-{kind}")
         details = {"fault": f"{kind}-1", "kind": kind, "nodes": ["n1"], "proven": proven, "evidence": "seen"}
         return self.event(NEMESIS, end, f"{verb}-{kind}", details)

@@ -24,6 +24,7 @@ from splitbrain.harness.plan import Plan
 
 MS = 1_000_000
 SECOND = 1_000_000_000
+FIRST_STORY_PROCESS = 900
 FAULTS = (
     FaultEvidence(
         fault="partition-1",
@@ -124,10 +125,10 @@ def fault_events() -> list[TimedEvent]:
             "proven": True,
             "evidence": fault.evidence[0],
         }
-        start = Op(0, fault.start_ns, NEMESIS, "invoke", f"start-{fault.kind}")
+        start = Op(index=0, time=fault.start_ns, process=NEMESIS, f=f"start-{fault.kind}")
         events += [(fault.start_ns, -2, start), (fault.start_ns + 20 * MS, -1, start.ok(value))]
         if fault.stop_ns is not None:
-            stop = Op(0, fault.stop_ns - 20 * MS, NEMESIS, "invoke", f"stop-{fault.kind}")
+            stop = Op(index=0, time=fault.stop_ns - 20 * MS, process=NEMESIS, f=f"stop-{fault.kind}")
             lifted = stop.ok({**value, "evidence": fault.evidence[1]})
             events += [(fault.stop_ns - 20 * MS, -2, stop), (fault.stop_ns, -1, lifted)]
     return [(time_ns, rank, msgspec.structs.replace(op, time=time_ns)) for time_ns, rank, op in events]
@@ -152,9 +153,12 @@ STALE = (  # (process, f, value, from ms, to ms, how it ended)
 def stale_history(value_of: Any = lambda value: value, key: Any = "k17") -> History:
     events = []
     for number, (process, f, value, start, stop, status) in enumerate(STALE):
-        shown = value_of(value)
-        invocation = Op(0, start * MS, process, "invoke", f, key, None if f == "read" else shown, "n1")
-        completion = invocation.info("timeout") if status == "info" else invocation.ok(shown, version=(2, number))
+        recorded_value = value_of(value)
+        argument = None if f == "read" else recorded_value
+        invocation = Op(index=0, time=start * MS, process=process, f=f, key=key, value=argument, node="n1")
+        completion = (
+            invocation.info("timeout") if status == "info" else invocation.ok(recorded_value, version=(2, number))
+        )
         events += [
             (start * MS, number * 2, invocation),
             (stop * MS, number * 2 + 1, msgspec.structs.replace(completion, time=stop * MS)),
@@ -179,17 +183,18 @@ def stale_anomaly(history: History, key: Any = "k17", sentence: str = "") -> Ano
 
 
 def verdicts_of(anomalies: Sequence[Anomaly]) -> tuple[Verdict, ...]:
-    broken = Verdict(
-        "linearizability",
-        "invalid" if anomalies else "valid",
-        f"{len(anomalies)} of 50 keys is not linearizable." if anomalies else "All 50 keys are linearizable.",
-        tuple(anomalies),
-        {"anomalies": len(anomalies), "keys": 50},
-    )
+    if anomalies:
+        answer: Answer = "invalid"
+        summary = f"{len(anomalies)} of 50 keys is not linearizable."
+    else:
+        answer = "valid"
+        summary = "All 50 keys are linearizable."
+    counts = {"anomalies": len(anomalies), "keys": 50}
+    linearizability = Verdict("linearizability", answer, summary=summary, anomalies=tuple(anomalies), counts=counts)
     # Tests put anomalies of other checkers into this verdict too.
     info = dataclasses.replace(Linearizability().info, kinds=(*Availability().info.kinds, *Transactions.info.kinds))
     return (
-        with_facts(broken, info),
+        with_facts(linearizability, info),
         about("read-your-writes", "valid", summary="Every session read what it had written.", counts={"sessions": 20}),
         Verdict(
             "statistics",
@@ -214,12 +219,14 @@ def result_of(
     **more: Any,
 ) -> Result:
     operations = history.operations
-    ended = [int((operations.status == status).sum()) for status in range(3)]
+    ok_fail_info = [int((operations.status == status).sum()) for status in range(3)]
+    if outcome is None:
+        outcome = "violation" if anomalies else "valid"
     defaults: dict[str, Any] = {
-        "outcome": outcome or ("violation" if anomalies else "valid"),
+        "outcome": outcome,
         "headline": "Linearizability was broken." if anomalies else "Linearizability and read-your-writes held.",
         "title": "leader-follower / register on sim",
-        "counts": Counts(len(operations), *ended),
+        "counts": Counts(len(operations), *ok_fail_info),
         "verdicts": verdicts_of(anomalies),
         "plan": msgspec.to_builtins(Plan(seed=8842, nemesis=("partition", "kill", "pause"))),
         "duration_ns": max((op.time or 0 for op in history.events[-1:]), default=0),
@@ -241,14 +248,13 @@ def write_run(folder: Path, history: History, result: Result) -> Run:
 
 def spliced(history: History, story: History, at_ns: int) -> tuple[History, list[int]]:
     """Insert `story` at `at_ns`, with new processes. Returns the history and the story's invocation indices."""
-    first = story.events[0].time or 0
-    events = [(op.time or 0, number * 2, op) for number, op in enumerate(history.events)]
-    marked = []
-    for number, op in enumerate(story.events):
-        moved = msgspec.structs.replace(op, time=(op.time or 0) - first + at_ns, process=900 + int(op.process))
-        marked.append((moved.time or 0, 10**9 + number, moved))
-    ordered = in_order([*events, *marked])
-    invocations = [
-        op.index for op in ordered if op.type == "invoke" and isinstance(op.process, int) and op.process >= 900
-    ]
+    shift_ns = at_ns - (story.events[0].time or 0)
+    events = [(op.time or 0, rank, op) for rank, op in enumerate(history.events)]
+    for op in story.events:
+        time_ns = (op.time or 0) + shift_ns
+        moved = msgspec.structs.replace(op, time=time_ns, process=FIRST_STORY_PROCESS + int(op.process))
+        events.append((time_ns, len(events), moved))
+    ordered = in_order(events)
+    story_events = [op for op in ordered if isinstance(op.process, int) and op.process >= FIRST_STORY_PROCESS]
+    invocations = [op.index for op in story_events if op.type == "invoke"]
     return History(history.header, ordered), invocations

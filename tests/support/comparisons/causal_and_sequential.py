@@ -9,6 +9,8 @@ from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.replicas import Sessions as Replicas
 
+HEADER = Header(splitbrain=1, model="register")
+
 
 def judge(checker, history):
     verdict = checker.check(history, Budget(60))
@@ -17,27 +19,31 @@ def judge(checker, history):
 
 
 def compare_causal(checker, seeds):
-    answers = Counter()
+    convergent = checker.info.name == "causal-convergent"
+    answers = Counter()  # by whether the history is valid, and by the kind of its certificate
     for seed in seeds:
-        convergent = checker.info.name == "causal-convergent"
-        events = Replicas(seed).history(11, 2, "none" if convergent or seed % 3 else "global")
-        verdict = judge(checker, History(Header(1, "register"), events))
+        versions = "global" if not convergent and seed % 3 == 0 else "none"
+        events = Replicas(seed).history(most=11, keys=2, versions=versions)
+        verdict = judge(checker, History(HEADER, events))
         holds = oracle.causal(events, convergent=convergent)
-        assert verdict.answer == ("valid" if holds else "invalid") or not oracle.operations(events), seed
+        if oracle.operations(events):
+            expected = "valid" if holds else "invalid"
+            assert verdict.answer == expected, seed
         answers[holds, verdict.certificate.get("by")] += 1
     seeds.note(sum(count for (holds, _), count in answers.items() if not holds))
     assert answers[False, None] > len(seeds) // 20
-    assert answers[True, "closure"] or checker.info.name == "causal-convergent"
+    if not convergent:
+        assert answers[True, "closure"] > 0
 
 
 def compare_sequential(seeds):
     answers = Counter()
     for seed in seeds:
-        events = Replicas(seed).history(9, 2)
-        verdict = judge(Sequential(), History(Header(1, "register"), events))
+        events = Replicas(seed).history(most=9, keys=2)
+        verdict = judge(Sequential(), History(HEADER, events))
         if oracle.operations(events):
-            holds = oracle.sequential(events)
-            assert verdict.answer == ("valid" if holds else "invalid"), seed
-            answers[holds] += 1
-    seeds.note(answers[False], answers[True] + answers[False])
-    assert answers[False] > len(seeds) // 10
+            expected = "valid" if oracle.sequential(events) else "invalid"
+            assert verdict.answer == expected, seed
+            answers[expected] += 1
+    seeds.note(answers["invalid"], answers.total())
+    assert answers["invalid"] > len(seeds) // 10

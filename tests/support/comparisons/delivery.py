@@ -12,24 +12,28 @@ from tests.support.oracle.made_delivery import Log, Store
 from tests.support.oracle.rechecked import verify
 
 MODELS = {"kafka": (Log, LogConsistency()), "watch": (Store, WatchConsistency())}
-"""The system that makes histories, and its checker."""
+"""For each model, the fake system that makes histories, and its checker."""
+FLAW_RATES = (0, 0.02, 0.05, 0.1)
 
 
 def compare_with_search(model, seeds):
     system, checker = MODELS[model]
     answers = []
     for seed in seeds:
-        flaws = (0, 0.02, 0.05, 0.1)[seed % 4]
-        level = "" if seed % 7 or model == "watch" else "read-uncommitted"
-        history = History(Header(model=model, level=level), system(seed, flaws).events())
+        flaw_rate = FLAW_RATES[seed % len(FLAW_RATES)]
+        level = "read-uncommitted" if model == "kafka" and seed % 7 == 0 else ""
+        history = History(Header(model=model, level=level), system(seed, flaw_rate).events())
         verdict = checker.check(history, Budget(60))
-        is_possible = (
-            store.has_execution(history.events) if model == "watch" else broker.has_execution(history.events, level)
-        )
-        assert is_possible or flaws, seed
+        if model == "watch":
+            is_possible = store.has_execution(history.events)
+        else:
+            is_possible = broker.has_execution(history.events, level)
+        if flaw_rate == 0:
+            assert is_possible, seed
         assert is_possible == (verdict.answer != "invalid"), seed
         with suppress(GaveUpError):
             assert verify(history, verdict, checker) == [], seed
         answers.append(verdict.answer)
     seeds.note(answers.count("invalid"))
-    assert min(answers.count("valid"), answers.count("invalid")) > len(seeds) / 8
+    assert answers.count("valid") > len(seeds) / 8
+    assert answers.count("invalid") > len(seeds) / 8

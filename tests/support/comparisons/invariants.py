@@ -17,8 +17,8 @@ def compare_invariant(name, seeds):
         answers[verdict.answer] += 1
         assert verify(history, verdict) == [], seed
         if verdict.answer == "unknown":
-            needed = [op for op in events if op.type == "ok" and op.f == kind.needs]
-            assert not needed or kind.holds(events) is None, seed
+            needed_operations = [op for op in events if op.type == "ok" and op.f == kind.needs]
+            assert not needed_operations or kind.holds(events) is None, seed
         else:
             assert (verdict.answer == "valid") is kind.holds(events), seed
     seeds.note(answers["invalid"])

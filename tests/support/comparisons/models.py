@@ -15,9 +15,10 @@ from tests.support.oracle.sequential import OBJECTS, as_keys, is_linearizable, r
 from tests.support.torture import Seeds
 
 KEYS = 50
+"""Histories per batch. They are checked as the keys of one history, which spreads the fixed cost of a check."""
 
 
-def keyed(declared: Model) -> Model:
+def separate_by_key(declared: Model) -> Model:
     """Return a copy of the model that keeps the histories of a batch apart by key."""
     original_key = declared.key
     return replace(declared, key=lambda call: (call.key, original_key(call)))
@@ -29,23 +30,23 @@ def judge(header: Header, declared: Model, events: list[Op]) -> set[int]:
     verdict = Linearizability(declared).check(history, Budget())
     assert verify(history, verdict, Linearizability(declared)) == []
     broken = {anomaly.key[0] for anomaly in verdict.anomalies}
-    assert verdict.answer == ("invalid" if broken else "valid"), verdict.reason
+    expected = "invalid" if broken else "valid"
+    assert verdict.answer == expected, verdict.reason
     return broken
 
 
 def compare(name: str, seed: int) -> int:
-    """Compare one batch with brute force; how many of its histories are broken."""
+    """Compare one batch with brute force. Return how many of its histories are broken."""
     random = Random(seed)
     spec = OBJECTS[name]
-    declared = keyed(model(name))
+    declared = separate_by_key(model(name))
     parts = [random_history(random, spec) for _ in range(KEYS)]
     header = spec.header(name)
     broken = {key for key, part in enumerate(parts) if not is_linearizable(part, spec)}
     assert judge(header, declared, as_keys(Random(seed), parts)) == broken, f"seed {seed}"
-    if seed % 5:
-        return len(broken)
-    valid_parts = [part for key, part in enumerate(parts) if key not in broken]
-    assert judge(header, declared, as_keys(Random(seed), valid_parts)) == set(), f"seed {seed}"
+    if seed % 5 == 0:  # judge the valid histories by themselves, so that they get a certificate
+        valid_parts = [part for key, part in enumerate(parts) if key not in broken]
+        assert judge(header, declared, as_keys(Random(seed), valid_parts)) == set(), f"seed {seed}"
     return len(broken)
 
 

@@ -9,13 +9,18 @@ from tests.support.oracle.made_objects import CASES, Maker
 from tests.support.oracle.rechecked import verify
 
 BUNDLE = 40
+"""Small histories are checked together, as the keys of one history. That spreads the fixed cost of a check."""
 
 
 def bundle(seed, make, length):
+    """Return all events, and those of each key. A key has 2 to `length` operations on a fake object from `make`."""
     maker = Maker(seed)
     parts = []
-    for maker.key in range(BUNDLE):
-        parts.append(maker.part(make(), 2 + maker.below(length - 1)))
+    for key in range(BUNDLE):
+        maker.key = key
+        fake = make()
+        operations = 2 + maker.below(length - 1)
+        parts.append(maker.part(fake, operations))
     return maker.events, parts
 
 
@@ -26,10 +31,10 @@ def judge(checker, header, events):
     return verdict
 
 
-def renumbered(events):
+def renumber(events):
     return [
-        Op(number, None, op.process, op.type, op.f, op.key, op.value, error=op.error)
-        for number, op in enumerate(events)
+        Op(index=index, process=op.process, type=op.type, f=op.f, key=op.key, value=op.value, error=op.error)
+        for index, op in enumerate(events)
     ]
 
 
@@ -38,19 +43,15 @@ def compare_objects(case, seeds):
 
 
 def compare(case, seeds, checker, make, holds, length, may_be_undecided):
-    header = Header(1, case)
+    """Compare the checker with the oracle `holds`. The share of undecided keys must be below `may_be_undecided`."""
+    header = Header(splitbrain=1, model=case)
     answers = Counter()
     for seed in seeds:
         events, parts = bundle(seed, make, length)
         verdict = judge(checker, header, events)
         broken = {anomaly.key for anomaly in verdict.anomalies}
         expected = {key for key, part in enumerate(parts) if not holds(part)}
-        valid_events = [op for op in events if op.key not in broken]
-        undecided = set()
-        if judge(checker, header, renumbered(valid_events)).answer == "unknown":
-            undecided = {
-                key for key in set(range(BUNDLE)) - broken if judge_alone(checker, header, parts[key]) == "unknown"
-            }
+        undecided = find_undecided_keys(checker, header, events, broken)
         assert broken == expected - undecided, (seed, expected ^ broken)
         answers.update(broken=len(broken), undecided=len(undecided))
     seeds.note(answers["broken"])
@@ -58,6 +59,14 @@ def compare(case, seeds, checker, make, holds, length, may_be_undecided):
     assert answers["undecided"] < BUNDLE * len(seeds) * may_be_undecided
 
 
-def judge_alone(checker, header, part):
-    """Return the answer for one history outside its bundle."""
-    return judge(checker, header, renumbered(part)).answer
+def find_undecided_keys(checker, header, events, broken_keys):
+    """Return the keys for which the checker answers "unknown". In the bundle's verdict, broken keys hide them."""
+
+    def is_undecided(keys):
+        selected = [op for op in events if op.key in keys]
+        return judge(checker, header, renumber(selected)).answer == "unknown"
+
+    other_keys = set(range(BUNDLE)) - broken_keys
+    if not is_undecided(other_keys):
+        return set()
+    return {key for key in other_keys if is_undecided({key})}

@@ -24,9 +24,10 @@ KINDS = [
     ("cas-register", "mismatch", 1),
     ("cas-register", "mismatch", None),
 ]
+"""Each row has the model, the header's `fail_cas`, and the initial value."""
 
 
-def batch(seed: int, model: str, refusals: str, initial: Any) -> list[list[Op]]:
+def make_batch(seed: int, model: str, refusals: str, initial: Any) -> list[list[Op]]:
     random = Random(seed)
     shapes = [random_shape(random, model == "cas-register", refusals) for _ in range(KEYS)]
     return [random_events(random, shape, initial) for shape in shapes]
@@ -42,10 +43,11 @@ def judge(seed: int, header: Header, parts: list[list[Op]]) -> tuple[str, set[in
 
 
 def compare(seed: int, header: Header) -> int:
-    """Compare one batch with brute force; how many of its histories are broken."""
-    parts = batch(seed, header.model, header.fail_cas, header.initial)
+    """Compare one batch with brute force. Return how many of its histories are broken."""
+    parts = make_batch(seed, header.model, header.fail_cas, header.initial)
     broken = {key for key, part in enumerate(parts) if not linearizable(part, header.initial, header.fail_cas)}
-    assert judge(seed, header, parts) == ("invalid" if broken else "valid", broken), f"seed {seed}"
+    expected = "invalid" if broken else "valid"
+    assert judge(seed, header, parts) == (expected, broken), f"seed {seed}"
     valid_parts = [part for key, part in enumerate(parts) if key not in broken]
     assert judge(seed, header, valid_parts) == ("valid", set()), f"seed {seed}"
     return len(broken)

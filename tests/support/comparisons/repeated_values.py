@@ -14,7 +14,7 @@ from tests.support.oracle.rechecked import verify
 
 
 def judge(events, level, initial=None):
-    history = History(Header(1, "transactions", initial), events)
+    history = History(Header(splitbrain=1, model="transactions", initial=initial), events)
     verdict = Transactions(level).check(history, Budget(60))
     assert verify(history, verdict) == [], verdict
     return verdict.answer
@@ -25,16 +25,22 @@ def with_number_keys(events, initial):
     numbers = {"x": -1, "y": 9, "z": 10}
 
     def rename_rows(rows):
-        return {str(numbers[key]): value for key, value in rows.items()} if isinstance(rows, dict) else rows
+        if not isinstance(rows, dict):
+            return rows
+        return {str(numbers[key]): value for key, value in rows.items()}
 
-    def rename(f, key, value):
-        if f == "rr":
+    def rename_step(f, key, value):
+        if f == "rr":  # a range read
             return [f, [numbers[bound] for bound in key], rename_rows(value)]
-        if f == "rp":
+        if f == "rp":  # a predicate read
             return [f, key, rename_rows(value)]
         return [f, numbers[key], value]
 
-    return [replace(op, value=[rename(*step) for step in op.value]) for op in events], rename_rows(initial)
+    renamed_events = []
+    for op in events:
+        steps = [rename_step(*step) for step in op.value]
+        renamed_events.append(replace(op, value=steps))
+    return renamed_events, rename_rows(initial)
 
 
 def compare(seeds, **options):

@@ -22,17 +22,25 @@ class Case:
         random = Random(seed)
         versions = versions or random.choice(("none", "global", "key"))
         self.timed = random.random() < 0.85
-        header = Header(1, "register", order="" if self.timed else "session")
-        self.history = History(header, events or Replicas(seed).history(most, 2, versions))
-        self.definition = Definition(random.choice(ORDERS), random.random() < 0.25)
+        order = "" if self.timed else "session"
+        events = events or Replicas(seed).history(most=most, keys=2, versions=versions)
+        self.history = History(Header(splitbrain=1, model="register", order=order), events)
+        self.definition = Definition(order=random.choice(ORDERS), per_key=random.random() < 0.25)
         trace = build_trace(self.history)
-        # The brute force knows versions of all keys or of none.
+        # The oracle uses the versions of all keys or of none, so a history with a mixture is not usable.
         believed = trace.believed[trace.keys]
-        self.usable, self.versions = len(trace) > 0 and believed.all() == believed.any(), bool(believed.all())
+        self.versions = bool(believed.all())
+        self.usable = len(trace) > 0 and believed.all() == believed.any()
 
     def holds(self, asked):
-        definition = {"order": self.definition.order, "per_key": self.definition.per_key}
-        return oracle.holds(self.history.events, asked, versions=self.versions, timed=self.timed, **definition)
+        return oracle.holds(
+            self.history.events,
+            asked,
+            versions=self.versions,
+            timed=self.timed,
+            order=self.definition.order,
+            per_key=self.definition.per_key,
+        )
 
     def judge(self, asked):
         verdict = Sessions(asked, self.definition).check(self.history, Budget(60))
@@ -47,7 +55,8 @@ def compare(seeds, subset=None, versions=None):
         asked = subset or SUBSETS[seed % len(SUBSETS)]
         if case.usable:
             holds = case.holds(asked)
-            assert case.judge(asked).answer == ("valid" if holds else "invalid"), (seed, asked)
+            expected = "valid" if holds else "invalid"
+            assert case.judge(asked).answer == expected, (seed, asked)
             answers[holds] += 1
     assert answers[False] > 0.05 * answers.total()
     assert answers[True] > 0.3 * answers.total()

@@ -11,12 +11,20 @@ from tests.support.oracle import made_structures as made
 from tests.support.oracle import structures as oracle
 from tests.support.oracle.rechecked import verify
 
-PUTS = (0.5, 0.5, 0.65)
+PUT_SHARES = (0.5, 0.5, 0.65)
 
 
 @dataclass(frozen=True)
-class Kind:
-    """A fake object with its oracle. `searched` is how many of 1,000 histories may need a search."""
+class DataTypeCase:
+    """A fake object with its oracle.
+
+    Attributes:
+        fake: Makes the fake object for a seed.
+        step: The oracle's step function.
+        state: The oracle's initial state.
+        searched: How many of 1,000 histories the fast path may leave to a search.
+        initial: The initial value in the history's header.
+    """
 
     fake: Any
     step: Any
@@ -26,25 +34,40 @@ class Kind:
 
 
 KINDS = {
-    "queue": Kind(lambda seed: made.FakePool("enqueue", "dequeue", False, PUTS[seed % 3]), oracle.queue, searched=60),
-    "stack": Kind(lambda seed: made.FakePool("push", "pop", True, PUTS[seed % 3]), oracle.stack, searched=60),
-    "set": Kind(lambda seed: made.FakeMembers(), oracle.members, frozenset(), searched=150),
-    "grow-set": Kind(lambda seed: made.FakeGrowOnly("add"), oracle.grown),
-    "grow-set that tells": Kind(lambda seed: made.FakeReportingSet(), oracle.reporting_set, frozenset()),
-    "log": Kind(lambda seed: made.FakeGrowOnly("append"), oracle.grown),
-    "mutex": Kind(lambda seed: made.FakeMutex(tries=False), oracle.mutex, False),
-    "mutex with tries": Kind(lambda seed: made.FakeMutex(), oracle.mutex, False),
-    "mutex held at first": Kind(lambda seed: made.FakeMutex(held=True), oracle.mutex, True, initial=True),
-    "fenced-lock": Kind(lambda seed: made.FakeFencedLock(), oracle.fenced, (None, -1), searched=200),
-    "counter": Kind(lambda seed: made.FakeCounter((1, 1, 3, -2)[seed % 4]), oracle.counter, 0),
-    "counter from seven": Kind(lambda seed: made.FakeCounter(min(seed % 9, 1), 7), oracle.counter, 7, initial=7),
-    "counter that tells": Kind(lambda seed: made.FakeReturningCounter(), oracle.numbered, 0),
+    "queue": DataTypeCase(
+        lambda seed: made.FakePool("enqueue", "dequeue", newest=False, puts=PUT_SHARES[seed % 3]),
+        step=oracle.queue,
+        searched=60,
+    ),
+    "stack": DataTypeCase(
+        lambda seed: made.FakePool("push", "pop", newest=True, puts=PUT_SHARES[seed % 3]),
+        step=oracle.stack,
+        searched=60,
+    ),
+    "set": DataTypeCase(lambda seed: made.FakeMembers(), step=oracle.members, state=frozenset(), searched=150),
+    "grow-set": DataTypeCase(lambda seed: made.FakeGrowOnly("add"), step=oracle.grown),
+    "grow-set that tells": DataTypeCase(
+        lambda seed: made.FakeReportingSet(), step=oracle.reporting_set, state=frozenset()
+    ),
+    "log": DataTypeCase(lambda seed: made.FakeGrowOnly("append"), step=oracle.grown),
+    "mutex": DataTypeCase(lambda seed: made.FakeMutex(tries=False), step=oracle.mutex, state=False),
+    "mutex with tries": DataTypeCase(lambda seed: made.FakeMutex(), step=oracle.mutex, state=False),
+    "mutex held at first": DataTypeCase(
+        lambda seed: made.FakeMutex(held=True), step=oracle.mutex, state=True, initial=True
+    ),
+    "fenced-lock": DataTypeCase(lambda seed: made.FakeFencedLock(), step=oracle.fenced, state=(None, -1), searched=200),
+    "counter": DataTypeCase(lambda seed: made.FakeCounter((1, 1, 3, -2)[seed % 4]), step=oracle.counter, state=0),
+    "counter from seven": DataTypeCase(
+        lambda seed: made.FakeCounter(min(seed % 9, 1), 7), step=oracle.counter, state=7, initial=7
+    ),
+    "counter that tells": DataTypeCase(lambda seed: made.FakeReturningCounter(), step=oracle.numbered, state=0),
 }
 
 
 def judge(model, events, initial=None):
     history = History(Header(initial=initial), events)
-    checker = FencedLock() if model == "fenced-lock" else FastPathChecker(model.partition(" ")[0])
+    data_type = model.split()[0]  # "mutex with tries" is a mutex
+    checker = FencedLock() if data_type == "fenced-lock" else FastPathChecker(data_type)
     verdict = checker.check(history, Budget(60))
     assert verify(history, verdict, checker) == []
     return verdict

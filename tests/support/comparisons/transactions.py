@@ -1,6 +1,6 @@
 """Isolation levels against brute force, on small random histories."""
 
-from collections import Counter as Count
+from collections import Counter
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
@@ -15,15 +15,15 @@ UNCOMMITTED = tuple(f"{prefix}read-uncommitted" for prefix in oracle.ORDERS)
 
 
 def judge(events, level, initial=None):
-    history = History(Header(1, "transactions", initial), events)
+    history = History(Header(splitbrain=1, model="transactions", initial=initial), events)
     verdict = Transactions(level).check(history, Budget(60))
     assert verify(history, verdict) == [], verdict
     return verdict
 
 
 def compare(seeds, make):
-    """Judge each history at one of the levels, and compare; how often each answer was given, by (level, answer)."""
-    answers = Count()
+    """Compare each history with the oracle, cycling through the levels. Return counts by (level, answer)."""
+    answers = Counter()
     for seed in seeds:
         events, lists = make(seed)
         level = LEVELS[seed % len(LEVELS)]
@@ -37,8 +37,8 @@ def compare(seeds, make):
 
 
 def by_answer(answers):
-    """How often each answer was given."""
-    total = Count(valid=0, invalid=0, unknown=0)
+    """Add up counts by (level, answer) to counts by answer."""
+    total = Counter(valid=0, invalid=0, unknown=0)
     for (_, answer), count in answers.items():
         total[answer] += count
     return total
@@ -54,24 +54,29 @@ def require_both_answers(answers, names):
     """Both answers are common, and most levels got both. In a small sample, a weak level may never be broken."""
     total = by_answer(answers)
     assert min(total["valid"], total["invalid"]) > total.total() / 20, answers
-    assert sum(answers[name, "valid"] > 0 and answers[name, "invalid"] > 0 for name in names) > len(names) * 2 / 3
+    with_both = [name for name in names if answers[name, "valid"] and answers[name, "invalid"]]
+    assert len(with_both) > len(names) * 2 / 3
 
 
 def compare_implications(seeds):
-    """Judge each history at every level: a level that is kept implies no broken one, and neither does a report."""
-    every = (*levels.LEVELS, *levels.REPEATABLE)
-    mixed = 0
+    """Judge each history at every level. If a level holds, so do those that it implies, and no verdict denies it."""
+    all_levels = (*levels.LEVELS, *levels.REPEATABLE)
+    mixed = 0  # histories that keep some levels and break others
     for seed in seeds:
-        events = made(seed)[0] if seed % 3 else made_registers.made(seed, ranges=seed % 2 == 0)
-        verdicts = {level: judge(events, level.name) for level in every}
+        if seed % 3 == 0:
+            events = made_registers.made(seed, ranges=seed % 2 == 0)
+        else:
+            events, _ = made(seed)
+        verdicts = {level: judge(events, level.name) for level in all_levels}
         kept = [level for level, verdict in verdicts.items() if verdict.answer == "valid"]
-        for level in every:
+        for level in all_levels:
             if any(stronger.implies(level) for stronger in kept):
                 assert verdicts[level].answer == "valid", (seed, level.name)
+        kept_names = [level.name for level in kept if level in levels.LEVELS]
         for verdict in verdicts.values():
-            assert all(verdict.guarantees.get(level.name) != "invalid" for level in kept if level in levels.LEVELS), (
-                seed
-            )
-        mixed += 0 < len(kept) < len(every)
+            for name in kept_names:
+                assert verdict.guarantees.get(name) != "invalid", (seed, name)
+        if 0 < len(kept) < len(all_levels):
+            mixed += 1
     seeds.note(mixed)
     assert mixed > len(seeds) / 10

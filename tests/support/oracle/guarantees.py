@@ -1,6 +1,6 @@
 """Session guarantees, causal and sequential consistency straight from their definitions, for few operations.
 
-Every order of the writes is tried, and (`all_sets`) every set of writes that a read might see.
+Every order of the writes is tried; `holds_by_all_sets` also tries every set of writes that a read might see.
 The input is the events of one history, on any keys, with unique values.
 """
 
@@ -9,6 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import combinations, product
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from splitbrain.harness.history.op import Op
 
@@ -33,30 +36,60 @@ class Operation:
     version: tuple[int, int] | None
 
 
-def operations(events: Sequence[Op]) -> list[Operation]:
-    ends = {}
+def _find_completions(events: Sequence[Op]) -> dict[int, Op]:
+    """Return the completions by the index of their invocation."""
+    completions = {}
     running = {}
     for op in events:
         if op.type == "invoke":
             running[op.process] = op
         else:
-            ends[running[op.process].index] = op
-    done = []
+            completions[running[op.process].index] = op
+    return completions
+
+
+def _pair_relevant_events(events: Sequence[Op]) -> Iterator[tuple[Op, Op | None, float]]:
+    """Yield invocation, completion and end of each successful read, and of each other operation that did not fail."""
+    completions = _find_completions(events)
     for op in events:
-        end = ends.get(op.index)
-        kind = end.type if end else "info"
-        if op.type != "invoke" or kind == "fail" or (op.f == "read" and kind != "ok"):
+        if op.type != "invoke":
             continue
-        session = op.process if op.session is None else f"session {op.session}"
-        value = end.value if op.f == "read" else op.value
-        over = end.index if kind == "ok" else NEVER
-        done.append(Operation(op.f == "read", op.index, over, session, op.key, value, end.version if end else None))
-    return done
+        completion = completions.get(op.index)
+        outcome = completion.type if completion else "info"
+        if outcome == "ok":
+            yield op, completion, completion.index
+        elif outcome == "info" and op.f != "read":
+            yield op, completion, NEVER
 
 
-def before(one: Operation, other: Operation) -> bool:
-    """Earlier in the same session."""
-    return one.session == other.session and one.end < other.begin
+def _name_session(op: Op) -> object:
+    return op.process if op.session is None else f"session {op.session}"
+
+
+def _list_subsets(items: Sequence[Any]) -> list[set[Any]]:
+    return [set(chosen) for size in range(len(items) + 1) for chosen in combinations(items, size)]
+
+
+def operations(events: Sequence[Op]) -> list[Operation]:
+    relevant = []
+    for invocation, completion, end in _pair_relevant_events(events):
+        is_read = invocation.f == "read"
+        operation = Operation(
+            reads=is_read,
+            begin=invocation.index,
+            end=end,
+            session=_name_session(invocation),
+            key=invocation.key,
+            value=completion.value if is_read else invocation.value,
+            version=completion.version if completion else None,
+        )
+        relevant.append(operation)
+    return relevant
+
+
+def before(first: Operation, second: Operation) -> bool:
+    """Whether both are in the same session, and the first ended before the second began."""
+    return first.session == second.session and first.end < second.begin
 
 
 class Case:
@@ -75,30 +108,47 @@ class Case:
 
     def impossible(self) -> bool:
         """Whether a read returned a value that was never written, or only later."""
-        sources = [(read, self.source(read)) for read in self.reads if read.value != self.initial]
-        return any(source is None or (self.timed and source.begin > read.end) for read, source in sources)
+        for read in self.reads:
+            if read.value == self.initial:
+                continue
+            source = self.source(read)
+            if source is None or (self.timed and source.begin > read.end):
+                return True
+        return False
 
     def pairs(self, asked: Sequence[str]) -> Iterator[tuple[Operation, Operation]]:
         """Yield pairs of writes such that a read that sees the second must also see the first."""
-        for write in self.writes:
-            for op in self.done:
-                if before(op, write):
-                    if MW in asked and not op.reads:
-                        yield op, write
-                    if WFR in asked and op.reads and self.source(op) is not None:
-                        yield self.source(op), write
+        for write, op in product(self.writes, self.done):
+            if not before(op, write):
+                continue
+            if MW in asked and not op.reads:
+                yield op, write
+            if WFR in asked and op.reads and self.source(op) is not None:
+                yield self.source(op), write
+
+    def _pairs_by_version(self) -> Iterator[tuple[Operation, Operation]]:
+        """Yield pairs of writes of one key in the order of their versions. A read reveals its source's version."""
+        versions = {write: write.version for write in self.writes if write.version}
+        for read in self.reads:
+            source = self.source(read)
+            if source is not None and read.version:
+                versions[source] = read.version
+        for first, second in product(versions, versions):
+            if first.key == second.key and versions[first] < versions[second]:
+                yield first, second
 
     def orders(self, asked: Sequence[str], versions: bool, linearizable: bool) -> Iterator[list[Operation]]:
-        """Every order of the writes that the guarantees allow."""
-        shown = {write.begin: write.version for write in self.writes if write.version}
-        shown |= {self.source(r).begin: r.version for r in self.reads if self.source(r) is not None and r.version}
-        must = list(self.pairs(asked))
+        """Yield every order of the writes that the guarantees allow."""
+        constraints = list(self.pairs(asked))
         if linearizable:
-            must += [(a, b) for a in self.writes for b in self.writes if a.end < b.begin]
+            for first, second in product(self.writes, self.writes):
+                if first.end < second.begin:
+                    constraints.append((first, second))
         if versions:
-            versioned = [write for write in self.writes if write.begin in shown]
-            must += [(a, b) for a in versioned for b in versioned if a.key == b.key and shown[a.begin] < shown[b.begin]]
-        earlier = {write.begin: {a.begin for a, b in must if b is write} for write in self.writes}
+            constraints += self._pairs_by_version()
+        earlier = {write.begin: set() for write in self.writes}
+        for first, second in constraints:
+            earlier[second.begin].add(first.begin)
 
         def extend(order: list[Operation], placed: set[int]) -> Iterator[list[Operation]]:
             if len(order) == len(self.writes):
@@ -110,27 +160,31 @@ class Case:
         return extend([], set())
 
     def smallest_sets(self, asked: Sequence[str]) -> dict[int, set[Operation]]:
-        """Return the smallest set of writes that each read must see."""
+        """Return the smallest set of writes that each read must see, by the event at which the read began."""
         sees = {read.begin: {self.source(read)} - {None} for read in self.reads}
         pairs = list(self.pairs(asked))
-        while True:
+        while True:  # until no set grows
             size = sum(map(len, sees.values()))
             for read in self.reads:
                 seen = sees[read.begin]
                 if RYW in asked:
                     seen |= {write for write in self.writes if before(write, read)}
                 if MR in asked:
-                    seen |= {write for op in self.reads if before(op, read) for write in sees[op.begin]}
+                    for other in self.reads:
+                        if before(other, read):
+                            seen |= sees[other.begin]
                 seen |= {first for first, then in pairs if then in seen}
             if sum(map(len, sees.values())) == size:
                 return sees
 
     def serves(self, order: Sequence[Operation], reads: Sequence[Operation], sees: dict[int, set[Operation]]) -> bool:
+        """Whether each read returned the last write of its key, in this order, among those that it sees."""
         place = {write.begin: number for number, write in enumerate(order)}
         for read in reads:
-            mine = [write for write in sees[read.begin] if write.key == read.key]
-            last = max(mine, key=lambda write: place[write.begin], default=None)
-            if (last.value if last else self.initial) != read.value:
+            seen_of_key = [write for write in sees[read.begin] if write.key == read.key]
+            last = max(seen_of_key, key=lambda write: place[write.begin], default=None)
+            expected = last.value if last else self.initial
+            if read.value != expected:
                 return False
         return True
 
@@ -153,17 +207,29 @@ def holds(
         timed: whether the order of events says anything of different sessions.
     """
     if per_key:
-        of_key = [[op for op in events if op.key == key] for key in {op.key for op in events}]
-        return all(holds(some, asked, order, versions=versions, timed=timed) for some in of_key)
+        for key in {op.key for op in events}:
+            events_of_key = [op for op in events if op.key == key]
+            if not holds(events_of_key, asked, order, versions=versions, timed=timed):
+                return False
+        return True
     case = Case(events, timed=timed)
     if case.impossible():
         return False
     sees = case.smallest_sets(asked)
-    orders = list(case.orders(asked, versions, order == "real-time" and timed))
-    groups = [case.reads]
-    if order == "weak":
-        groups = [[r for r in case.reads if r.session == session] for session in {r.session for r in case.reads}]
-    return bool(orders) and all(any(case.serves(order, group, sees) for order in orders) for group in groups)
+    write_orders = list(case.orders(asked, versions, linearizable=order == "real-time" and timed))
+    if not write_orders:
+        return False
+
+    def share_an_order(reads: Sequence[Operation]) -> bool:
+        return any(case.serves(write_order, reads, sees) for write_order in write_orders)
+
+    if order != "weak":
+        return share_an_order(case.reads)
+    # Each session may have its own order.
+    for session in {read.session for read in case.reads}:
+        if not share_an_order([read for read in case.reads if read.session == session]):
+            return False
+    return True
 
 
 def holds_by_all_sets(events: Sequence[Op], asked: Sequence[str]) -> bool:
@@ -171,17 +237,18 @@ def holds_by_all_sets(events: Sequence[Op], asked: Sequence[str]) -> bool:
     case = Case(events)
     if case.impossible():
         return False
-    every = [set(some) for size in range(len(case.writes) + 1) for some in combinations(case.writes, size)]
     pairs = list(case.pairs(asked))
-    orders = list(case.orders(asked, False, False))
-    for chosen in product(every, repeat=len(case.reads)):
+    orders = list(case.orders(asked, versions=False, linearizable=False))
+    for chosen in product(_list_subsets(case.writes), repeat=len(case.reads)):
         sees = {read.begin: seen for read, seen in zip(case.reads, chosen, strict=True)}
-        if _allowed(case, asked, sees, pairs) and any(case.serves(order, case.reads, sees) for order in orders):
+        if _keeps_guarantees(case, asked, sees, pairs) and any(
+            case.serves(order, case.reads, sees) for order in orders
+        ):
             return True
     return False
 
 
-def _allowed(
+def _keeps_guarantees(
     case: Case, asked: Sequence[str], sees: dict[int, set[Operation]], pairs: Sequence[tuple[Operation, Operation]]
 ) -> bool:
     for read in case.reads:
@@ -196,122 +263,128 @@ def _allowed(
 
 
 def causal(events: Sequence[Op], *, convergent: bool) -> bool:
-    """CC or CCv by their bad patterns, with the closure taken in cubic time."""
+    """Whether the history is causally consistent, or causally convergent.
+
+    It looks for the bad patterns of Bouajjani, Enea, Guerraoui and Hamza, "On verifying causal consistency" (2017).
+    """
     case = Case(events)
     if case.impossible():
         return False
-    count = len(case.done)
-    number = {one.begin: place for place, one in enumerate(case.done)}
-    co = [[before(one, other) for other in case.done] for one in case.done]
+    # The causal order is the transitive closure of session order and reads-from. It is a matrix over `case.done`.
+    row = {op.begin: place for place, op in enumerate(case.done)}
+    precedes = [[before(first, second) for second in case.done] for first in case.done]
     for read in case.reads:
-        if (source := case.source(read)) is not None:
-            co[number[source.begin]][number[read.begin]] = True
-    _close(co)
-    conflicts = []
-    for read in case.reads:
-        r = number[read.begin]
         source = case.source(read)
-        for write in case.writes:
-            w = number[write.begin]
-            if write.key != read.key or write is source or not co[w][r]:
-                continue
-            if source is None or co[number[source.begin]][w]:
-                return False
-            conflicts.append((w, number[source.begin]))
+        if source is not None:
+            precedes[row[source.begin]][row[read.begin]] = True
+    _close_transitively(precedes)
+
+    # Any other write of the key in a read's causal past must have been overwritten by the read's source.
+    conflicts = []
+    for read, write in product(case.reads, case.writes):
+        source = case.source(read)
+        if write.key != read.key or write is source or not precedes[row[write.begin]][row[read.begin]]:
+            continue
+        if source is None or precedes[row[source.begin]][row[write.begin]]:
+            return False
+        conflicts.append((write, source))
     if convergent:
-        for one, other in conflicts:
-            co[one][other] = True
-        _close(co)
-    return not any(co[place][place] for place in range(count))
+        for write, source in conflicts:
+            precedes[row[write.begin]][row[source.begin]] = True
+        _close_transitively(precedes)
+    has_cycle = any(precedes[place][place] for place in range(len(case.done)))
+    return not has_cycle
 
 
-def _close(relation: list[list[bool]]) -> None:
+def _close_transitively(relation: list[list[bool]]) -> None:
+    """Warshall's algorithm, in place."""
     places = range(len(relation))
     for middle in places:
-        for one in places:
-            if relation[one][middle]:
-                for other in places:
-                    relation[one][other] = relation[one][other] or relation[middle][other]
+        for first in places:
+            if relation[first][middle]:
+                for last in places:
+                    relation[first][last] = relation[first][last] or relation[middle][last]
+
+
+class _RegisterCall(NamedTuple):
+    """A read, a write or a compare-and-set. The value of a compare-and-set is (expected, new)."""
+
+    f: str
+    begin: int
+    end: float
+    session: object
+    key: object
+    value: Any
 
 
 def sequential(events: Sequence[Op], initial: object = None) -> bool:
-    """Whether some order of all operations explains every read. Indeterminate operations are optional.
-
-    Operations of other names than read and write are compare-and-sets, whose values are pairs.
-    """
-    done = sequential_operations(events)
-    optional = [op for op in done if op[2] == NEVER]
-    for left_out in (set(some) for size in range(len(optional) + 1) for some in combinations(optional, size)):
-        if _serializable([op for op in done if op not in left_out], initial):
+    """Whether some order of all operations explains every read. Indeterminate operations are optional."""
+    calls = _list_register_calls(events)
+    optional = [call for call in calls if call.end == NEVER]
+    for left_out in _list_subsets(optional):
+        if _has_sequential_order([call for call in calls if call not in left_out], initial):
             return True
     return False
 
 
-def sequential_operations(events: Sequence[Op]) -> list[tuple[object, ...]]:
-    """(f, begin, end, session, key, value) of what happened or may have."""
-    ends = {}
-    running = {}
-    done = []
-    for op in events:
-        if op.type == "invoke":
-            running[op.process] = op
-        else:
-            ends[running[op.process].index] = op
-    for op in events:
-        end = ends.get(op.index)
-        kind = end.type if end else "info"
-        if op.type != "invoke" or kind == "fail" or (op.f == "read" and kind != "ok"):
-            continue
-        value = end.value if op.f == "read" else tuple(op.value) if op.f == "cas" else op.value
-        session = op.process if op.session is None else f"session {op.session}"
-        done.append((op.f, op.index, end.index if kind == "ok" else NEVER, session, op.key, value))
-    return done
+def _list_register_calls(events: Sequence[Op]) -> list[_RegisterCall]:
+    calls = []
+    for op, completion, end in _pair_relevant_events(events):
+        value = op.value
+        if op.f == "read":
+            value = completion.value
+        elif op.f == "cas":
+            value = tuple(op.value)
+        calls.append(_RegisterCall(f=op.f, begin=op.index, end=end, session=_name_session(op), key=op.key, value=value))
+    return calls
 
 
-def _serializable(done: list[tuple[object, ...]], initial: object) -> bool:
-    seen = set()
+def _has_sequential_order(calls: list[_RegisterCall], initial: object) -> bool:
+    visited = set()
 
-    def extend(left: tuple[tuple[object, ...], ...], state: tuple[tuple[object, object], ...]) -> bool:
-        if not left:
+    def apply(call: _RegisterCall, values: dict[object, object]) -> dict[object, object] | None:
+        """Return the values of the keys after the call, or None if it cannot happen now."""
+        current = values.get(call.key, initial)
+        if call.f == "read":
+            return values if call.value == current else None
+        if call.f == "cas":
+            expected, new = call.value
+            return values | {call.key: new} if expected == current else None
+        return values | {call.key: call.value}
+
+    def can_order(remaining: tuple[_RegisterCall, ...], values: dict[object, object]) -> bool:
+        if not remaining:
             return True
-        if (left, state) in seen:
+        state = (remaining, frozenset(values.items()))
+        if state in visited:
             return False
-        seen.add((left, state))
-        values = dict(state)
-        for op in left:
-            f, begin, _, session, key, value = op
-            if any(other[3] == session and other[2] < begin for other in left):
+        visited.add(state)
+        for call in remaining:
+            if any(other.session == call.session and other.end < call.begin for other in remaining):
                 continue
-            now = values.get(key, initial)
-            if (f == "read" and value != now) or (f == "cas" and value[0] != now):
-                continue
-            after = values if f == "read" else {**values, key: value[1] if f == "cas" else value}
-            if extend(tuple(other for other in left if other is not op), tuple(sorted(after.items()))):
+            values_after = apply(call, values)
+            others = tuple(other for other in remaining if other is not call)
+            if values_after is not None and can_order(others, values_after):
                 return True
         return False
 
-    return extend(tuple(done), ())
+    return can_order(tuple(calls), {})
 
 
 def with_refusals_as_reads(events: Sequence[Op], refusals: str) -> list[Op]:
     """Turn each failed compare-and-set that returned the current value into a read."""
-    ends = {}
-    running = {}
+    if refusals != "returned":
+        return list(events)
+    changes = {}  # the new type and value of an event, by its index
+    for begin, completion in _find_completions(events).items():
+        if completion.f == "cas" and completion.type == "fail" and len(completion.value) == 3:
+            _expected, _new, current = completion.value
+            changes[begin] = ("invoke", None)
+            changes[completion.index] = ("ok", current)
+    rewritten = []
     for op in events:
-        if op.type == "invoke":
-            running[op.process] = op
-        else:
-            ends[running[op.process].index] = op
-    refused = {
-        begin: end
-        for begin, end in ends.items()
-        if refusals == "returned" and end.f == "cas" and end.type == "fail" and len(end.value) == 3
-    }
-    reads = {end.index: end.value[2] for end in refused.values()}
-    changed = []
-    for op in events:
-        if op.index in refused or op.index in reads:
-            kind = "invoke" if op.index in refused else "ok"
-            op = Op(op.index, op.time, op.process, kind, "read", op.key, reads.get(op.index), None, op.session)
-        changed.append(op)
-    return changed
+        if op.index in changes:
+            type_, value = changes[op.index]
+            op = replace(op, type=type_, f="read", value=value, node=None, version=None, error=None)
+        rewritten.append(op)
+    return rewritten

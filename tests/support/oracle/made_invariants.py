@@ -1,6 +1,6 @@
 """Faulty fake objects for the simple invariants, each with its checker and its oracle.
 
-KINDS["bank"].fake()       an object for `made_structures.made`
+`KINDS["bank"].fake()` returns an object from which `made_structures.made` generates a history.
 """
 
 from dataclasses import dataclass
@@ -37,7 +37,8 @@ class FakeIds:
         return "generate", None
 
     def answer(self, random, f, argument, misbehaves):
-        self.next += not misbehaves
+        if not misbehaves:
+            self.next += 1
         return "ok", f, f"id {self.next}"
 
 
@@ -46,11 +47,16 @@ class FakeAmounts:
         self.number = 0
 
     def ask(self, random):
-        return ("add", random.choice((1, 2, -1))) if random.random() < 0.6 else ("read", None)
+        if random.random() < 0.6:
+            return "add", random.choice((1, 2, -1))
+        return "read", None
 
     def answer(self, random, f, argument, misbehaves):
-        self.number += argument or 0
-        return "ok", f, argument if f == "add" else self.number + (random.choice((-2, 2)) if misbehaves else 0)
+        if f == "add":
+            self.number += argument
+            return "ok", f, argument
+        error = random.choice((-2, 2)) if misbehaves else 0
+        return "ok", f, self.number + error
 
 
 class FakeBank:
@@ -58,14 +64,17 @@ class FakeBank:
         self.balances = {"a": 5, "b": 5}
 
     def ask(self, random):
-        return ("read", None) if random.random() < 0.5 else ("transfer", {"from": "a", "to": "b", "amount": 2})
+        if random.random() < 0.5:
+            return "read", None
+        return "transfer", {"from": "a", "to": "b", "amount": 2}
 
     def answer(self, random, f, argument, misbehaves):
         if f == "read":
             return "ok", f, dict(self.balances)
         if self.balances["a"] >= 2 or misbehaves:
             self.balances["a"] -= 2
-            self.balances["b"] += 2 - (misbehaves and random.random() < 0.5)
+            loses_money = misbehaves and random.random() < 0.5
+            self.balances["b"] += 1 if loses_money else 2
             return "ok", f, argument
         return "fail", f, argument, "negative"
 
@@ -81,14 +90,19 @@ class FakeKeys:
         if self.asked < 4 and random.random() < 0.4:
             self.asked += 1
             return "write", [["w", self.asked, 1]]
-        return "read", [["r", key, None] for key in random.sample(range(1, 5), random.randint(2, 4))]
+        keys = random.sample(range(1, 5), random.randint(2, 4))
+        return "read", [["r", key, None] for key in keys]
 
     def answer(self, random, f, argument, misbehaves):
+        keys = [key for _, key, _ in argument]
         if f == "write":
-            self.written.add(argument[0][1])
+            self.written.update(keys)
             return "ok", f, argument
-        flipped = random.choice([part[1] for part in argument]) if misbehaves else None
-        return "ok", f, [["r", key, 1 if (key in self.written) != (key == flipped) else None] for _, key, _ in argument]
+        visible = set(self.written)
+        if misbehaves:
+            visible ^= {random.choice(keys)}  # hide a written key, or show an unwritten one
+        values = dict.fromkeys(visible, 1)
+        return "ok", f, [["r", key, values.get(key)] for key in keys]
 
 
 class FakeComments(made.FakeGrowOnly):
@@ -97,7 +111,7 @@ class FakeComments(made.FakeGrowOnly):
 
 
 @dataclass(frozen=True)
-class Kind:
+class InvariantCase:
     """A checker, a faulty object, the oracle, and the operation that must succeed for there to be a verdict."""
 
     checker: Any
@@ -107,10 +121,10 @@ class Kind:
 
 
 KINDS = {
-    "set-final": Kind(FinalSet(), FakeSet, oracle.set_final),
-    "unique-ids": Kind(UniqueIds(), FakeIds, oracle.unique_ids, "generate"),
-    "counter-bounds": Kind(CounterBounds(), FakeAmounts, oracle.counter_bounds, ""),
-    "bank": Kind(Bank(total=10), FakeBank, oracle.bank, ""),
-    "long-fork": Kind(LongFork(), FakeKeys, oracle.long_fork),
-    "comments": Kind(Comments(), FakeComments, oracle.comments),
+    "set-final": InvariantCase(checker=FinalSet(), fake=FakeSet, holds=oracle.set_final),
+    "unique-ids": InvariantCase(checker=UniqueIds(), fake=FakeIds, holds=oracle.unique_ids, needs="generate"),
+    "counter-bounds": InvariantCase(checker=CounterBounds(), fake=FakeAmounts, holds=oracle.counter_bounds, needs=""),
+    "bank": InvariantCase(checker=Bank(total=10), fake=FakeBank, holds=oracle.bank, needs=""),
+    "long-fork": InvariantCase(checker=LongFork(), fake=FakeKeys, holds=oracle.long_fork),
+    "comments": InvariantCase(checker=Comments(), fake=FakeComments, holds=oracle.comments),
 }

@@ -43,7 +43,7 @@ def random_shape(random: Random, cas: bool, refusals: str) -> Shape:
     )
 
 
-class _Run:
+class _RegisterSimulation:
     """A register, and clients that call it; every step of a client is one event, or the moment it takes effect."""
 
     def __init__(self, random: Random, shape: Shape, initial: Any) -> None:
@@ -51,78 +51,86 @@ class _Run:
         self.shape = shape
         self.state = initial
         self.events: list[Op] = []
-        self.fresh = 10
+        self.last_value = 10
         self.late: list[Op] = []  # of unknown outcome, and yet to take effect
 
-    def value(self) -> Any:
+    def draw_new_value(self) -> Any:
         if self.shape.values:
             return self.random.randrange(self.shape.values)
-        self.fresh += 1
-        return self.fresh
+        self.last_value += 1
+        return self.last_value
 
     def ask(self, process: int) -> Op:
-        share = self.random.random()
-        if share < self.shape.cas:
-            old = self.state if self.random.random() < 0.7 else self.any_value()
-            return Op(process=process, f="cas", value=[old, self.value()])
-        if share < 0.6:
+        roll = self.random.random()
+        if roll < self.shape.cas:
+            old = self.state if self.random.random() < 0.7 else self.draw_any_value()
+            return Op(process=process, f="cas", value=[old, self.draw_new_value()])
+        if roll < 0.6:
             return Op(process=process, f="read")
-        return Op(process=process, f="write", value=self.value())
+        return Op(process=process, f="write", value=self.draw_new_value())
 
-    def any_value(self) -> Any:
+    def draw_any_value(self) -> Any:
         if self.shape.values:
             return self.random.randrange(self.shape.values)
-        return self.random.choice((None, self.random.randint(11, max(11, self.fresh)), 99))
+        return self.random.choice((None, self.random.randint(11, max(11, self.last_value)), 99))
 
-    def effect(self, op: Op) -> Op:
+    def apply(self, op: Op) -> Op:
         """Apply an operation and return its completion."""
-        seen = self.any_value() if self.random.random() < self.shape.lies else self.state
+        seen = self.draw_any_value() if self.random.random() < self.shape.lies else self.state
         if op.f == "read":
             return op.ok(seen)
         if op.f == "write":
             self.state = op.value
             return op.ok()
         if seen != op.value[0]:
-            return op.fail("mismatch", [*op.value, seen] if self.shape.refusals == "returned" else op.value)
+            if self.shape.refusals == "returned":
+                return op.fail("mismatch", [*op.value, seen])
+            return op.fail("mismatch", op.value)
         self.state = op.value[1]
         return op.ok()
 
     def answer(self, op: Op) -> Op:
         """The answer to an operation that takes effect now, or is lost, or refused."""
-        share = self.random.random()
-        if op.f != "read" and share < self.shape.doubt:
+        roll = self.random.random()
+        if op.f != "read" and roll < self.shape.doubt:
             when = self.random.random()
             if when < 0.4:
-                self.effect(op)
+                self.apply(op)
             elif when < 0.7:
                 self.late.append(op)
             return op.info("timeout")
-        return op.fail("not-leader") if share > 0.95 else self.effect(op)
+        if roll > 0.95:
+            return op.fail("not-leader")
+        return self.apply(op)
 
     def run(self) -> list[Op]:
-        """The events, without indices."""
+        """Return the events, without indices."""
         random = self.random
         asked = 0
         idle = list(range(self.shape.processes))
-        open_now = []
+        pending = []
         answers = []
         next_process = self.shape.processes
-        while asked < self.shape.operations or open_now or answers:
+        while asked < self.shape.operations or pending or answers:
             if self.late and random.random() < 0.2:
-                self.effect(self.late.pop())
-            turn = random.randrange(3)
+                self.apply(self.late.pop())
+            turn = random.randrange(3)  # 0: invoke, 1: take effect, 2: complete
             if turn == 0 and idle and asked < self.shape.operations:
                 op = self.ask(idle.pop(random.randrange(len(idle))))
                 asked += 1
                 self.events.append(op)
-                open_now.append(op)
-            elif turn == 1 and open_now:
-                answers.append(self.answer(open_now.pop(random.randrange(len(open_now)))))
+                pending.append(op)
+            elif turn == 1 and pending:
+                op = pending.pop(random.randrange(len(pending)))
+                answers.append(self.answer(op))
             elif turn == 2 and answers:
-                done = answers.pop(random.randrange(len(answers)))
-                self.events.append(done)
-                idle.append(next_process if done.type == "info" else done.process)
-                next_process += done.type == "info"
+                completion = answers.pop(random.randrange(len(answers)))
+                self.events.append(completion)
+                if completion.type == "info":
+                    idle.append(next_process)
+                    next_process += 1
+                else:
+                    idle.append(completion.process)
         if self.events and random.random() < 0.1:
             self.events.pop()  # cut off: something is still running
         return self.events
@@ -130,7 +138,7 @@ class _Run:
 
 def random_events(random: Random, shape: Shape, initial: Any) -> list[Op]:
     """One history of one register."""
-    return _Run(random, shape, initial).run()
+    return _RegisterSimulation(random, shape, initial).run()
 
 
 def interleaved(random: Random, parts: list[list[Op]]) -> list[Op]:

@@ -6,10 +6,10 @@ code with `checkers.datatypes.models`. A history is a concurrent run of an objec
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -18,7 +18,9 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random
 
 Transition = tuple[Any, Any] | None
+"""The state after a call and its result, or None if the call cannot happen in this state."""
 INFINITY = 1 << 60
+FIRST_FRESH_VALUE = 10
 WITH_INITIAL_DICT = ("multi-register",)
 
 
@@ -36,22 +38,24 @@ class Object:
 
     def header(self, name: str) -> Header:
         """Return the header of a history. It omits an empty initial state."""
-        initial = (
-            self.initial
-            if isinstance(self.initial, int | str)
-            else dict(self.initial)
-            if name in WITH_INITIAL_DICT
-            else None
-        )
-        return Header(1, model=name, initial=initial)
+        initial = None
+        if isinstance(self.initial, int | str):
+            initial = self.initial
+        elif name in WITH_INITIAL_DICT:
+            initial = dict(self.initial)
+        return Header(splitbrain=1, model=name, initial=initial)
 
     def after(self, state: Any, f: str, argument: Any, result: Any, known: bool) -> Transition:
         """Like `do`, but return None if the recorded result differs."""
         if self.accept is not None:
             return self.accept(state, f, argument, result, known)
-        done = self.do(state, f, argument)
-        has_result = known and done is not None and (done[1] is not None or f not in ("acquire", "release"))
-        return None if has_result and done is not None and done[1] != result else done
+        transition = self.do(state, f, argument)
+        if transition is None or not known:
+            return transition
+        _, expected = transition
+        if expected is None and f in ("acquire", "release"):  # a mutex has no results to compare
+            return transition
+        return transition if result == expected else None
 
 
 # ── registers ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -59,7 +63,11 @@ class Object:
 
 def ask_register(random: Random, fresh: int) -> tuple[str, Any]:
     f = random.choice(("read", "read", "write", "cas"))
-    return f, {"read": None, "write": random.randrange(3)}.get(f, [random.randrange(3), random.choice((0, 1, fresh))])
+    written = random.randrange(3)
+    expected = random.randrange(3)
+    new = random.choice((0, 1, fresh))
+    arguments = {"read": None, "write": written, "cas": [expected, new]}
+    return f, arguments[f]
 
 
 def do_register(state: Any, f: str, argument: Any) -> Transition:
@@ -67,14 +75,18 @@ def do_register(state: Any, f: str, argument: Any) -> Transition:
         return state, state
     if f == "write":
         return argument, argument
-    return (argument[1], argument) if state == argument[0] else None
+    expected, new = argument
+    if state != expected:
+        return None
+    return new, argument
 
 
 def ask_txn(random: Random, _: int) -> tuple[str, Any]:
     parts = []
     for name in random.sample(["x", "y"], random.randint(1, 2)):
         f = random.choice(("read", "write"))
-        parts.append([f, name, random.randrange(3) if f == "write" else None])
+        value = random.randrange(3) if f == "write" else None
+        parts.append([f, name, value])
     return "txn", parts
 
 
@@ -89,12 +101,18 @@ def do_txn(state: Any, _: str, argument: Any) -> Transition:
 
 
 def lie_txn(random: Random, _: str, argument: Any) -> Any:
-    return [[f, name, random.randrange(3) if f == "read" else value] for f, name, value in argument]
+    results = []
+    for f, name, value in argument:
+        result = random.randrange(3) if f == "read" else value
+        results.append([f, name, result])
+    return results
 
 
 def ask_kv(random: Random, fresh: int) -> tuple[str, Any]:
     f = random.choice(("put", "append", "get", "get", "put", "append", "get", "delete"))
-    return f, None if f in ("get", "delete") else random.choice("ab")
+    if f in ("get", "delete"):
+        return f, None
+    return f, random.choice("ab")
 
 
 def do_kv(state: Any, f: str, argument: Any) -> Transition:
@@ -109,33 +127,47 @@ def do_kv(state: Any, f: str, argument: Any) -> Transition:
 # ── locks ────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def do_mutex(state: Any, f: str, _: Any) -> Transition:
-    if (f == "acquire") == state:
-        return None
-    return not state, None
+def ask_mutex(random: Random, _: int) -> tuple[str, Any]:
+    return random.choice(("acquire", "release")), None
+
+
+def do_mutex(is_held: Any, f: str, _: Any) -> Transition:
+    if f == "acquire" and not is_held:
+        return True, None
+    if f == "release" and is_held:
+        return False, None
+    return None
 
 
 def ask_fenced(random: Random, fresh: int) -> tuple[str, Any]:
     f = random.choice(("acquire", "release"))
-    return f, random.randrange(4) if f == "release" else None
+    token = random.randrange(4) if f == "release" else None
+    return f, token
 
 
 def do_fenced(state: Any, f: str, argument: Any) -> Transition:
     """State: (the holder's token or None, greatest token given)."""
     holder, greatest = state
-    if f == "acquire":
-        return ((greatest + 1, greatest + 1), greatest + 1) if holder is None else None
-    return ((None, greatest), argument) if holder == argument else None
+    if f == "acquire" and holder is None:
+        token = greatest + 1
+        return (token, token), token
+    if f == "release" and holder == argument:
+        return (None, greatest), argument
+    return None
 
 
 def accept_fenced(state: Any, f: str, argument: Any, result: Any, known: bool) -> Transition:
     """Accept any greater token. The token of an indeterminate acquire cannot be released."""
     holder, greatest = state
-    if f == "release" or holder is not None:
-        return do_fenced(state, f, argument) if f == "release" else None
+    if f == "release":
+        return do_fenced(state, f, argument)
+    if holder is not None:
+        return None
     if not known:
-        return (("?", greatest), None)
-    return ((result, result), result) if result > greatest else None
+        return ("?", greatest), None
+    if result <= greatest:
+        return None
+    return (result, result), result
 
 
 # ── collections and counters ─────────────────────────────────────────────────────────────────────────────────────────
@@ -152,37 +184,46 @@ def do_element(state: Any, f: str, argument: Any) -> Transition:
     return after, after != state
 
 
-def ask_line(put: str, take: str) -> Callable[[Random, int], tuple[str, Any]]:
+def ask_queue(put: str, take: str) -> Callable[[Random, int], tuple[str, Any]]:
     def ask(random: Random, fresh: int) -> tuple[str, Any]:
         f = random.choice((put, take))
-        return f, None if f == take else fresh if random.random() < 0.8 else random.randrange(2)
+        if f == take:
+            return f, None
+        if random.random() < 0.8:
+            return f, fresh
+        return f, random.randrange(2)
 
     return ask
 
 
-def do_line(last: bool) -> Callable[[Any, str, Any], Transition]:
+def do_queue(*, takes_newest: bool) -> Callable[[Any, str, Any], Transition]:
     def do(state: Any, f: str, argument: Any) -> Transition:
         if f in ("enqueue", "push"):
             return (*state, argument), argument
         if not state:
             return state, None
-        return (state[:-1], state[-1]) if last else (state[1:], state[0])
+        if takes_newest:
+            return state[:-1], state[-1]
+        return state[1:], state[0]
 
     return do
 
 
-def lie_line(random: Random, f: str, argument: Any) -> Any:
+def lie_queue(random: Random, f: str, argument: Any) -> Any:
     return argument if argument is not None else random.choice((None, 0, 1, 10, 11, 12))
 
 
-def ask_grown(put: str) -> Callable[[Random, int], tuple[str, Any]]:
+def ask_grow_only(put: str) -> Callable[[Random, int], tuple[str, Any]]:
     def ask(random: Random, fresh: int) -> tuple[str, Any]:
-        return ("read", None) if random.random() < 0.5 else (put, fresh if random.random() < 0.9 else 10)
+        if random.random() < 0.5:
+            return "read", None
+        element = fresh if random.random() < 0.9 else FIRST_FRESH_VALUE
+        return put, element
 
     return ask
 
 
-def do_grown(state: Any, f: str, argument: Any) -> Transition:
+def do_grow_only(state: Any, f: str, argument: Any) -> Transition:
     if f == "read":
         return state, list(state)
     if f == "add":
@@ -190,19 +231,23 @@ def do_grown(state: Any, f: str, argument: Any) -> Transition:
     return (*state, argument), argument
 
 
-def lie_grown(random: Random, f: str, argument: Any) -> Any:
+def lie_grow_only(random: Random, f: str, argument: Any) -> Any:
     return argument if f != "read" else sorted(random.sample((10, 11, 12), random.randrange(3)))
 
 
 def ask_counter(random: Random, _: int) -> tuple[str, Any]:
     f = random.choice(("increment", "add", "read", "read"))
-    return f, None if f == "read" else random.choice((1, 1, 2, -1))
+    if f == "read":
+        return f, None
+    return f, random.choice((1, 1, 2, -1))
 
 
 def do_counter(state: Any, f: str, argument: Any) -> Transition:
     if f == "read":
         return state, state
-    return state + argument, state + argument if f == "increment" else argument
+    total = state + argument
+    result = total if f == "increment" else argument
+    return total, result
 
 
 def lie_number(random: Random, f: str, argument: Any) -> Any:
@@ -221,19 +266,23 @@ def lie_lock(random: Random, f: str, argument: Any) -> Any:
     return random.randrange(4) if f == "acquire" else argument
 
 
+def lie_element(random: Random, f: str, argument: Any) -> Any:
+    return random.random() < 0.5
+
+
 OBJECTS: dict[str, Object] = {
-    "register": Object(0, ask_register, do_register, lie_register, ("read",)),
-    "cas-register": Object(0, ask_register, do_register, lie_register, ("read",)),
-    "multi-register": Object((("x", 0), ("y", 0)), ask_txn, do_txn, lie_txn),
-    "kv": Object("", ask_kv, do_kv, lie_kv, ("get",)),
-    "mutex": Object(False, lambda random, _: (random.choice(("acquire", "release")), None), do_mutex, lie_lock),
-    "fenced-lock": Object((None, -1), ask_fenced, do_fenced, lie_lock, (), accept_fenced),
-    "set": Object(frozenset(), ask_element, do_element, lambda random, *_: random.random() < 0.5, ("contains",)),
-    "grow-set": Object((), ask_grown("add"), do_grown, lie_grown, ("read",)),
-    "log": Object((), ask_grown("append"), do_grown, lie_grown, ("read",)),
-    "queue": Object((), ask_line("enqueue", "dequeue"), do_line(False), lie_line),
-    "stack": Object((), ask_line("push", "pop"), do_line(True), lie_line),
-    "counter": Object(0, ask_counter, do_counter, lie_number, ("read",)),
+    "register": Object(initial=0, ask=ask_register, do=do_register, lies=lie_register, reads=("read",)),
+    "cas-register": Object(initial=0, ask=ask_register, do=do_register, lies=lie_register, reads=("read",)),
+    "multi-register": Object(initial=(("x", 0), ("y", 0)), ask=ask_txn, do=do_txn, lies=lie_txn),
+    "kv": Object(initial="", ask=ask_kv, do=do_kv, lies=lie_kv, reads=("get",)),
+    "mutex": Object(initial=False, ask=ask_mutex, do=do_mutex, lies=lie_lock),
+    "fenced-lock": Object(initial=(None, -1), ask=ask_fenced, do=do_fenced, lies=lie_lock, accept=accept_fenced),
+    "set": Object(initial=frozenset(), ask=ask_element, do=do_element, lies=lie_element, reads=("contains",)),
+    "grow-set": Object(initial=(), ask=ask_grow_only("add"), do=do_grow_only, lies=lie_grow_only, reads=("read",)),
+    "log": Object(initial=(), ask=ask_grow_only("append"), do=do_grow_only, lies=lie_grow_only, reads=("read",)),
+    "queue": Object(initial=(), ask=ask_queue("enqueue", "dequeue"), do=do_queue(takes_newest=False), lies=lie_queue),
+    "stack": Object(initial=(), ask=ask_queue("push", "pop"), do=do_queue(takes_newest=True), lies=lie_queue),
+    "counter": Object(initial=0, ask=ask_counter, do=do_counter, lies=lie_number, reads=("read",)),
 }
 
 
@@ -243,48 +292,63 @@ def random_history(random: Random, spec: Object, most: int = 9) -> list[Op]:
     Longer histories have as many wrong answers and timeouts as those of 9 calls.
     """
     rarer = min(1.0, 9 / most)
-    lies = random.choice((0.0, 0.05, 0.2, 0.4)) * rarer
+    lie_rate = random.choice((0.0, 0.05, 0.2, 0.4)) * rarer
     timeout_rate = random.choice((0.0, 0.2)) * rarer
     calls = random.randint(2, most)
     idle = list(range(random.randint(1, 5)))
     next_process = len(idle)
-    fresh = 10
+    fresh = FIRST_FRESH_VALUE
     state = spec.initial
     events: list[Op] = []
-    open_now: list[Op] = []
-    answers: list[Op] = []
-    late: list[Op] = []
-    while calls or open_now or answers:
-        turn = random.randrange(3)
+    pending: list[Op] = []  # invoked, and yet to take effect
+    answers: list[Op] = []  # completions that are yet to be recorded
+    late: list[Op] = []  # timed out, and yet to take effect
+
+    def pop_any(items: list[Any]) -> Any:
+        return items.pop(random.randrange(len(items)))
+
+    def take_effect(op: Op) -> Op:
+        """Apply the call to the object, and return the true answer."""
+        nonlocal state
+        transition = spec.do(state, op.f, op.value)
+        if transition is None:
+            return op.fail("not-now")
+        state, result = transition
+        return op.ok(result)
+
+    def answer(op: Op) -> Op:
+        if random.random() < timeout_rate:
+            if random.random() < 0.6:
+                late.append(op)
+            return op.info("timeout")
+        if random.random() < lie_rate:
+            return op.ok(spec.lies(random, op.f, op.value))
+        return take_effect(op)
+
+    while calls or pending or answers:
+        turn = random.randrange(3)  # 0: invoke, 1: take effect, 2: complete
         if late and random.random() < 0.2:
-            done = spec.do(state, late[-1].f, late.pop().value)
-            state = state if done is None else done[0]
+            take_effect(late.pop())
         if turn == 0 and idle and calls:
             calls -= 1
             f, argument = spec.ask(random, fresh)
             fresh += 1
-            events.append(Op(process=idle.pop(random.randrange(len(idle))), f=f, value=argument))
-            open_now.append(events[-1])
-        elif turn == 1 and open_now:
-            op = open_now.pop(random.randrange(len(open_now)))
-            if random.random() < timeout_rate:
-                late += [op] if random.random() < 0.6 else []
-                answers.append(op.info("timeout"))
-                continue
-            done = spec.do(state, op.f, op.value)
-            if random.random() < lies:
-                answers.append(op.ok(spec.lies(random, op.f, op.value)))
-            elif done is None:
-                answers.append(op.fail("not-now"))
-            else:
-                state = done[0]
-                answers.append(op.ok(done[1]))
+            invocation = Op(process=pop_any(idle), f=f, value=argument)
+            events.append(invocation)
+            pending.append(invocation)
+        elif turn == 1 and pending:
+            answers.append(answer(pop_any(pending)))
         elif turn == 2 and answers:
-            done_op = answers.pop(random.randrange(len(answers)))
-            events.append(done_op)
-            idle.append(next_process if done_op.type == "info" else int(done_op.process))
-            next_process += done_op.type == "info"
-    return events[:-1] if random.random() < 0.1 else events
+            completion = pop_any(answers)
+            events.append(completion)
+            if completion.type == "info":
+                idle.append(next_process)
+                next_process += 1
+            else:
+                idle.append(int(completion.process))
+    if random.random() < 0.1:
+        events.pop()  # the last call never completes
+    return events
 
 
 def crowded_history(random: Random, spec: Object, least: int, most: int) -> list[Op]:
@@ -293,73 +357,99 @@ def crowded_history(random: Random, spec: Object, least: int, most: int) -> list
     Each call takes effect at a random moment. In some histories, no response comes until all have taken effect.
     """
     calls = random.randint(least, most)
-    lies = random.choice((0.0, 0.0, 0.05, 0.15))
-    late = random.random() < 0.6
+    lie_rate = random.choice((0.0, 0.0, 0.05, 0.15))
+    answers_come_last = random.random() < 0.6
     spread = random.choice((0.0, 0.2, 0.5, 1.0))
     values = random.randint(1, 5)
     indeterminate = random.randint(0, 5)
-    asked = [
-        spec.ask(random, 10 + random.randrange(values) if random.random() < 0.7 else 100 + k) for k in range(calls)
-    ]
+    asked = []
+    for number in range(calls):
+        if random.random() < 0.7:
+            value = FIRST_FRESH_VALUE + random.randrange(values)
+        else:
+            value = 100 + number  # no other call has it
+        asked.append(spec.ask(random, value))
     begins = [random.random() * spread for _ in asked]
-    points = [begin + random.random() * (1 - begin) for begin in begins]
-    moments: list[tuple[float, int, Op]] = []
+    effect_times = [begin + random.random() * (1 - begin) for begin in begins]
+    moments: list[tuple[float, int, Op]] = []  # (time, rank among equal times, event)
     state = spec.initial
-    for number in sorted(range(calls), key=points.__getitem__):
+    for number in sorted(range(calls), key=effect_times.__getitem__):
         f, argument = asked[number]
         op = Op(process=number, f=f, value=argument)
-        done = spec.do(state, f, argument)
+        transition = spec.do(state, f, argument)
         if number < indeterminate:
             answer = op.info("timeout")
             happened = random.random() < 0.5
-        elif random.random() < lies:
+        elif random.random() < lie_rate:
             answer = op.ok(spec.lies(random, f, argument))
             happened = False
         else:
-            answer = op.fail("not-now") if done is None else op.ok(done[1])
+            answer = op.fail("not-now") if transition is None else op.ok(transition[1])
             happened = True
-        if happened and done is not None:
-            state = done[0]
-        end = 1 + random.random() if late else points[number] + random.random() * (1 - points[number])
+        if happened and transition is not None:
+            state = transition[0]
+        if answers_come_last:
+            end = 1 + random.random()
+        else:
+            end = effect_times[number] + random.random() * (1 - effect_times[number])
         moments += [(begins[number], 2 * number, op), (end, 2 * number + 1, answer)]
     return [op for _, _, op in sorted(moments, key=lambda moment: moment[:2])]
 
 
+class _TimedCall(NamedTuple):
+    """`start` and `end` are positions among the events. An indeterminate call ends at INFINITY."""
+
+    start: int
+    end: int
+    f: str
+    argument: Any
+    result: Any = None
+
+
 def is_linearizable(events: Sequence[Op], spec: Object) -> bool:
     """Whether some order of the calls agrees with real time and with what the object does (Wing and Gong)."""
-    calls = relevant_calls(events, spec)
-    definite = sum(1 << number for number, call in enumerate(calls) if call[1] != INFINITY)
+    calls = _list_relevant_calls(events, spec)
+    required = sum(1 << number for number, call in enumerate(calls) if call.end != INFINITY)
 
     @cache
-    def possible(placed: int, state: Any) -> bool:
-        if placed & definite == definite:
+    def can_finish(placed: int, state: Any) -> bool:
+        if placed & required == required:
             return True
-        limit = min(call[1] for number, call in enumerate(calls) if not placed >> number & 1)
-        for number, (start, end, f, argument, result) in enumerate(calls):
-            if placed >> number & 1 or start > limit:
-                continue
-            done = spec.after(state, f, argument, result, end != INFINITY)
-            if done is not None and possible(placed | 1 << number, done[0]):
-                return True
-        return False
+        return any(can_finish(*successor) for successor in _place_next_call(calls, spec, placed, state))
 
-    return possible(0, spec.initial)
+    return can_finish(0, spec.initial)
 
 
-def relevant_calls(events: Sequence[Op], spec: Object) -> list[tuple[int, int, str, Any, Any]]:
-    """Return (start, end, f, argument, result) of the calls that constrain the order."""
-    calls: list[tuple[int, int, str, Any, Any]] = []
+def _place_next_call(calls: Sequence[_TimedCall], spec: Object, placed: int, state: Any) -> Iterator[tuple[int, Any]]:
+    """Yield `placed` and the state after each call that can come next. Bit n of `placed` stands for `calls[n]`."""
+    remaining = {number: call for number, call in enumerate(calls) if not placed & (1 << number)}
+    earliest_end = min((call.end for call in remaining.values()), default=INFINITY)
+    for number, call in remaining.items():
+        if call.start > earliest_end:
+            continue
+        transition = spec.after(state, call.f, call.argument, call.result, known=call.end != INFINITY)
+        if transition is not None:
+            state_after, _ = transition
+            yield placed | (1 << number), state_after
+
+
+def _list_relevant_calls(events: Sequence[Op], spec: Object) -> list[_TimedCall]:
+    """Return the calls that constrain the order: all but those that failed, and indeterminate reads."""
+    calls = []
     running: dict[Any, tuple[int, Op]] = {}
     for place, op in enumerate(events):
         if op.type == "invoke":
             running[op.process] = (place, op)
             continue
-        start, asked = running.pop(op.process)
+        start, invocation = running.pop(op.process)
         if op.type == "ok":
-            calls.append((start, place, op.f, asked.value, op.value))
+            calls.append(_TimedCall(start=start, end=place, f=op.f, argument=invocation.value, result=op.value))
         elif op.type == "info" and op.f not in spec.reads:
-            calls.append((start, INFINITY, op.f, asked.value, None))
-    return calls + [(start, INFINITY, op.f, op.value, None) for start, op in running.values() if op.f not in spec.reads]
+            calls.append(_TimedCall(start=start, end=INFINITY, f=op.f, argument=invocation.value))
+    for start, invocation in running.values():
+        if invocation.f not in spec.reads:
+            calls.append(_TimedCall(start=start, end=INFINITY, f=invocation.f, argument=invocation.value))
+    return calls
 
 
 def states_before(events: Sequence[Op], spec: Object, moment: int) -> set[Any]:
@@ -367,21 +457,17 @@ def states_before(events: Sequence[Op], spec: Object, moment: int) -> set[Any]:
 
     Operations that are open at that moment are optional, but must match the results that they returned later.
     """
-    calls = [call for call in relevant_calls(events, spec) if call[0] < moment]
-    over = sum(1 << number for number, call in enumerate(calls) if call[1] < moment)
-    seen = {(0, spec.initial)}
-    todo = [(0, spec.initial)]
-    while todo:
-        placed, state = todo.pop()
-        limit = min((call[1] for number, call in enumerate(calls) if not placed >> number & 1), default=INFINITY)
-        for number, (start, end, f, argument, result) in enumerate(calls):
-            if placed >> number & 1 or start > limit:
-                continue
-            done = spec.after(state, f, argument, result, end != INFINITY)
-            if done is not None and (after := (placed | 1 << number, done[0])) not in seen:
-                seen.add(after)
-                todo.append(after)
-    return {state for placed, state in seen if placed & over == over}
+    calls = [call for call in _list_relevant_calls(events, spec) if call.start < moment]
+    required = sum(1 << number for number, call in enumerate(calls) if call.end < moment)
+    visited = {(0, spec.initial)}
+    stack = [(0, spec.initial)]
+    while stack:
+        placed, state = stack.pop()
+        for successor in _place_next_call(calls, spec, placed, state):
+            if successor not in visited:
+                visited.add(successor)
+                stack.append(successor)
+    return {state for placed, state in visited if placed & required == required}
 
 
 def as_keys(random: Random, parts: Sequence[Sequence[Op]]) -> list[Op]:
