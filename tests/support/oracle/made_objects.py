@@ -28,7 +28,8 @@ class Maker:
         return choices[self.below(len(choices))]
 
     def emit(self, process, type_, f, value, error=None):
-        self.events.append(Op(len(self.events), None, process, type_, f, self.key, value, error=error))
+        op = Op(index=len(self.events), process=process, type=type_, f=f, key=self.key, value=value, error=error)
+        self.events.append(op)
 
     def part(self, fake, operations):
         """Up to three processes; an operation takes effect when it begins or when it ends."""
@@ -37,30 +38,33 @@ class Maker:
         running = {}
         start = len(self.events)
         while (operations and processes) or running:
-            process = self.one_of(*(processes if operations else running))
+            candidates = processes if operations else running
+            process = self.one_of(*candidates)
             if process not in running:
                 operations -= 1
                 f, argument = fake.ask(self)
                 self.emit(process, "invoke", f, argument)
-                early = fake.answer(self, f, argument) if self.random.random() < 0.5 else None
-                running[process] = f, argument, early
+                early_answer = fake.answer(self, f, argument) if self.random.random() < 0.5 else None
+                running[process] = f, argument, early_answer
             else:
-                f, argument, early = running.pop(process)
-                if not self._complete(fake, process, f, argument, early):
+                f, argument, early_answer = running.pop(process)
+                if not self._complete(fake, process, f, argument, early_answer):
                     processes.remove(process)
         fake.finish(self)
         return self.events[start:]
 
-    def _complete(self, fake, process, f, argument, early):
+    def _complete(self, fake, process, f, argument, early_answer):
+        """Record the completion. Return whether the process can go on, which it cannot after a timeout."""
         if self.random.random() < 0.15:
-            if early is None and self.random.random() < 0.5:
+            if early_answer is None and self.random.random() < 0.5:
                 fake.answer(self, f, argument)
             self.emit(process, "info", f, argument, "timeout")
             return False
-        if early is None and self.random.random() < 0.06:
+        if early_answer is None and self.random.random() < 0.06:
             self.emit(process, "fail", f, argument, "no-leader")
             return True
-        self.emit(process, *(early or fake.answer(self, f, argument)))
+        answer = early_answer or fake.answer(self, f, argument)
+        self.emit(process, *answer)
         return True
 
 
@@ -120,7 +124,9 @@ class FakeQueue:
             return "ok", f, argument
         if not self.elements or chance < 0.1:
             return "fail", f, None, "empty"
-        return "ok", f, self.elements[0] if chance > 0.9 else self.elements.pop(0)
+        if chance > 0.9:
+            return "ok", f, self.elements[0]  # it stays in the queue, and comes out again
+        return "ok", f, self.elements.pop(0)
 
 
 class FakeLock:
@@ -135,7 +141,9 @@ class FakeLock:
         tokens = [op.value for op in maker.events[-20:] if op.key == maker.key and (op.type, op.f) == ("ok", "acquire")]
         if not tokens or maker.random.random() < 0.5:
             return "acquire", "somebody"
-        return "release", tokens[-1] if maker.below(4) else maker.one_of(*tokens)
+        if maker.below(4) == 0:
+            return "release", maker.one_of(*tokens)
+        return "release", tokens[-1]
 
     def answer(self, maker, f, argument):
         misbehaves = maker.random.random() < 0.06
@@ -171,14 +179,17 @@ class FakeList:
         chance = maker.random.random()
         if f != "read":
             if chance > 0.05:
-                self.elements.insert(max(0, len(self.elements) - maker.one_of(0, 0, 0, 1)), argument)
+                overtaken = maker.one_of(0, 0, 0, 1)
+                self.elements.insert(max(0, len(self.elements) - overtaken), argument)
             return "ok", f, argument
-        shown = list(self.elements)
+        visible = list(self.elements)
         if chance < 0.05:
-            shown = shown[: maker.below(len(shown) + 1)]
+            visible = visible[: maker.below(len(visible) + 1)]
         elif chance < 0.08:
-            shown.insert(maker.below(len(shown) + 1), maker.below(self.next + 2))
-        return "ok", f, sorted(shown) if self.f == "add" else shown
+            visible.insert(maker.below(len(visible) + 1), maker.below(self.next + 2))
+        if self.f == "add":
+            visible.sort()
+        return "ok", f, visible
 
 
 class FakeListWithRepeats(FakeList):
@@ -201,7 +212,9 @@ class FakeSetWithRetries(FakeSet):
         return maker.one_of(("add", element), ("read", None))
 
     def answer(self, maker, f, argument):
-        return ("ok", f, argument) if argument in self.elements else super().answer(maker, f, argument)
+        if argument in self.elements:
+            return "ok", f, argument
+        return super().answer(maker, f, argument)
 
 
 # Checker, fake, oracle, maximum number of operations, and the share of histories that may stay undecided.

@@ -1,7 +1,5 @@
 """Small random histories of fake objects that sometimes misbehave.
 
-    made(seed, fake) -> events        fake: an object below
-
 Per history: 2 to 11 operations, 1 to 6 processes, a mistake with probability 0, 0.05, 0.2 or 0.4 per operation, a
 timeout with probability 0 or 0.2.
 """
@@ -12,7 +10,7 @@ from splitbrain.harness.history.op import Op
 
 
 def made(seed, fake):
-    """The events of one history."""
+    """Return the events of one history of a fake object. An operation takes effect when it begins or when it ends."""
     random = Random(seed)
     left = random.randint(2, 11)
     processes = list(range(random.randint(1, 6)))
@@ -20,10 +18,14 @@ def made(seed, fake):
     timeout_rate = random.choice((0, 0.2))
     events = []
     running = {}
-    fresh = len(processes)
+    next_process = len(processes)
 
     def emit(process, type_, f, value, error=None):
-        events.append(Op(len(events), None, process, type_, f, None, value, error=error))
+        events.append(Op(index=len(events), process=process, type=type_, f=f, value=value, error=error))
+
+    def execute(f, argument):
+        misbehaves = random.random() < error_rate
+        return fake.answer(random, f, argument, misbehaves)
 
     while left or running:
         idle = [process for process in processes if process not in running] if left else []
@@ -32,18 +34,19 @@ def made(seed, fake):
             left -= 1
             f, argument = fake.ask(random)
             emit(process, "invoke", f, argument)
-            early = fake.answer(random, f, argument, random.random() < error_rate) if random.random() < 0.5 else None
-            running[process] = f, argument, early
+            early_answer = execute(f, argument) if random.random() < 0.5 else None
+            running[process] = f, argument, early_answer
             continue
-        f, argument, early = running.pop(process)
+        f, argument, early_answer = running.pop(process)
         if random.random() < timeout_rate:
-            if early is None and random.random() < 0.5:
-                fake.answer(random, f, argument, random.random() < error_rate)
+            if early_answer is None and random.random() < 0.5:
+                execute(f, argument)
             emit(process, "info", f, argument, "timeout")
-            processes[processes.index(process)] = fresh
-            fresh += 1
+            processes[processes.index(process)] = next_process
+            next_process += 1
             continue
-        emit(process, *(early or fake.answer(random, f, argument, random.random() < error_rate)))
+        answer = early_answer or execute(f, argument)
+        emit(process, *answer)
     return events
 
 
@@ -112,7 +115,8 @@ class FakeMembers:
             return "ok", f, argument
         if not misbehaves:
             self.held.discard(argument)
-        return "ok", f, random.choice((is_member if not misbehaves else not is_member, argument))
+        was_removed = is_member != misbehaves
+        return "ok", f, random.choice((was_removed, argument))
 
 
 class FakeMutex:
@@ -126,11 +130,13 @@ class FakeMutex:
         return random.choice(("acquire", "release")), None
 
     def answer(self, random, f, argument, misbehaves):
-        if self.held == (f == "acquire") and not misbehaves:
-            return "fail", f, argument, "held" if f == "acquire" and self.tries else "refused"
+        is_acquire = f == "acquire"
+        error = "held" if is_acquire and self.tries else "refused"
+        if self.held == is_acquire and not misbehaves:
+            return "fail", f, argument, error
         if misbehaves and random.random() < 0.3 and self.tries:
-            return "fail", f, argument, "held" if f == "acquire" else "refused"
-        self.held = f == "acquire"
+            return "fail", f, argument, error
+        self.held = is_acquire
         return "ok", f, argument
 
 
@@ -146,9 +152,11 @@ class FakeCounter:
 
     def answer(self, random, f, argument, misbehaves):
         if f == "add":
-            self.number += argument * (not misbehaves)
+            if not misbehaves:
+                self.number += argument
             return "ok", f, argument
-        return "ok", f, self.number + (random.choice((-1, 1)) * self.amount if misbehaves else 0)
+        error = random.choice((-1, 1)) if misbehaves else 0
+        return "ok", f, self.number + error * self.amount
 
 
 class FakeReturningCounter(FakeCounter):
@@ -158,8 +166,10 @@ class FakeReturningCounter(FakeCounter):
         return ("increment", 1) if random.random() < 0.6 else ("read", None)
 
     def answer(self, random, f, argument, misbehaves):
-        self.number += f == "increment"
-        return "ok", f, max(self.number + (random.choice((-1, 1)) if misbehaves else 0), 0)
+        if f == "increment":
+            self.number += 1
+        error = random.choice((-1, 1)) if misbehaves else 0
+        return "ok", f, max(self.number + error, 0)
 
 
 class FakeGrowOnly:
@@ -179,10 +189,12 @@ class FakeGrowOnly:
             if not misbehaves:
                 self.held.append(argument)
             return "ok", f, argument
-        shown = list(self.held)
-        if misbehaves and shown:
-            shown.pop(random.randrange(len(shown)))
-        return "ok", f, shown if self.f == "append" else sorted(shown)
+        elements = list(self.held)
+        if misbehaves and elements:
+            elements.pop(random.randrange(len(elements)))
+        if self.f != "append":
+            elements.sort()
+        return "ok", f, elements
 
 
 class FakeReportingSet(FakeGrowOnly):
@@ -197,10 +209,12 @@ class FakeReportingSet(FakeGrowOnly):
     def answer(self, random, f, argument, misbehaves):
         if f == "read":
             return super().answer(random, f, argument, misbehaves)
-        new = argument not in self.held
-        if new:
+        is_new = argument not in self.held
+        if is_new:
             self.held.append(argument)
-        return "ok", f, (new != misbehaves) if random.random() < 0.7 else argument
+        if random.random() < 0.7:
+            return "ok", f, is_new != misbehaves
+        return "ok", f, argument
 
 
 class FakeFencedLock:
@@ -214,7 +228,8 @@ class FakeFencedLock:
     def ask(self, random):
         if not self.tokens or random.random() < 0.5:
             return "acquire", "somebody"
-        return "release", self.tokens[-1] if random.random() < 0.8 else random.choice(self.tokens)
+        token = self.tokens[-1] if random.random() < 0.8 else random.choice(self.tokens)
+        return "release", token
 
     def answer(self, random, f, argument, misbehaves):
         if f == "acquire":
