@@ -96,20 +96,17 @@ class Sessions:
         return _SessionJudge(self.info, trace, rules, budget.spent).verdict()
 
 
+def _describe_one_guarantee(name: str, source: str) -> CheckerInfo:
+    """Return the info of a checker that judges only the guarantee `name`."""
+    return dataclasses.replace(_INFO, name=name, guarantees=(name,), cost="O(n); by values O(n s)", source=source)
+
+
 @dataclass(frozen=True)
 class ReadYourWrites(Sessions):
     """A session sees what it wrote."""
 
     guarantees: tuple[str, ...] = (RYW,)
-    info = CheckerInfo(
-        name=RYW,
-        kinds=KINDS,
-        needs_real_time=False,
-        polls_budget=True,
-        models=REGISTER_MODELS,
-        cost="O(n); by values O(n s)",
-        source="Terry et al., PDIS 1994",
-    )
+    info = _describe_one_guarantee(RYW, source="Terry et al., PDIS 1994")
 
 
 @dataclass(frozen=True)
@@ -117,15 +114,7 @@ class MonotonicReads(Sessions):
     """A session never goes back in time."""
 
     guarantees: tuple[str, ...] = (MR,)
-    info = CheckerInfo(
-        name=MR,
-        kinds=KINDS,
-        needs_real_time=False,
-        polls_budget=True,
-        models=REGISTER_MODELS,
-        cost="O(n); by values O(n s)",
-        source="Terry et al., PDIS 1994; Viotti, Vukolić, CSUR 2016",
-    )
+    info = _describe_one_guarantee(MR, source="Terry et al., PDIS 1994; Viotti, Vukolić, CSUR 2016")
 
 
 @dataclass(frozen=True)
@@ -133,15 +122,7 @@ class MonotonicWrites(Sessions):
     """A session's writes take effect in its order."""
 
     guarantees: tuple[str, ...] = (MW,)
-    info = CheckerInfo(
-        name=MW,
-        kinds=KINDS,
-        needs_real_time=False,
-        polls_budget=True,
-        models=REGISTER_MODELS,
-        cost="O(n); by values O(n s)",
-        source="Terry et al., PDIS 1994",
-    )
+    info = _describe_one_guarantee(MW, source="Terry et al., PDIS 1994")
 
 
 @dataclass(frozen=True)
@@ -149,15 +130,7 @@ class WritesFollowReads(Sessions):
     """A write takes effect after what its session had read."""
 
     guarantees: tuple[str, ...] = (WFR,)
-    info = CheckerInfo(
-        name=WFR,
-        kinds=KINDS,
-        needs_real_time=False,
-        polls_budget=True,
-        models=REGISTER_MODELS,
-        cost="O(n); by values O(n s)",
-        source="Terry et al., PDIS 1994",
-    )
+    info = _describe_one_guarantee(WFR, source="Terry et al., PDIS 1994")
 
 
 @dataclass(frozen=True)

@@ -158,7 +158,7 @@ def list_rounds(test: Test, most: int | None) -> SingleFaultRounds:
     return SingleFaultRounds(faults=[*singles, *pairs], summary=summary)
 
 
-def _choose_kinds(test: Test) -> list[str]:
+def _choose_kinds(test: Test) -> Sequence[str]:
     """Return the kinds of faults that the plan asks for. Raises UsageError if the test does not suit single faults."""
     plan = test.plan
     if not test.environment.is_simulated:
