@@ -172,8 +172,9 @@ class SimLoop(RefusingLoop):
         if when == math.inf:  # stays out of the heap, so that the clock never jumps there
             return SimTimer(NEVER_NS, callback, args, self, context)
         when_ns = math.ceil(when * 1e9)
-        if when_ns / 1e9 < when:  # the product was rounded down, and a timer must not fire early
-            when_ns += 1
+        while when_ns / 1e9 < when:  # the product was rounded down, and a timer must not fire early
+            # This adds 1 ns, or more beyond 2**53 ns, where a float cannot tell neighbouring nanoseconds apart.
+            when_ns = math.ceil(math.nextafter(when_ns, math.inf))
         process = CURRENT.get()
         if process is not None:
             when_ns = process.monotonic.virtual_ns(when_ns)

@@ -57,13 +57,14 @@ def test_ready_callbacks_run_first_in_first_out_before_the_clock_moves():
 
 @given(deadline=st.floats(0, 1e7))
 @example(deadline=2459180.8966355682)  # times 1e9 it rounds down
+@example(deadline=9007199.806640625)  # beyond 2**53 ns
 def test_a_deadline_is_over_when_its_timer_rings(deadline):
     async def main(loop):
         fired = loop.create_future()
         loop.call_at(deadline, lambda: fired.set_result(loop.time()))
         return await fired
 
-    assert deadline <= run(main)[0] <= deadline + 2e-9
+    assert deadline <= run(main)[0] <= deadline + 4e-9  # two steps of a float at 1e7
 
 
 def test_sleeping_until_a_deadline_in_a_loop_ends():
