@@ -6,7 +6,7 @@ holds for the part of each key. The parts keep the event indices of the whole hi
     with ProcessPoolExecutor() as workers:
         check_by_key(history, Linearizability("register"), Budget(60.0), workers)
 
-Any `concurrent.futures.Executor` works, including that of a Dask cluster (`Client.get_executor()`). Each worker gets
+Any `concurrent.futures.Executor` works, including a Dask cluster's (`Client.get_executor()`). Each worker gets
 several keys at a time, the busiest ones first, so that the last one to finish is not late.
 
 Limits: sending a part to its worker costs about a microsecond per event. A single key cannot be divided.

@@ -29,7 +29,7 @@ from splitbrain.harness.history.verdict import Verdict
 
 def check_all(history: History, checkers: Sequence[Checker], budget: Budget) -> list[Verdict]:
     """Run all checkers within one budget, and return their verdicts in the same order."""
-    # Those that may never end run last, or they would leave no time in which the others could find a violation.
+    # Checkers that may never end run last. Otherwise the others might have no time left to find a violation.
     may_not_end = [not ends_by_itself(checker, history.header) for checker in checkers]
     run_order = sorted(range(len(checkers)), key=lambda index: may_not_end[index])
     verdicts: dict[int, Verdict] = {}

@@ -225,10 +225,10 @@ def _decide_outcome(verdicts: Sequence[Verdict], why_untested: str = "") -> _Dec
     if why_untested:
         return _Decision(outcome="untested", clause="This history proves nothing", reason=why_untested)
 
-    undecided = [verdict for verdict in verdicts if verdict.answer == "unknown" and verdict.role != "advisory"]
-    if undecided:
-        names = _format_guarantees([verdict.checker for verdict in undecided])
-        reason = " ".join(f"{verdict.checker}: {verdict.reason or verdict.summary}" for verdict in undecided)
+    inconclusive = [verdict for verdict in verdicts if verdict.answer == "unknown" and verdict.role != "advisory"]
+    if inconclusive:
+        names = _format_guarantees([verdict.checker for verdict in inconclusive])
+        reason = " ".join(f"{verdict.checker}: {verdict.reason or verdict.summary}" for verdict in inconclusive)
         return _Decision(outcome="inconclusive", clause=f"{names} could not be decided", reason=reason)
 
     confirmed = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict)]
@@ -310,10 +310,10 @@ def _list_fault_evidence(
     faults: Sequence[FaultWindow], measures: Sequence[Mapping[str, Any]] = ()
 ) -> tuple[FaultEvidence, ...]:
     """`measures` has one entry for each fault, or none at all; see `availability.measure_faults`."""
-    proofs = []
+    evidence = []
     for index, fault in enumerate(faults):
         measured = measures[index] if measures else _EMPTY
-        proof = FaultEvidence(
+        fault_evidence = FaultEvidence(
             fault=fault.id,
             kind=fault.kind,
             nodes=tuple(fault.nodes),
@@ -332,8 +332,8 @@ def _list_fault_evidence(
             program=fault.program,
             crash_point=fault.crash_point,
         )
-        proofs.append(proof)
-    return tuple(proofs)
+        evidence.append(fault_evidence)
+    return tuple(evidence)
 
 
 # ── sentences ────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -1,4 +1,4 @@
-"""Searches the logs of the nodes for crashes that a server survived, such as that of a thread or a child process.
+"""Searches the logs of the nodes for crashes that a server survived, such as a crashed thread or child process.
 
     nodes/n1/server.log:17: panic: runtime error: index out of range          a node panicked
 

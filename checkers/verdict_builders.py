@@ -41,15 +41,15 @@ def build_verdict(
     anomalies: Sequence[Anomaly],
     counts: dict[str, int],
     summary: str,
-    undecided: str = "",
+    why_inconclusive: str = "",
     wrong: str = "",
     **certificate: Any,
 ) -> Verdict:
-    """Build the verdict of a checker: invalid if there are anomalies, else unknown if something is undecided.
+    """Build the verdict of a checker: invalid if there are anomalies, else unknown if it could not decide.
 
     Args:
         summary: The summary of a valid verdict.
-        undecided: Why the checker could not decide, or "".
+        why_inconclusive: Why the checker could not decide, or "".
         wrong: The summary of an invalid verdict; by default, the number of anomalies of each name.
         **certificate: The certificate of a valid verdict.
     """
@@ -62,8 +62,8 @@ def build_verdict(
             anomalies=select_anomalies(list(anomalies)),
             counts=counts,
         )
-    if undecided:
-        return Verdict(checker=checker, answer="unknown", summary="Undecided.", counts=counts, reason=undecided)
+    if why_inconclusive:
+        return Verdict(checker=checker, answer="unknown", summary="Undecided.", counts=counts, reason=why_inconclusive)
     return Verdict(checker=checker, answer="valid", summary=summary, counts=counts, certificate=certificate)
 
 

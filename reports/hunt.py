@@ -199,7 +199,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         return f"That is weak evidence. To try most of the others, give it about --time-limit {minutes}m."
 
     def group_findings(self) -> list[list[Finding]]:
-        """Group the findings by their round. Those of one round are usually one bug."""
+        """Group the findings by their round. The findings of one round are usually one bug."""
         return [list(findings) for _, findings in groupby(self.findings, key=lambda finding: finding.round)]
 
     def describe_effort(self) -> str:

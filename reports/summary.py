@@ -64,7 +64,7 @@ def sort_worst_first(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
 def list_findings(result: Result) -> list[NumberedAnomaly]:
     """Return every stored anomaly: the worst of each checker, then the second of each, so that none hides another.
 
-    A composed verdict without anomalies of its own contributes those of its parts.
+    A composed verdict without anomalies of its own contributes its parts' anomalies.
     """
     by_checker = [_list_anomalies(verdict) for verdict in sort_worst_first(result.verdicts)]
     findings: list[NumberedAnomaly] = []
@@ -130,7 +130,7 @@ def format_fault_name(fault: FaultEvidence) -> str:
 
 
 def summarize_verdict(verdict: Verdict) -> str:
-    """Return the checker's summary and what was not re-checked. For an undecided verdict, return the reason."""
+    """Return the checker's summary and what was not re-checked. For an inconclusive verdict, return the reason."""
     if verdict.answer == "unknown" and verdict.reason:
         return sanitize(verdict.reason, 600)
     summary = sanitize(verdict.summary or verdict.reason, 600)

@@ -3,7 +3,7 @@
     splitbrain run kafka
 
 Every node is a broker and a controller in one JVM. All partitions of the one topic list their replicas in the same
-order, so they fail over to the same broker. "The leader" is that of the first partition, not the active controller.
+order, so they fail over to the same broker. "The leader" leads the first partition; it is not the active controller.
 """
 
 from __future__ import annotations

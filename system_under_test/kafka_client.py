@@ -398,7 +398,7 @@ class KafkaClient:
         Raises:
             Refused: A replica lags, so a watermark may be below acknowledged messages.
         """
-        # A consumer of committed messages would be told where the first open transaction begins.
+        # A consumer of committed messages would learn only where the first open transaction begins.
         with closing(self._open_consumer({"isolation.level": "read_uncommitted"})) as consumer:
             topic = consumer.list_topics(TOPIC, self._remaining_s()).topics[TOPIC]
             for state in topic.partitions.values():

@@ -176,7 +176,7 @@ def read_lease(node: sb.Node) -> tuple[int, str]:
     """Return how often the Lease has changed hands, and its holder. The cache answers even without a majority."""
     with open_api(node, ASK_S) as api:
         lease = ask(api, "GET", f"{LEASE_PATH}?resourceVersion=0")["spec"]
-    # A manager calls itself HOSTNAME_UUID, and a container's host name is that of its node.
+    # A manager calls itself HOSTNAME_UUID, and a container's host name is its node's name.
     holder, _, _ = lease["holderIdentity"].partition("_")
     return lease["leaseTransitions"], holder
 

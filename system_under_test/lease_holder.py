@@ -125,7 +125,7 @@ class Holder:
         return Tenure(key=key, token=token)
 
     def renew(self) -> bool:
-        """Extend the lease, and give up at the first doubt. That does not stop an increment that has begun."""
+        """Extend the lease, and give up on any error. That does not stop an increment that has begun."""
         try:
             answer = self.etcd.ask("lease/keepalive", ID=self._lease_id)
         except OSError:
@@ -171,11 +171,11 @@ class Holder:
             # The lease may have run out since the check above. Only etcd can notice that, by the token.
             fence = {tenure.key: tenure.token} if self.is_fenced else {}
             try:
-                is_written = self.etcd.put({key: total}, revisions=fence)
+                revision = self.etcd.put({key: total}, revisions=fence)
             except OSError:
                 self.tenure = None  # the write could overwrite later ones, unless those have a new token
                 raise
-            if not is_written:
+            if not revision:
                 raise RefusedError("fenced off")
             return total
 

@@ -199,7 +199,7 @@ class Mongodb(sb.KeyValue):
             raise PlanError(f"A replica set has at most {VOTERS_MAX} voting members, not {plan.nodes}: lower --nodes.")
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        """Start a member. One without data copies that of the others, once they have found it."""
+        """Start a member. An empty member copies the others' data, once they have found it."""
         key_file = f"{node.data}/key"
         command = [
             "mongod",

@@ -68,7 +68,7 @@ SETTINGS = {
     "socket": "server.sock",
     "pid_file": "server.pid",
     "skip_name_resolve": "ON",  # the nodes have no reverse DNS, and each connection would wait for it
-    "max_connections": 1000,  # those of clients that gave up pile up during a pause
+    "max_connections": 1000,  # abandoned connections pile up during a pause
     "max_connect_errors": 1_000_000,  # else a server bans the clients that gave up while it was paused
     # These two keep a server small, so that a machine can run several.
     "performance_schema": "OFF",
@@ -143,7 +143,7 @@ def format_files(node: sb.Node, settings: Mapping[str, Any], statements: Sequenc
         "bind_address": node.host,
         "port": node.ports["client"],
         "datadir": f"{node.data}/db",
-        "tmpdir": node.data,  # a server that starts deletes the temporary tables there, also those of other servers
+        "tmpdir": node.data,  # a server that starts deletes all temporary tables there, even other servers'
         **settings,
     }
     lines = [f"{name} = {value}\n" for name, value in all_settings.items()]

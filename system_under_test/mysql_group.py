@@ -101,7 +101,7 @@ async def bootstrap_group(founder: sb.Node, cluster: sb.Members) -> None:
 
 
 async def find_most_advanced(cluster: sb.Members) -> sb.Node:
-    """Return the node whose commits include those of all others. None of them may be in a group."""
+    """Return the node that has every other node's commits. None of them may be in a group."""
     best = cluster.nodes[0]
     best_commits = ""
     for node in cluster.nodes:

@@ -31,7 +31,7 @@ ACCESS_RULES = (
 """The lines of pg_hba.conf. Everybody needs the run's password, since a superuser can run programs."""
 SETTINGS = {
     "unix_socket_directories": "",  # TCP only: the default folder is shared by all servers of a machine
-    "max_connections": 200,  # a client has up to two, and those of a client that gave up linger
+    "max_connections": 200,  # a client has up to two, and they linger after it gives up
     "deadlock_timeout": "10ms",  # transactions on a few keys deadlock often; at the default of 1 s hardly any commit
     "wal_log_hints": "on",  # so that pg_rewind can be used on the data
     "wal_keep_size": "256MB",  # a standby that was away still finds the log that it missed
@@ -154,7 +154,7 @@ def format_target(nodes: Sequence[sb.Node], **settings: Any) -> str:
     For a cluster that runs already, PGUSER, PGPASSWORD and PGDATABASE apply, as in psql.
 
     Args:
-        settings: Further parameters of libpq. Those that are None are left out.
+        settings: Further parameters of libpq. Parameters set to None are left out.
     """
     is_started_by_us = bool(nodes[0].data)
     if is_started_by_us:  # it has no other account and no other database, whatever the variables say

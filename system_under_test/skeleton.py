@@ -2,7 +2,7 @@
 
     splitbrain run skeleton
 
-This file tests Redis, with one primary and its replicas. Replace the Redis parts with those of your product, from top
+This file tests Redis, with one primary and its replicas. Replace the Redis parts with your product's, from top
 to bottom; it runs after every step. docs/how-to/writing-a-system.md in the source of splitbrain explains each part.
 """
 

@@ -22,7 +22,7 @@ CLASS_PATH = (
     # Java skips the entries that do not exist. First Debian's, with a logger that writes to stderr:
     DEBIAN_JAR,
     "/usr/share/java/slf4j-simple.jar",
-    # Then those of the official image, which starts in ZooKeeper's own folder:
+    # Then the entries for the official image, which starts in ZooKeeper's own folder:
     "lib/*",
     "/conf",
 )

@@ -34,7 +34,7 @@ class Workload:
         name: The name for `--workload`.
         summary: One line for `splitbrain list workloads`.
         operations: The `f` values that it can send.
-        optional_operations: Those of them that it can do without. It leaves out what a system lacks, and the run's
+        optional_operations: The operations that it can do without. It leaves out what a system lacks, and the run's
             report says so. A system that lacks one of the others is refused.
         left_out: The optional operations that its generators must not send; set by `without`.
         options: Its command-line options.

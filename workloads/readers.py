@@ -64,7 +64,7 @@ class WrittenKeys(msgspec.Struct, frozen=True):
 
 
 class WithReaders(msgspec.Struct, frozen=True):
-    """Paces a workload's operations, and adds those of the readers. Build it with `with_readers`.
+    """Paces a workload's operations, and adds the readers' operations. Build it with `with_readers`.
 
     Attributes:
         work: The generator of the other workers.

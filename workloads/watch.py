@@ -77,7 +77,7 @@ class WatchOps:
     Attributes:
         workers: The number of clients.
         starts: The value of `STARTS`.
-        streams: By worker, for those that watch.
+        streams: The stream of each worker that watches.
         left_out: The operations that the system lacks.
         latest: By key, the highest revision that any client has seen.
         compactable, compacted: The revision of the next compaction, and of the last.

@@ -1,4 +1,4 @@
-"""Measure how soon splitbrain finds bugs that it is told nothing about: see README.md beside this file.
+"""Measure how soon splitbrain finds bugs that it knows nothing about: see README.md beside this file.
 
     python benchmarks/bugs/measure.py hunt       for each bug: the time to the first finding, and one default run
     python benchmarks/bugs/measure.py run        for each bug: only the default run
@@ -117,7 +117,7 @@ def build(subjects: Sequence[Subject]) -> None:
 
 
 def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
-    """Return all that splitbrain is told about a subject: a server, a client, and what a session mode promises.
+    """Return all that splitbrain knows about a subject: a server, a client, and what a session mode promises.
 
     With `may_choose`, the options leave settings and faults for a hunt to choose from.
     """
@@ -256,7 +256,7 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def choose_subjects(options: argparse.Namespace) -> list[Subject]:
-    """Return the subjects of the mode, or those of them that `--only` names."""
+    """Return the subjects of the mode, or only the ones that `--only` names."""
     entries = tomllib.loads((HERE / "mistakes.toml").read_text(encoding="utf-8"))
     subjects = [Subject(name, **entry) for name, entry in entries.items()]
     if options.mode == "correct":

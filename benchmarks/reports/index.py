@@ -87,7 +87,7 @@ def make_record(number: int, night: int) -> Record:
 
 @contextmanager
 def measure(label: str, times: int = 1) -> Iterator[None]:
-    """Print the processor time, with that of child processes, and the wall time of one repetition."""
+    """Print the processor time, including child processes, and the wall time of one repetition."""
 
     def processor_s() -> float:
         children = resource.getrusage(resource.RUSAGE_CHILDREN)

@@ -1,7 +1,7 @@
 """Judges the objects of a history one by one, until the budget is spent.
 
     objects = judge_objects(history, {"append", "read"}, rules, "log", budget)
-    objects.anomalies, objects.orders, objects.undecided
+    objects.anomalies, objects.orders, objects.why_inconclusive
 
 All objects go through the checker's rules first. Those that the rules cannot decide are then searched, smallest first.
 Results are kept when time runs out, so a slow object never hides the violation of another.
@@ -70,12 +70,12 @@ def judge_objects(history: History, fs: Collection[str], rules: Rules, model: st
     """
     objects = ObjectResults(calls_by_key=group_by_key(history, frozenset(fs)), model=model)
     if not objects.calls_by_key:
-        objects.undecided = f"no operation is {' or '.join(sorted(fs))}"
+        objects.why_inconclusive = f"no operation is {' or '.join(sorted(fs))}"
     try:
         with deadline_after(budget.limit_s(SEARCH_ENDS)):
             objects.judge(rules, history.header, budget)
     except TimeIsUp:
-        objects.undecided = "the time ran out"
+        objects.why_inconclusive = "the time ran out"
     return objects
 
 
@@ -88,7 +88,7 @@ class ObjectResults:
         model: The name of the objects' model.
         orders: The certificate's entry for each decided object.
         decided: The number of decided objects.
-        undecided: Why some objects are undecided, or "".
+        why_inconclusive: Why some objects are undecided, or "".
     """
 
     calls_by_key: Mapping[Hashable, Sequence[Call]]
@@ -96,14 +96,14 @@ class ObjectResults:
     anomalies: list[Anomaly] = field(default_factory=list)
     orders: list[dict[str, Any]] = field(default_factory=list)
     decided: int = 0
-    undecided: str = ""
+    why_inconclusive: str = ""
 
     def judge(self, rules: Rules, header: Header, budget: Budget) -> None:
         """Apply the rules to every object, and then search the objects that they leave open."""
         to_search: list[tuple[Sequence[Call], Ruling]] = []
         for calls in self.calls_by_key.values():
             if budget.spent():
-                self.undecided = "the time ran out"
+                self.why_inconclusive = "the time ran out"
                 return
             ruling = rules(calls)
             if ruling.inapplicable and not ruling.anomalies:
@@ -117,7 +117,7 @@ class ObjectResults:
     def _record(self, calls: Sequence[Call], ruling: Ruling) -> None:
         self.anomalies += map(record_proven, ruling.anomalies)
         if ruling.unknowable and not ruling.anomalies:
-            self.undecided = self.undecided or ruling.unknowable
+            self.why_inconclusive = self.why_inconclusive or ruling.unknowable
             return
         self.decided += 1
         self.orders.append({"key": calls[0].key, "order": list(ruling.order)})
@@ -140,9 +140,9 @@ class ObjectResults:
                     self.anomalies = [*anomalies_before, record_proven(decision)]
                     self.decided = decided_before + 1
                 else:
-                    self.undecided = self.undecided or ruling.inapplicable
+                    self.why_inconclusive = self.why_inconclusive or ruling.inapplicable
         except (TypeError, ValueError, LookupError):  # the model cannot handle one of the values
-            self.undecided = self.undecided or ruling.inapplicable
+            self.why_inconclusive = self.why_inconclusive or ruling.inapplicable
 
     def build_verdict(
         self, checker: str, header: Header, counts: Mapping[str, int], *, invalid_summary: str, valid_summary: str
@@ -163,13 +163,13 @@ class ObjectResults:
                 counts=counts,
                 undecided_keys=self._list_undecided_keys(),
             )
-        if self.undecided:
+        if self.why_inconclusive:
             return Verdict(
                 checker=checker,
                 answer="unknown",
                 summary="Not every object could be decided.",
                 counts=counts,
-                reason=f"{self.undecided}; objects decided: {self.decided} of {len(self.calls_by_key)}.",
+                reason=f"{self.why_inconclusive}; objects decided: {self.decided} of {len(self.calls_by_key)}.",
                 undecided_keys=self._list_undecided_keys(),
             )
         return Verdict(

@@ -47,7 +47,7 @@ class FastPathChecker:
         decide = FAST_PATHS[self.model]
         anomalies: list[Anomaly] = []
         orders = []
-        undecided = ""
+        why_inconclusive = ""
         undecided_keys = []
         keys = group_by_key(history)
         for calls in keys.values():
@@ -58,9 +58,9 @@ class FastPathChecker:
             elif decision is None:
                 undecided_keys.append(key)
                 if budget.spent():
-                    undecided = "the time ran out"
+                    why_inconclusive = "the time ran out"
                 else:
-                    undecided = f"{self.model}{format_name(key)} takes a search"
+                    why_inconclusive = f"{self.model}{format_name(key)} takes a search"
             else:
                 orders.append({"key": key, "order": decision})
         decided = len(orders) + len(anomalies)
@@ -75,13 +75,13 @@ class FastPathChecker:
                 counts=counts,
                 certificate={"model": self.model},
             )
-        if undecided:
+        if why_inconclusive:
             return Verdict(
                 checker=self.info.name,
                 answer="unknown",
                 summary="Not every object could be decided.",
                 counts=counts,
-                reason=f"{undecided}; objects decided: {decided} of {len(keys)}.",
+                reason=f"{why_inconclusive}; objects decided: {decided} of {len(keys)}.",
                 undecided_keys=tuple(undecided_keys[:UNDECIDED_KEYS_MAX]),
             )
         return Verdict(
@@ -105,7 +105,7 @@ def linearizable_stack() -> FastPathChecker:
 
 def linearizable_set() -> FastPathChecker:
     """Checks that sets with add, remove and contains are linearizable."""
-    return FastPathChecker("set", cost="O(n)", source="Abdulla et al., PLDI 2025")
+    return FastPathChecker("set", cost="O(n log n)", source="Abdulla et al., PLDI 2025")
 
 
 def linearizable_mutex() -> FastPathChecker:

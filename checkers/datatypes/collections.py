@@ -100,7 +100,7 @@ SET: Final = Model(
     is_read_only=lambda call: call.f == "contains" or parse_reported_change(call.argument, call.result) is False,
     describe_state=lambda state: "in the set" if state else "not in the set",
     summary="elements one by one: add, remove, contains",
-    cost="O(n) for elements added and removed once; else search",
+    cost="O(n log n) for elements added and removed once; else search",
     source="Abdulla et al., PLDI 2025",
 )
 

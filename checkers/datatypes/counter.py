@@ -112,7 +112,7 @@ class CounterBounds:
         name="counter-bounds",
         polls_budget=True,
         models=("counter",),
-        cost="O(n)",
+        cost="O(n log n)",
         source="the counter test of Jepsen: necessary, not sufficient",
     )
     verify = staticmethod(verify_counter_bounds)
@@ -122,12 +122,14 @@ class CounterBounds:
         keys = group_by_key(history, FS)
         start = history.header.initial or 0
         anomalies: list[Anomaly] = []
-        undecided = "" if keys else "the history has no counter"
+        why_inconclusive = "" if keys else "the history has no counter"
         read_count = 0
         for calls in keys.values():
             changes = [call for call in calls if call.f != "read" and call.status != FAIL]
             if type(start) is not int or any(type(call.argument) is not int for call in changes):
-                undecided = f"counter{format_name(calls[0].key)} is changed by something other than whole numbers"
+                why_inconclusive = (
+                    f"counter{format_name(calls[0].key)} is changed by something other than whole numbers"
+                )
                 continue
             bounds = Bounds(changes, start)
             for call in calls:
@@ -135,7 +137,7 @@ class CounterBounds:
                     continue
                 number = _get_number(call, start)
                 if type(number) is not int:
-                    undecided = f"a read of counter{format_name(call.key)} is not a whole number"
+                    why_inconclusive = f"a read of counter{format_name(call.key)} is not a whole number"
                     continue
                 read_count += 1
                 least, most = bounds.find_range(call)
@@ -151,7 +153,7 @@ class CounterBounds:
         else:
             summary = "No counter was read, so nothing can be wrong."
         counts = {"keys": len(keys), "reads": read_count}
-        return build_verdict(self.info.name, anomalies, counts, summary, undecided)
+        return build_verdict(self.info.name, anomalies, counts, summary, why_inconclusive)
 
 
 @dataclass(frozen=True)
@@ -300,7 +302,7 @@ class _NumberedCounter:
         for higher, lower in find_inversions(ranked):
             anomalies.append(self._describe_inversion(higher.call, lower.call))
 
-        lowest_rank = 2 * self.start + 1  # that of a read before all increments
+        lowest_rank = 2 * self.start + 1  # the rank of a read before all increments
         too_low = [call for rank, call in ranked if rank < lowest_rank]
         if too_low:
             anomalies += self._find_out_of_bounds(too_low, increments)

@@ -65,7 +65,7 @@ class StreamingCounter:
             return ()
         invocation, snapshot = self._running.pop(op.process)
         counter = self._counters[to_token(invocation.key)]
-        if counter.broken or counter.undecided:
+        if counter.broken or counter.why_undecided:
             return ()
         problem = counter.end(invocation, op, snapshot)
         if not problem:
@@ -79,7 +79,7 @@ class StreamingCounter:
     def verdicts(self) -> Sequence[Verdict]:
         counters = self._counters.values()
         broken_count = sum(counter.broken for counter in counters)
-        reasons = [counter.undecided for counter in counters if counter.undecided and not counter.broken]
+        reasons = [counter.why_undecided for counter in counters if counter.why_undecided and not counter.broken]
         decided_count = len(counters) - len(reasons)
         counts = {"anomalies": broken_count, "keys": len(counters), "keys_decided": decided_count}
         if broken_count:
@@ -134,7 +134,7 @@ class _StreamedCounter:
         self.key = key
         self.initial = initial
         self.broken = False
-        self.undecided = "" if type(initial) is int else "counters do not start with a whole number"
+        self.why_undecided = "" if type(initial) is int else "counters do not start with a whole number"
         self._is_unnumbered: bool | None = None  # None until that first increment
         # The invocations of open and indeterminate increments, ascending. The two algorithms only read this list.
         self._pending: list[int] = []
@@ -149,13 +149,13 @@ class _StreamedCounter:
         """Process an invocation."""
         if invocation.f in INCREMENTS:
             if invocation.value not in (1, None):
-                self.undecided = f"counter {format_key(self.key)} has increments by more or less than one"
+                self.why_undecided = f"counter {format_key(self.key)} has increments by more or less than one"
             elif isinstance(invocation.value, bool | float):  # in Python, 1.0 and true equal 1
-                self.undecided = f"a value of counter {format_key(self.key)} is not a whole number"
+                self.why_undecided = f"a value of counter {format_key(self.key)} is not a whole number"
             self._pending.append(invocation.index)
             self._numbered.open_increment(invocation.index)
         elif invocation.f != "read":
-            self.undecided = f"{invocation.f!r} is not an operation of a counter"
+            self.why_undecided = f"{invocation.f!r} is not an operation of a counter"
         return self._unnumbered.lowest_count, self._numbered.highest_rank
 
     def end(self, invocation: Op, completion: Op, at_start: _Snapshot) -> str:
@@ -182,13 +182,13 @@ class _StreamedCounter:
             return self._unnumbered.count_increment(invocation.index)
         if not is_unnumbered and not self._is_unnumbered and type(completion.value) is int:
             return self._numbered.count_increment(completion.index, completion.value, rank_at_start)
-        self.undecided = f"an increment of counter {format_key(self.key)} returns a number, and others do not"
+        self.why_undecided = f"an increment of counter {format_key(self.key)} returns a number, and others do not"
         return ""
 
     def _end_read(self, completion: Op, count_at_start: int, rank_at_start: int) -> str:
         number = self.initial if completion.value is None else completion.value
         if type(number) is not int:
-            self.undecided = f"a result of counter {format_key(self.key)} is not a whole number"
+            self.why_undecided = f"a result of counter {format_key(self.key)} is not a whole number"
             return ""
         if self._is_unnumbered:
             return self._unnumbered.check_read(completion.index, number, count_at_start)

@@ -62,14 +62,14 @@ class FinalSet:
             "recovered": 0,
             "never_tried": 0,
         }
-        undecided = "" if keys else "the history has no adds or reads"
+        why_inconclusive = "" if keys else "the history has no adds or reads"
         for calls in keys.values():
             checkpoint()
             reads = [call for call in calls if call.f == "read" and call.ok]
             marked_reads = [read for read in reads if is_marked_final(history, read)]
             final_reads = marked_reads or reads[-1:]
             if not final_reads or not all(isinstance(read.result, list | tuple | None) for read in final_reads):
-                undecided = undecided or f"set{format_name(calls[0].key)} was never read as a list"
+                why_inconclusive = why_inconclusive or f"set{format_name(calls[0].key)} was never read as a list"
                 continue
             adds_of: dict[Hashable, list[Call]] = {}
             for call in calls:
@@ -77,15 +77,15 @@ class FinalSet:
                     adds_of.setdefault(to_token(call.argument), []).append(call)
             anomalies += _compare_final_reads(final_reads, adds_of, counts)
 
-        if counts["never_read"] and not undecided:
-            undecided = f"no set was read after {counts['never_read']:,} of the acknowledged adds"
+        if counts["never_read"] and not why_inconclusive:
+            why_inconclusive = f"no set was read after {counts['never_read']:,} of the acknowledged adds"
         invalid_summary = ""
         if counts["lost"]:
             invalid_summary = (
                 f"{counts['lost']:,} of {counts['acknowledged_elements']:,} acknowledged elements were lost."
             )
         summary = "The final read shows all that was acknowledged."
-        return build_verdict(self.info.name, anomalies, counts, summary, undecided, invalid_summary)
+        return build_verdict(self.info.name, anomalies, counts, summary, why_inconclusive, invalid_summary)
 
 
 def _compare_final_reads(

@@ -559,7 +559,7 @@ class GrowOnlyObject:
 
 
 def _postpone_repeated_adds(repeats: Sequence[RankedCall], others: Sequence[RankedCall]) -> list[RankedCall]:
-    """Raise the rank of each repeated add to that of all calls that ended before it began.
+    """Raise the rank of each repeated add to the highest rank of the calls that ended before it began.
 
     A repeated add changes nothing, so it fits anywhere after the insert of its element.
     """

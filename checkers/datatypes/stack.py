@@ -9,8 +9,8 @@ Otherwise the remaining values have no legal order, and usually two or three of 
 
 Leaving out values never makes a valid history invalid, so bisection finds these few.
 
-Peeling takes O(n √n), for tracking the free moments in `stack_spans`. After Abdulla et al. (PLDI 2025) and Lee and
-Mathur (OOPSLA 2025).
+Cost: O(n log n) if values stay in the stack briefly. Each long stay adds O(n / BLOCK_SIZE) in `stack_spans`, so the
+worst case is O(n²), with a small constant. Source: Abdulla et al. (PLDI 2025); Lee and Mathur (OOPSLA 2025).
 
 Limits: the rule returns None if the verdict may depend on what indeterminate pops took. `puts_and_takes` explains spans
 and empty takes, and has further limits.

@@ -4,12 +4,13 @@
     >>> cover.list_free(), cover.remove(1, 3), cover.remove(2, 5)
     ([0, 5], [1], [2, 3, 4])
 
-Counting every span at every position would take O(n²). So there are three kinds of spans, each with its own structure:
+Counting every span at every position is too slow. So there are three kinds of spans, each with its own structure:
 
     short     Counted position by position. Most spans are short.
     endless   They reach the end of the line. Only the earliest one matters, as it covers all the others.
     long      Counted in blocks (square-root decomposition). Removing one updates the positions of its first and last
-              block, and one number for each block in between. That takes O(√n) for typical n, in NumPy.
+              block, and one number for each block in between. NumPy does that in
+              O(BLOCK_SIZE + n / BLOCK_SIZE).
 """
 
 from __future__ import annotations

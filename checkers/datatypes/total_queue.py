@@ -51,7 +51,7 @@ class TotalQueue:
     info = CheckerInfo(
         name="total-queue",
         polls_budget=True,
-        cost="O(n)",
+        cost="O(n log n)",
         source="the total-queue test of Jepsen",
     )
     verify = staticmethod(verify_total_queue)
@@ -69,16 +69,16 @@ class TotalQueue:
 
         keys = group_by_key(history, frozenset({"enqueue", "dequeue"}))
         anomalies: list[Anomaly] = []
-        undecided = "" if keys else "no operation is an enqueue or a dequeue."
+        why_inconclusive = "" if keys else "no operation is an enqueue or a dequeue."
         totals = {"lost": 0, "duplicates": 0, "invented": 0, "recovered": 0}
         matchings = []
         for calls in keys.values():
             if budget.spent():
-                undecided = "the time ran out"
+                why_inconclusive = "the time ran out"
                 break
             queue = _QueueCalls(calls)
             anomalies += queue.find_anomalies(totals)
-            undecided = undecided or queue.explain_undrained()
+            why_inconclusive = why_inconclusive or queue.explain_undrained()
             matchings.append({"key": queue.key, "doubtful": queue.match_indeterminate()})
 
         acknowledged = sum(call.ok and call.f == "enqueue" for calls in keys.values() for call in calls)
@@ -91,9 +91,9 @@ class TotalQueue:
                 anomalies=select_anomalies(anomalies),
                 counts=counts,
             )
-        if undecided:
+        if why_inconclusive:
             summary = "Not every queue was seen empty at the end."
-            return Verdict(checker=name, answer="unknown", summary=summary, counts=counts, reason=undecided)
+            return Verdict(checker=name, answer="unknown", summary=summary, counts=counts, reason=why_inconclusive)
         summary = f"All of {acknowledged:,} acknowledged elements came out, or may have, and none twice."
         return Verdict(checker=name, answer="valid", summary=summary, counts=counts, certificate={"keys": matchings})
 

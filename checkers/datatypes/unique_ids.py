@@ -88,8 +88,8 @@ class UniqueIds:
 
         counts = {"asked": requested, "acknowledged": issued, "duplicated_ids": len(repeats_of)}
         summary = f"All of {issued:,} IDs are different."
-        undecided = "" if issued else f"no operation {self.f} was acknowledged"
-        return build_verdict(self.info.name, anomalies, counts, summary, undecided, f=self.f)
+        why_inconclusive = "" if issued else f"no operation {self.f} was acknowledged"
+        return build_verdict(self.info.name, anomalies, counts, summary, why_inconclusive, f=self.f)
 
 
 def _name_receivers(first: Call, second: Call) -> str:

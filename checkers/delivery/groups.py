@@ -89,7 +89,7 @@ class GroupLog:
     frontier: int = 0
 
     def find_skips(self, offsets: Sequence[int]) -> Iterator[Skip]:
-        """Move the frontier through time. `offsets` are those of all messages of the log, in order."""
+        """Move the frontier through time. `offsets` lists the offsets of all the log's messages, in order."""
         # A call may have had its effect as soon as it began, and must be explained when it ends.
         timeline: list[tuple[int, OffsetMove | Reading]] = [(move.call.invoke, move) for move in self.advances]
         for reading in self.readings:
@@ -227,7 +227,7 @@ class ConsumerGroups:
             if subscription is None or not offsets_read[key] or offset > max(offsets_read[key]) + 1:
                 log.advances.append(OffsetMove(call, offset))
 
-        # A transaction processes the offsets below those that it commits. If a member's names none, it commits all.
+        # A transaction processes the offsets below its committed ones. If it names none, it commits all.
         is_processing = call.f == "txn" and (subscription is not None or commits is not None)
         for key, offsets in offsets_read.items():
             reading = Reading(call, end, offsets)

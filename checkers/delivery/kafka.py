@@ -12,7 +12,7 @@ The values of one log differ, so each read names its send, and no search is need
 An unread message is lost only if a reader skipped it or a drain lacks it, because a consumer may have read it and died.
 The certificate of a valid verdict has each log, and the moment at which each message was committed.
 
-Cost: O(n log n). Source: the anomalies are those of Jepsen's analyses of Redpanda 21.10 and Bufstream 0.1.
+Cost: O(n log n). Source: the anomalies come from Jepsen's analyses of Redpanda 21.10 and Bufstream 0.1.
 Limits: only one circular read is reported. Retention and compaction of a log look like lost messages.
 """
 
@@ -166,22 +166,22 @@ class LogConsistency:
         read_count = len(messages) - len(unread)
         unseen = [message for message in unread if message.committed != NEVER and not message.is_lost]
         if unseen:
-            undecided = (
+            why_inconclusive = (
                 f"no client read {format_count(len(unseen), 'committed message')}, such as {unseen[0]}. "
                 "End the history with a drain of every key."
             )
         elif not read_count:
-            undecided = "no message was read."
+            why_inconclusive = "no message was read."
         else:
-            undecided = analysis.doubt
+            why_inconclusive = analysis.why_inconclusive
 
         counts = {"messages": len(messages), "read": read_count, "unseen": len(unseen)}
         summary = f"Clients read {format_count(read_count, 'message')}; none was lost, repeated or out of order."
         if analysis.lag:
             counts["not_yet_consumed"] = analysis.lag
             summary += f" Consumer groups had yet to get {format_count(analysis.lag, 'message')} at the end."
-        certificate = {} if analysis.anomalies or undecided else analysis.build_certificate()
-        return build_verdict(self.info.name, analysis.anomalies, counts, summary, undecided, **certificate)
+        certificate = {} if analysis.anomalies or why_inconclusive else analysis.build_certificate()
+        return build_verdict(self.info.name, analysis.anomalies, counts, summary, why_inconclusive, **certificate)
 
 
 class _LogMessage(msgspec.Struct, gc=False, eq=False):
@@ -273,14 +273,14 @@ class _LogAnalysis:
     """The passes over one history. A *relay* is a call that both sends and consumes.
 
     Attributes:
-        doubt: Why it is unknown whether a group skipped messages; "" if it is known.
+        why_inconclusive: Why it is unknown whether a group skipped messages; "" if it is known.
         lag: How many messages the groups had not reached at the end.
     """
 
     def __init__(self, history: History) -> None:
         self.anomalies: list[Anomaly] = []
         self.logs: defaultdict[str, _KeyLog] = defaultdict(_KeyLog)
-        self.doubt = ""
+        self.why_inconclusive = ""
         self.lag = 0
         self._history = history
         self._is_isolated = "read-uncommitted" not in history.header.level
@@ -638,7 +638,7 @@ class _LogAnalysis:
         is_own_run = any(op.f == FINAL_READS for op in self._history.fault_events)
         has_members = any(group_log.has_members for group_log in group_logs)
         if is_own_run and has_members and not any(group_log.readings for group_log in group_logs):
-            self.doubt = "no member of a consumer group got a message."
+            self.why_inconclusive = "no member of a consumer group got a message."
 
         for group_log in group_logs:
             key = group_log.key
@@ -660,7 +660,7 @@ class _LogAnalysis:
                 self._report("processed-twice", [first, second], sentence, message, offset=offset)
 
     def _report_skip(self, group_log: GroupLog, skip: Skip) -> None:
-        """Report a skip. If it has an excuse, only note the doubt."""
+        """Report a skip. If it has an excuse, only make the verdict inconclusive."""
         message = self.logs[group_log.key].slots[skip.first_skipped]
         group = "its consumer group"
         if group_log.name is not None:
@@ -670,7 +670,9 @@ class _LogAnalysis:
             f" {format_count(skip.skipped_count, 'message')} before it, from offset {skip.first_skipped} on"
         )
         if skip.excuse:
-            self.doubt = self.doubt or f"{process_name(skip.call.process)} {sentence}; {skip.excuse}."
+            self.why_inconclusive = (
+                self.why_inconclusive or f"{process_name(skip.call.process)} {sentence}; {skip.excuse}."
+            )
             return
         ops = [skip.last_mover, _find_offset_witness(message), skip.call]
         self._report("group-skip", ops, f"{sentence}. No commit had moved the group there.", message)

@@ -220,7 +220,7 @@ class _FloatingWrites:
         self._highest_ceilings.append(highest)
 
     def list_between(self, after: Position, before: Position) -> Iterator[Write]:
-        """Yield those that real time may allow there: first the acknowledged, then the others from the latest on."""
+        """Yield the writes that real time may allow there: acknowledged ones, then the others, latest first."""
         last_revision, _ = before
         first = bisect_left(self._highest_ceilings, after)
         yield from self.acknowledged[first : bisect_right(self.acknowledged, last_revision, key=_floor)]

@@ -2,7 +2,7 @@
 
     put a → revision 2, put a → 3, put a → 4, a stream delivers 2 and 4        the event of 3 is lost
 
-The guarantees are those of etcd's documentation. The true changes are taken from the answers to writes and from all
+The guarantees come from etcd's documentation. The true changes are taken from the answers to writes and from all
 streams together, so no access to disks is needed. This module compares each stream with them. If all agree, `store`
 searches for an execution of the writes, which is the certificate of a valid verdict.
 
@@ -194,11 +194,11 @@ class WatchConsistency:
             f"{format_count(stream_count, 'stream')} delivered {format_count(event_count, 'event')}; "
             "none was lost, repeated or out of order, and one order of the writes explains them all."
         )
-        undecided = analysis.describe_lag()
-        if not undecided and not event_count:
-            undecided = "no stream delivered an event."
+        why_inconclusive = analysis.describe_lag()
+        if not why_inconclusive and not event_count:
+            why_inconclusive = "no stream delivered an event."
         anomalies = list(analysis.anomalies.values())
-        return build_verdict(self.info.name, anomalies, counts, summary, undecided, writes=analysis.execution)
+        return build_verdict(self.info.name, anomalies, counts, summary, why_inconclusive, writes=analysis.execution)
 
 
 class _RevisionSeen(NamedTuple):
@@ -216,7 +216,7 @@ class _StreamState:
         watch: The call that opened it.
         start: The first revision that it should deliver.
         batches: Its successful calls of `events`.
-        delivered: The call that delivered each change, in order of arrival. The changes are those of `known`.
+        delivered: The call that delivered each change, in order of arrival. The changes are in `known`.
         progress: The highest revision of an event or bookmark after each batch.
     """
 
@@ -271,12 +271,12 @@ class _WatchAnalysis:
         self.execution: list[list[int]] = []
         self._history = history
         self._final_phase = _find_final_phase(history)
-        self._final_streams: dict[Any, _StreamState | None] = {}  # by process, for those that watch in that phase
+        self._final_streams: dict[Any, _StreamState | None] = {}  # by process, if it watches in that phase
         self._writes: list[Write] = []
         self._failed_writes: list[Call] = []
         self._write_at: dict[int, Write] = {}  # by revision, the write that was acknowledged with it
         self._revisions_seen: list[_RevisionSeen] = []
-        self._records: list[_RevisionSeen] = []  # by completion, those that were higher than all before
+        self._records: list[_RevisionSeen] = []  # each new highest revision, by completion
         self._facts: dict[tuple[Change, Token], Fact] = {}  # what events tell of the state before them, once each
         self._changes_by_key: defaultdict[str | None, list[Change]] = defaultdict(list)  # in order; None has them all
         self._watchers_by_key: dict[str, list[tuple[int, _StreamState]]] = {}  # a cache of `_list_watchers`

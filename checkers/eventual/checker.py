@@ -77,13 +77,13 @@ class Eventual:
         are_counters = _has_counters(history.header.model, [call for calls in objects for call in calls])
         analysis = _ConvergenceAnalysis(history, are_counters)
         if not objects:
-            analysis.doubts.append("the history has no adds or reads")
+            analysis.inconclusive_reasons.append("the history has no adds or reads")
         for calls in objects:
             analysis.judge_object(calls)
         if history.header.final_reads == "guessed":
             analysis.drop_uncertain_anomalies()
         if not analysis.final_reads:
-            analysis.doubts.append("no final read succeeded")
+            analysis.inconclusive_reasons.append("no final read succeeded")
 
         convergence_s = _measure_convergence(history, analysis.lagging)
         verdict = build_verdict(
@@ -91,7 +91,7 @@ class Eventual:
             analysis.anomalies,
             {"keys": len(objects), **analysis.count()},
             analysis.summarize(convergence_s),
-            analysis.doubts[0] if analysis.doubts else "",
+            analysis.inconclusive_reasons[0] if analysis.inconclusive_reasons else "",
             counters=are_counters,
             final_reads=sorted(analysis.final_reads),
         )
@@ -105,7 +105,7 @@ class _ConvergenceAnalysis:
     """Collects what the objects of one history show.
 
     Attributes:
-        doubts: Reasons why the history cannot be valid, even if it has no anomaly.
+        inconclusive_reasons: Reasons why the history cannot be valid, even if it has no anomaly.
         lagging: Pairs of an acknowledged add and a later read that lags behind it.
         final_reads: The invocations of the final reads that succeeded.
     """
@@ -113,7 +113,7 @@ class _ConvergenceAnalysis:
     history: History
     are_counters: bool
     anomalies: list[Anomaly] = field(default_factory=list)
-    doubts: list[str] = field(default_factory=list)
+    inconclusive_reasons: list[str] = field(default_factory=list)
     lagging: list[tuple[Call, Call]] = field(default_factory=list)
     final_reads: list[int] = field(default_factory=list)
     acknowledged_count: int = 0
@@ -126,9 +126,9 @@ class _ConvergenceAnalysis:
         final_reads = [read for read in final_attempts if read.ok]
         self.final_reads += [read.invoke for read in final_reads]
         self.acknowledged_count += sum(add.ok for add in adds)
-        doubt = _find_doubt(history, adds, final_attempts) or describe_unread(history, calls, final_reads)
-        if doubt:
-            self.doubts.append(doubt)
+        reason = _explain_inconclusive(history, adds, final_attempts) or describe_unread(history, calls, final_reads)
+        if reason:
+            self.inconclusive_reasons.append(reason)
 
         if not self.are_counters:
             self.anomalies += sets.find_anomalies(history, adds, reads, final_reads)
@@ -138,13 +138,15 @@ class _ConvergenceAnalysis:
             self.anomalies += counters.find_anomalies(history, adds, final_reads)
             self.lagging += counters.pair_lagging(history.header.initial or 0, adds, reads)
         except counters.UnlistableSumsError as error:
-            self.doubts.append(str(error))
+            self.inconclusive_reasons.append(str(error))
 
     def drop_uncertain_anomalies(self) -> None:
         """Keep only the anomalies that hold whichever reads are final."""
         certain = [anomaly for anomaly in self.anomalies if anomaly.name == "invented-element"]
         if len(certain) < len(self.anomalies):
-            self.doubts.append('the last reads are incomplete, but without times or "final?" they may just lag')
+            self.inconclusive_reasons.append(
+                'the last reads are incomplete, but without times or "final?" they may just lag'
+            )
         self.anomalies = certain
 
     def count(self) -> dict[str, int]:
@@ -186,7 +188,7 @@ def _has_counters(model: str, calls: Sequence[Call]) -> bool:
     return any(call.f == "read" and call.ok and isinstance(call.result, int | float) for call in calls)
 
 
-def _find_doubt(history: History, adds: Sequence[Call], final_attempts: Sequence[Call]) -> str:
+def _explain_inconclusive(history: History, adds: Sequence[Call], final_attempts: Sequence[Call]) -> str:
     """Say why an object's final reads, of any outcome, cannot show that it converged. Return "" if they can."""
     unanswered = find_unanswered(history, final_attempts)
     if unanswered is not None:

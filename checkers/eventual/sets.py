@@ -34,7 +34,7 @@ def find_anomalies(
     """
     initial = _index_elements(history.header.initial)
     attempted = {to_token(add.argument): add.argument for add in adds}
-    first_adds: dict[Token, Call] = {}  # of those that may have happened
+    first_adds: dict[Token, Call] = {}  # only adds that may have happened
     for add in adds:
         if add.ok or add.indeterminate:
             first_adds.setdefault(to_token(add.argument), add)

@@ -1,6 +1,6 @@
 """Linearizability: is there one order of the operations that respects real time and explains every answer?
 
-The definition is that of Herlihy and Wing, "Linearizability: A Correctness Condition for Concurrent Objects", TOPLAS
+The definition is from Herlihy and Wing, "Linearizability: A Correctness Condition for Concurrent Objects", TOPLAS
 1990. Start reading at `checker`, which gives each object to the cheapest method that can decide it:
 
 | the object | is decided by | cost for n operations |

@@ -3,7 +3,7 @@
 A window of a proof starts where no operation was open. There, only the set of possible states matters: an indeterminate
 call from before may still take effect, and the proof treats it as one of the window's.
 
-Cost: that of `search`, and for a violation that of `witness`.
+Cost: see `search`. A violation adds the cost of `witness`.
 """
 
 from __future__ import annotations

@@ -57,7 +57,7 @@ class StepWindow:
     Attributes:
         states: The possible states at the start.
         steps: The steps to consider.
-        must: Those that certainly happened in the window.
+        must: The steps that certainly happened in the window.
         until: The last event to consider.
     """
 

@@ -168,7 +168,7 @@ class Limits:
             movers = self.movers[-1]
             observers = self.observers[-1]
             cursor = self.arrived[first - 1]
-        # Invariant: `movers` and `observers` are those of the limit before. Limits share them while nothing changes,
+        # Invariant: `movers` and `observers` belong to the previous limit. Limits share them while nothing changes,
         # so they are copied before a change. Each round removes the step that was due, and adds the new ones.
         for number in range(first, min(first + AT_ONCE, len(self.limits))):
             changed = False

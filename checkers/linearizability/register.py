@@ -154,7 +154,7 @@ class RegisterColumns:
         place: int64, e.g. 1. The number of the operation's register, below `places`.
         aborted: bool, e.g. False. Whether the operation is a failed write or compare-and-set.
         intended: int64, e.g. NO_VALUE. The value that an aborted operation tried to write. Empty for a mutex.
-        order: intp. The rows sorted by register, or None if there is only one. Those of register r are
+        order: intp. The rows sorted by register, or None if there is only one. The rows of register r are
             `order[edges[r] : edges[r + 1]]`.
     """
 
@@ -248,7 +248,7 @@ class RegisterColumns:
         argument = operations.argument[rows]
         values = operations.values
         if isinstance(values, ValueTable):
-            # Pairs of numbers are taken apart already. Their codes follow those of null (0) and of the numbers.
+            # Pairs of numbers are taken apart already. Their codes follow the codes of null (0) and the numbers.
             pair = argument - 1 - len(values.numbers)
             plain = (pair >= 0) & (pair < len(values.firsts))
             self.expected[rows[plain]] = values.firsts[pair[plain]]
@@ -303,7 +303,7 @@ class RegisterColumns:
 
 
 class _ValueCodes:
-    """Codes for values: those of the history, extended by values that occur only inside a cas argument."""
+    """The history's value codes, extended by codes for values that occur only inside a cas argument."""
 
     def __init__(self, values: Sequence[Any]) -> None:
         self.source = values

@@ -117,7 +117,7 @@ class StreamingRegister:
         if begun is None:
             return ()
         key = self._key(begun)
-        if key.broken or key.undecided:
+        if key.broken or key.why_undecided:
             return ()
         try:
             key.end(begun, op)
@@ -132,7 +132,7 @@ class StreamingRegister:
     def verdicts(self) -> Sequence[Verdict]:
         total = len(self._keys)
         broken = sum(key.broken for key in self._keys.values())
-        undecided = [key for key in self._keys.values() if key.undecided and not key.broken]
+        undecided = [key for key in self._keys.values() if key.why_undecided and not key.broken]
         decided = total - len(undecided)
         answer: Answer
         reason = ""
@@ -142,7 +142,7 @@ class StreamingRegister:
         elif undecided:
             answer = "unknown"
             summary = "Not every key could be decided."
-            examples = "; ".join(f"{format_key(key.key)}: {key.undecided}" for key in undecided[:3])
+            examples = "; ".join(f"{format_key(key.key)}: {key.why_undecided}" for key in undecided[:3])
             reason = f"{examples}; keys decided: {decided} of {total}."
         else:
             answer = "valid"
@@ -177,7 +177,7 @@ class _LiveRegister:
         self.key = key
         self.header = header
         self.broken = False
-        self.undecided = ""
+        self.why_undecided = ""
         self.blocks: dict[Token, _LiveValue] = {}
         self.chains: list[_LiveChain] = []
         self.writes: dict[Token, _PendingWrite] = {}
@@ -191,7 +191,7 @@ class _LiveRegister:
 
     def begin(self, op: Op) -> None:
         """An operation begins."""
-        if self.broken or self.undecided:
+        if self.broken or self.why_undecided:
             return
         if op.f in ("read", "cas"):
             self.observers[op.index] = op
@@ -199,12 +199,12 @@ class _LiveRegister:
             return
         is_cas = op.f == "cas"
         if op.f != "write" and not (is_cas and isinstance(op.value, list) and len(op.value) == 2):
-            self.undecided = f"{op.f!r} is not an operation of a register"
+            self.why_undecided = f"{op.f!r} is not an operation of a register"
             return
         new = _written_value(op)
         token = to_token(new)
         if token in self.writes or token in self.blocks:
-            self.undecided = f"the value {format_plain(new)} was written twice or is the initial one"
+            self.why_undecided = f"the value {format_plain(new)} was written twice or is the initial one"
             return
         old = to_token(op.value[0]) if is_cas else None
         self.writes[token] = _PendingWrite(op=op, old=old, new=token, is_cas=is_cas)
@@ -247,7 +247,7 @@ class _LiveRegister:
         if not self.header.is_mismatch(ended.error):
             return
         if self.header.fail_cas != "returned" or not isinstance(ended.value, list) or len(ended.value) != 3:
-            self.undecided = "a compare-and-set was refused without returning the state"
+            self.why_undecided = "a compare-and-set was refused without returning the state"
             return
         current = to_token(ended.value[2])
         if current == to_token(begun.value[0]):
@@ -320,7 +320,7 @@ class _LiveRegister:
             chain.finished = now
             chain.finished_by = op.index
         chain.starting = max(chain.starting, op.index)
-        # Invariant: no two chains conflict. Only this chain has changed, so only its pairs need a look.
+        # Invariant: no two chains conflict. Only this chain has changed, so only its pairs need checking.
         for other in self.chains:
             if other is chain:
                 continue

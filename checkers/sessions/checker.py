@@ -231,8 +231,8 @@ class _SessionJudge:
         if findings or trace.impossible:
             with overtime():
                 return self._invalid_verdict(findings)
-        if findings.undecided or len(trace.ambiguous):
-            why = findings.undecided or _describe_ambiguous_reads(trace)
+        if findings.why_inconclusive or len(trace.ambiguous):
+            why = findings.why_inconclusive or _describe_ambiguous_reads(trace)
             reason = f"judged by {self.rules.definition}, {why}"
             return self._verdict("unknown", "Not every read could be judged.", reason=reason)
         return self._verdict("valid", self._describe_valid(findings.obliged), certificate=certificate)
@@ -343,7 +343,7 @@ class _CausalJudge(_SessionJudge):
     def _decide(self) -> tuple[Findings, dict[str, Any]]:
         """One order for all sessions implies causality. Only if none exists, check the reads one by one."""
         findings, certificate = super()._decide()
-        if not findings or findings.undecided:
+        if not findings or findings.why_inconclusive:
             return findings, certificate
         return exact.find_overwritten_reads(self.trace, self.rules, self.spent), {
             "asked": self.rules.asked(),

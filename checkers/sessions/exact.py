@@ -51,7 +51,7 @@ class Findings:
         order: An order of the writes that explains every read.
         orders: One order per session, if no single order does.
         obliged: How many reads had to see some write.
-        undecided: Why the result is inconclusive, or "".
+        why_inconclusive: Why the result is inconclusive, or "".
     """
 
     stale: list[int] = field(default_factory=list)
@@ -60,7 +60,7 @@ class Findings:
     order: Column | None = None
     orders: dict[int, Column] = field(default_factory=dict)
     obliged: int = 0
-    undecided: str = ""
+    why_inconclusive: str = ""
 
     def __bool__(self) -> bool:
         return bool(self.stale or self.cycle)
@@ -273,7 +273,7 @@ def judge(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Findings
     if clocks.complete:
         _arrange(trace, rules, conditions, findings, spent)
     else:
-        findings.undecided = TIME_OVER
+        findings.why_inconclusive = TIME_OVER
     return findings
 
 
@@ -304,7 +304,7 @@ def find_overwritten_reads(trace: ReadTrace, rules: Rules, spent: Callable[[], b
                 findings.newer[read] = write
     findings.stale = sorted(findings.newer)
     if not findings and not clocks.complete:
-        findings.undecided = TIME_OVER
+        findings.why_inconclusive = TIME_OVER
     return findings
 
 
@@ -402,7 +402,7 @@ def _arrange(
             return
         findings.orders = {}
     if result is None:
-        findings.undecided = TIME_OVER
+        findings.why_inconclusive = TIME_OVER
     elif isinstance(result, list):
         findings.cycle = result
     else:

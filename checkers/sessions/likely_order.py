@@ -27,7 +27,7 @@ from splitbrain.harness.history.operations import NEVER
 
 
 def rank_writes_by_time(trace: ReadTrace) -> Column:
-    """Rank the writes by when they had certainly happened: at their response, or that of their first read."""
+    """Rank the writes by when they had certainly happened: at their own response, or their first read's."""
     happened = np.where(trace.reads, NEVER, trace.response)
     reads = np.flatnonzero(trace.source >= 0)
     np.minimum.at(happened, trace.source[reads], trace.response[reads])

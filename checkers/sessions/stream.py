@@ -68,7 +68,7 @@ class _SessionVersions:
 class _KeyVersions:
     """What is remembered of one key."""
 
-    __slots__ = ("finished", "forgotten", "key", "open", "read_early", "undecided", "values", "versions")
+    __slots__ = ("finished", "forgotten", "key", "open", "read_early", "values", "versions", "why_undecided")
 
     def __init__(self, key: Any) -> None:
         self.key = key
@@ -78,7 +78,7 @@ class _KeyVersions:
         self.read_early: dict[Token, Version] = {}  # the versions that reads returned for open writes
         self.finished = NOTHING_KNOWN  # the newest write that has ended
         self.forgotten = OLDEST  # nothing is remembered up to this version
-        self.undecided = ""  # why the key cannot be judged by its versions
+        self.why_undecided = ""  # why the key cannot be judged by its versions
 
 
 class _Begun(msgspec.Struct, frozen=True):
@@ -188,7 +188,9 @@ class StreamingSessions:
             value = _written_value(op)
             new = to_token(value)
             if new in key.open or new in key.values or new == self._initial:
-                key.undecided = key.undecided or f"{format_plain(value)} was written twice or is the initial value"
+                key.why_undecided = (
+                    key.why_undecided or f"{format_plain(value)} was written twice or is the initial value"
+                )
             key.open[new] = begun
 
     def _on_read(self, ended: Op, begun: _Begun, value: Any) -> Sequence[Anomaly]:
@@ -235,7 +237,7 @@ class StreamingSessions:
         read_disagrees = early is not None and early != version
         is_taken = early is None and _contains(key.versions, version)
         if read_disagrees or is_taken:
-            key.undecided = f"version {format_version(version)} contradicts another one"
+            key.why_undecided = f"version {format_version(version)} contradicts another one"
             return ()
         self.writes += 1
         anomalies = []
@@ -258,7 +260,7 @@ class StreamingSessions:
         key = begun.key
         value = _written_value(begun.op)
         key.open.pop(to_token(value), None)
-        if key.read_early.pop(to_token(value), None) is not None and not key.undecided:
+        if key.read_early.pop(to_token(value), None) is not None and not key.why_undecided:
             return [self._report_impossible("aborted-read", begun, value)]
         returns_state = begun.op.f == "cas" and self._header.returns_state(ended.error)
         if returns_state and isinstance(ended.value, list) and len(ended.value) == 3:
@@ -269,9 +271,9 @@ class StreamingSessions:
 
     def _require_version(self, key: _KeyVersions, ended: Op, begun: _Begun) -> bool:
         """Whether a key can be judged by its versions, up to this operation."""
-        if ended.version is None and not key.undecided:
-            key.undecided = f"operation {begun.op.index} returned no version"
-        return not key.undecided
+        if ended.version is None and not key.why_undecided:
+            key.why_undecided = f"operation {begun.op.index} returned no version"
+        return not key.why_undecided
 
     def _insert_version(self, key: _KeyVersions, begun: _Begun, version: Version, value: Any) -> list[Anomaly]:
         """Record the version of a write, and check that it is newer than everything that it must follow."""
@@ -299,7 +301,7 @@ class StreamingSessions:
             return ""
         elif not _contains(key.versions, version):
             return "garbage-read"
-        key.undecided = f"version {format_version(version)} contradicts another one"
+        key.why_undecided = f"version {format_version(version)} contradicts another one"
         return "undecided"
 
     @staticmethod
@@ -399,7 +401,7 @@ class StreamingSessions:
 
     def _open_questions(self) -> list[str]:
         """List the reasons why the verdict is inconclusive."""
-        undecided = [f"{format_key(key.key)}: {key.undecided}" for key in self._keys.values() if key.undecided]
+        undecided = [f"{format_key(key.key)}: {key.why_undecided}" for key in self._keys.values() if key.why_undecided]
         questions = undecided[:3]
         advice = "which takes the whole history to judge"
         if self._across_keys and self.keys_unordered:

@@ -17,7 +17,7 @@ Cost: O(n log n) for n operations.
 Source: Golab, Li, Shah (PODC 2011); Golab et al. (ICDCS 2014); P(stale after t) as in Bailis et al. (VLDB 2012).
 
 Limits: without versions, k and delta of a read are lower bounds. Then "valid" for a limit needs a k of the whole key
-(see `checkers.staleness.zones`), and the answer is "unknown" otherwise. Times are those of the recorder.
+(see `checkers.staleness.zones`), and the answer is "unknown" otherwise. Times come from the recorder.
 """
 
 from __future__ import annotations

@@ -85,7 +85,7 @@ def count_missed(reads: ReadsToJudge, writes: FinishedWrites) -> MissedCounts:
     if not len(stale):
         return missed
 
-    # Sort the writes by key and then by rank. Those of a read's key from `first_newer` on are newer than its value.
+    # Sort the writes by key and then by rank. From `first_newer` on, a key's writes are newer than the read's value.
     span = int(ranks.max()) + 2
     rank_codes = writes.key * span + write_rank
     by_rank = np.argsort(rank_codes, kind="stable")

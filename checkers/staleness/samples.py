@@ -57,7 +57,7 @@ class Samples:
 def collect_samples(history: History) -> Samples:
     """Collect the reads and writes of a history, and count what each read missed."""
     trace = build_trace(history)
-    # These arrays have an entry for each operation of the trace, but only those of writes mean something.
+    # These arrays have an entry for each operation of the trace, but only the entries of writes are used.
     first_read_end = np.full(len(trace), NEVER)
     reads_of_writes = np.flatnonzero(trace.source >= 0)
     np.minimum.at(first_read_end, trace.source[reads_of_writes], trace.response[reads_of_writes])

@@ -2,7 +2,7 @@
 
     check_stream(Path("history.jsonl"), {"model": "session"}).outcome
 
-The result is like that of any other check, but without certificates, as checking those needs the whole history.
+The result looks like any other, but has no certificates, because verifying them needs the whole history.
 
 Limits: only the models in MODELS can be streamed, and their streaming checkers may decide less than the offline ones.
 """

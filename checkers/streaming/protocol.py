@@ -1,7 +1,7 @@
 """The protocol of streaming checkers, which take one event after another.
 
 A streaming checker returns each violation at the event that completes it. After any number of events, its verdict is
-that of the offline checker on a history that ends there, or "unknown".
+the offline checker's verdict on a history that ends there, or "unknown".
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ class StreamingChecker(Protocol):
 
     @property
     def info(self) -> CheckerInfo:
-        """Its name, role and guarantees: those of the offline checker."""
+        """The name, role and guarantees of the offline checker."""
 
     def event(self, op: Op) -> Sequence[Anomaly]:
         """Process the next event, which may be a fault event. Returns the anomalies that it completes."""

@@ -72,14 +72,14 @@ class Bank:
         for read in with_checkpoints(reads):
             anomalies += self._check_read(read, total, source, first_read=reads[0])
         summary = ""
-        undecided = ""
+        why_inconclusive = ""
         if total is None:
-            undecided = "no read shows balances"
+            why_inconclusive = "no read shows balances"
         else:
             summary = f"All of {len(reads):,} reads show a total of {total:,}."
         counts = {"reads": len(reads)}
         return build_verdict(
-            self.info.name, anomalies, counts, summary, undecided, total=total, overdraft=self.overdraft
+            self.info.name, anomalies, counts, summary, why_inconclusive, total=total, overdraft=self.overdraft
         )
 
     def _find_total(self, initial: Any, reads: list[Call]) -> tuple[int | None, Call | None]:

@@ -134,7 +134,7 @@ class Transactions:
             return verdict if with_absences.answer == "valid" else with_absences
 
     def choose_level(self, header: Header) -> Level:
-        """Return the level of the option, else that of the header, else the strongest that can be checked.
+        """Return the option's level, else the header's, else the strongest that can be checked.
 
         Raises:
             UsageError: The option names no level.

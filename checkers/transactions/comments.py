@@ -43,22 +43,22 @@ class Comments:
         """Judge every read. Keys are ignored, because a read lists the ids of all keys."""
         writes: dict[Hashable, Call] = {}  # by id
         reads: list[Call] = []
-        undecided = ""
+        why_inconclusive = ""
         for call in iterate_calls(history):
             if call.f in ("write", "add", "insert") and (call.ok or call.indeterminate):
                 first_write = writes.setdefault(to_token(call.argument), call)
                 if first_write is not call:
-                    undecided = f"{format_value(call.argument)} was written twice"
+                    why_inconclusive = f"{format_value(call.argument)} was written twice"
             elif call.f == "read" and call.ok and isinstance(call.result, list | tuple):
                 reads.append(call)
         if not reads:
-            undecided = undecided or "there are no reads"
+            why_inconclusive = why_inconclusive or "there are no reads"
 
         acknowledged_ids = [token for token, write in writes.items() if write.ok]
         acknowledged_ids.sort(key=lambda token: writes[token].response)
         anomalies: list[Anomaly] = []
         unknown_count = 0
-        if not undecided:
+        if not why_inconclusive:
             for read in reads:
                 checkpoint()
                 seen_ids = {to_token(element) for element in read.result}
@@ -66,7 +66,7 @@ class Comments:
                 anomalies += _check_read(read, seen_ids, writes, acknowledged_ids)
         counts = {"reads": len(reads), "writes": len(writes), "unknown_elements": unknown_count}
         summary = f"All of {len(reads):,} reads see what came before."
-        return build_verdict(self.info.name, anomalies, counts, summary, undecided)
+        return build_verdict(self.info.name, anomalies, counts, summary, why_inconclusive)
 
 
 def _check_read(

@@ -269,7 +269,7 @@ def _find_known_arcs(precedence: Precedence, nodes: Ints) -> tuple[Ints, Ints]:
     """Return the sources and targets of arcs among `nodes` whose transitive closure is their known order."""
     chain_of = precedence.node_chain[nodes]
     place = precedence.node_place[nodes]
-    unchained = nodes[chain_of < 0]  # those of indeterminate transactions
+    unchained = nodes[chain_of < 0]  # the nodes of indeterminate transactions
     sources = []
     targets = []
     for chain in range(precedence.chain_count):

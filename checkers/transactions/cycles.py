@@ -339,7 +339,7 @@ def find_weakest_cycles(members: Ints, edges: Edges, table: TransactionTable, st
     Args:
         members: The rows of the component, with its hubs and barriers.
         edges: The dependencies among them.
-        strength, order: Those of the requested level. Cycles that it allows are not reported.
+        strength, order: What the requested level demands. Cycles that it allows are not reported.
 
     Raises:
         TimeIsUp: The time ran out before any cycle was found.

@@ -208,7 +208,7 @@ def find_dependencies(facts: Facts, versions: VersionOrder) -> tuple[Edges, int]
     """Return all edges, and the number of hubs. Hubs are numbered after the transactions."""
     key_of = facts.table.step_key
 
-    # ww: consecutive versions of a list. A wr edge already connects those of a register.
+    # ww: consecutive versions of a list. A wr edge already connects a register's versions.
     earlier = versions.order[:-1]
     later = versions.order[1:]
     is_same_list = (key_of[earlier] == key_of[later]) & facts.is_list[key_of[earlier]]

@@ -99,7 +99,7 @@ class DependencyGraph:
         return cycles
 
     def _select_edges(self, members: Ints) -> Edges:
-        """Return the edges within a component, including those of hubs."""
+        """Return the edges within a component, including the edges of hubs."""
         is_member = np.zeros(self.node_count, bool)
         is_member[members[members < self.node_count]] = True  # without barriers
         return self.edges.select(is_member[self.edges.source] & is_member[self.edges.target])

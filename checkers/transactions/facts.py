@@ -4,7 +4,7 @@
     facts.order, .starts     the known order of the versions of each key
     facts.reads              the version that each read saw
 
-A version is identified by the step that wrote it, and the version of a list is that of its last element. "Write" means
+A version is identified by the step that wrote it, and a list has the version of its last element. "Write" means
 an append too, unless the text says otherwise.
 
 A transaction's own appends are first stripped from its reads. Every read of a list must then be a prefix of the longest
@@ -506,7 +506,7 @@ class Facts:
         return diverges
 
     def _find_element_writes(self, reads: Ints, values: Ints) -> Ints:
-        """Return the step that wrote each value, or -1. Report those that nobody wrote, or only a failed transaction.
+        """Return the step that wrote each value, or -1. Report values that nobody wrote, or only a failed transaction.
 
         Args:
             reads, values: For each value, the step that read it, and its code.
@@ -580,7 +580,7 @@ class Facts:
         self._report("write-order", earlier[is_reordered], later[is_reordered])
 
     def _look_up_versions(self, reads: Ints, depth: Ints) -> ExternalReads:
-        """Find the version of each read: that of its last element, or the initial state if it has none."""
+        """Find the version of each read: its last element's version, or the initial state if it has none."""
         version = np.full(len(reads), -1)
         has_elements = depth > 0
         starts = self.starts[self.table.step_key[reads[has_elements]]]
@@ -588,7 +588,7 @@ class Facts:
         return ExternalReads(step=reads, version=version, depth=depth)
 
     def _check_future_reads(self, reads: ExternalReads) -> Ints:
-        """Report and return the reads that show an append of their own transaction among those of others."""
+        """Report and return the reads that show an append of their own transaction among foreign appends."""
         first_own_place = np.full(self.group_count, UNSEEN)
         np.minimum.at(first_own_place, self.group[self.grouped_writes], self.place[self.grouped_writes])
         future: Ints = reads.step[first_own_place[self.group[reads.step]] < reads.depth]

@@ -2,7 +2,7 @@
 
 Every key is written once. A read sees a key written, or not yet (null).
 
-    read → x: 1, y: null         the write of x came before that of y
+    read → x: 1, y: null         the write of x came before the write of y
     read → x: null, y: 1         and the other way round
 
 For each pair of keys, the checker keeps the first read that saw one without the other, and looks for a read that saw
@@ -78,11 +78,11 @@ class LongFork:
         rewritten += [key for key, values in values_shown.items() if len(values) > 1]
         if rewritten:
             key = format_value(rewritten[0])
-            undecided = f"key {key} has more than one value, so its order doesn't follow from null alone"
-            return build_verdict(self.info.name, [], counts, "", undecided)
-        undecided = "" if reads else "there are no reads"
+            why_inconclusive = f"key {key} has more than one value, so its order doesn't follow from null alone"
+            return build_verdict(self.info.name, [], counts, "", why_inconclusive)
+        why_inconclusive = "" if reads else "there are no reads"
         summary = f"All of {len(reads):,} reads see the writes in one order."
-        return build_verdict(self.info.name, list(_find_forks(reads)), counts, summary, undecided)
+        return build_verdict(self.info.name, list(_find_forks(reads)), counts, summary, why_inconclusive)
 
 
 def _list_steps(call: Call) -> list[Step]:

@@ -178,7 +178,7 @@ class _DirectedClocks:
             rose_last_round = rose
 
     def _raise_clocks(self, nodes: Ints, predecessors: ClockRows) -> Ints:
-        """Raise the clock of each node to at least that of its predecessors, and return the nodes that changed.
+        """Raise the clock of each node to at least its predecessors' clocks, and return the nodes that changed.
 
         Raises:
             ContradictionError: A node would precede itself.

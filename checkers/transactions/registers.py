@@ -144,7 +144,7 @@ class RegisterJudge:
         self._ambiguity = f"values repeat among {len(facts.table):,} transactions"  # each search makes it more precise
 
     def judge(self, level: Level) -> RegisterResult:
-        """Judge a level. The certificate may be that of a stronger one."""
+        """Judge a level. The certificate may be for a stronger level."""
         if level.strength == COMMITTED:
             return self._judge_committed(level)
         for stronger in self._list_stronger_levels(level):

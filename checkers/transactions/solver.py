@@ -455,7 +455,7 @@ class _PolygraphSearch:
     def _justify_premises(
         self, causes: list[OrderedPair], own: list[OrderedPair]
     ) -> tuple[tuple[WriterPair, Cycle], ...]:
-        """Justify those of a state's own decisions that the causes rest on. Its ancestors justify the others."""
+        """Justify the state's own decisions that the causes rest on. Its ancestors justify the others."""
         own_ids = {id(decision) for decision in own}
         premises = self._collect_premises(causes)
         return tuple(self._justify(decision) for decision in premises if id(decision) in own_ids)

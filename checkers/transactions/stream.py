@@ -95,7 +95,7 @@ class StreamingTransactions:
         return len(self._window) + len(self._indeterminate) + len(self._running)
 
     def _wrap_single_step(self, op: Op) -> Op:
-        """Turn an event of a single read, write or append into that of a transaction."""
+        """Turn an event of a single read, write or append into a transaction's event."""
         if op.f == "read" or op.type == "invoke":
             steps = [[SINGLE_STEPS[op.f], op.key, op.value]]
         else:

@@ -63,7 +63,7 @@ class StrongJudge:
     """Judges one history at any of the strong levels. They all share its dependency graph.
 
     Args:
-        has_real_time: Whether the order of the history's events is that of real time.
+        has_real_time: Whether the history's events are in real-time order.
         is_out_of_time: The solver gives up when this returns True.
 
     Attributes:

@@ -8,7 +8,7 @@ of another value precedes that writer. Visible to a transaction are:
     causal                        all transactions that reach it through reads and sessions
     parallel snapshot isolation   as causal, and a writer of a key also sees the earlier writers of that key
 
-The search is that of `ordering`, with another replay. Sets of transactions are bit sets there, indexed by position in
+This uses the search of `ordering`, with another replay. Sets of transactions are bit sets there, indexed by position in
 the commit order. The last visible writer of another value is therefore the highest bit of an intersection.
 
 Cost: a replay takes a few operations on bit sets for each read and write, and transactions² bits of memory.
@@ -59,7 +59,7 @@ class VisibilitySearch(LazyClauseSearch):
         self._reads_of: list[list[int]] = [[] for _ in range(len(problem))]  # in the order of their steps
         for read in np.lexsort((problem.read_step, problem.read_txn)).tolist():
             self._reads_of[problem.read_txn[read]].append(read)
-        # Session order is that of invocations: an indeterminate transaction may commit after later ones of its session.
+        # Session order follows invocations: an indeterminate transaction may commit after later ones of its session.
         self._previous_in_session: dict[int, int] = {}
         if level.order == SESSION and level.strength > MONOTONIC:
             earlier, later = list_session_edges(problem.session, problem.response)

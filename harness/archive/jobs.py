@@ -118,7 +118,7 @@ class CountedJob(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
-    """One call of `splitbrain runs summary`. Its `jobs` include those that it expected in vain."""
+    """One call of `splitbrain runs summary`. Its `jobs` include expected jobs that are missing."""
 
     night: str
     at: Annotated[datetime, msgspec.Meta(tz=True)]

@@ -8,7 +8,7 @@ does not count as new. These stay whole:
 
 - what has no record: runs that are still going, and everything that is not a run directory of this store,
 - the newest run that shows a finding which somebody marked as known,
-- the runs that the caller spares, which are those that it just made.
+- the runs that the caller has just made, and asks to spare.
 
 They count towards the limit. So a store can be larger than the limit, but only by them.
 """

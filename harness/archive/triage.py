@@ -9,7 +9,7 @@
 | resolved | failed before, but not in the last 10 nights that tested it |
 | untested | most runs of one of its plans prove nothing in the newest night |
 
-Nights are those that have runs. A night without runs is not evidence, so a weekend makes nothing new.
+Only nights with runs count. A night without runs is not evidence, so a weekend makes nothing new.
 
 A finding that fails is new until there is evidence for a milder state: a mark or a missing promise for "known", a
 failure on an earlier day for "open", ten nights of decided runs for "resolved". Repeating a night is no earlier day.

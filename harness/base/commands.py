@@ -36,8 +36,8 @@ def run(
     """Run a command to completion, without checking its exit status.
 
     Args:
-        environment: Its environment variables; None inherits those of this process.
-        folder: Its working directory; None inherits that of this process.
+        environment: Its environment variables; None inherits them from this process.
+        folder: Its working directory; None inherits it from this process.
 
     Raises:
         InfrastructureError: There is no such program, or it did not end in time.
@@ -69,7 +69,7 @@ def check(
     environment: Mapping[str, str] | None = None,
     folder: Path | None = None,
 ) -> str:
-    """Run a command that must succeed, and return its output. The arguments are those of `run`.
+    """Run a command that must succeed, and return its output. It takes the same arguments as `run`.
 
     Raises:
         InfrastructureError: As for `run`, or the exit status is not 0. The message quotes the end of the output.

@@ -6,7 +6,7 @@ sequences in it. So all text goes through an `Output`, which escapes control and
     with guarded():
         print("\\x1b[2J")        # prints \\u001b[2J
 
-The escapes are those of JSON, so a JSON document keeps its meaning.
+The escapes are the same as in JSON, so a JSON document keeps its meaning.
 
 A reader that goes away (`splitbrain run | head -1`) does not stop the program or change its exit code: the rest of the
 text is dropped. Only `terminal.console` may style text; it escapes the text itself, and writes to `styled`.

@@ -16,13 +16,13 @@ def join_words(words: Sequence[str], conjunction: str = "and") -> str:
     return f"{', '.join(words[:-1])} {conjunction} {words[-1]}"
 
 
-def name_some(names: Sequence[str], most: int) -> str:
-    """List the first `most` names, which may contain commas, and count the others.
+def name_some(names: Sequence[str], limit: int) -> str:
+    """List the first `limit` names, which may contain commas, and count the others.
 
-    >>> name_some(["a", "b", "c", "d"], most=2)
+    >>> name_some(["a", "b", "c", "d"], limit=2)
     'a; b; and 2 more'
     """
-    text = "; ".join(names[:most])
-    if len(names) > most:
-        text += f"; and {len(names) - most} more"
+    text = "; ".join(names[:limit])
+    if len(names) > limit:
+        text += f"; and {len(names) - limit} more"
     return text

@@ -58,7 +58,7 @@ class CaseResult(Generic[Facts]):
         facts: What a subclass of `Case` adds; None if the worker hung or died, or the run could not begin.
         is_decided: Whether the run is evidence, for or against. An untested run is not.
         is_surprising: Whether the run contradicts the case in a way that `Expect` does not cover.
-        is_interrupted: Whether the run was told to end early.
+        is_interrupted: Whether the run was asked to end early.
         is_lost: Whether the worker died, so that another attempt may succeed.
         is_worth_keeping: Whether the run's directory should stay.
         run_id: The name of that directory.

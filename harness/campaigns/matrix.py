@@ -95,7 +95,7 @@ class MatrixCase(Case[RunReport]):
     Attributes:
         row: The row's place in the table, from 0.
         judged: The row's guarantees.
-        promised: Those that must hold.
+        promised: The guarantees that must hold.
     """
 
     row: int

@@ -45,7 +45,7 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[NightGap], opti
         night: Its name, from `name_night`.
         made: Its runs, which --keep never removes.
         gaps: The evidence that it lacks, from `find_gaps`.
-        options: Those of `add_options`, and `known`, the file of marks.
+        options: The options from `add_options`, and `known`, the file of marks.
     """
     summary = _summarize_night(night, made, gaps, options)
     exit_code = summary.exit_code(options.fail_on)

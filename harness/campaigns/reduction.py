@@ -69,7 +69,7 @@ class ReducedFinding:
 
     Attributes:
         run: A failing run of the reduced plan; the finding itself if it did not repeat.
-        result, story: Those of `run`. `story.tried` says what the experiments showed.
+        result, story: The result and the story of `run`. `story.tried` says what the experiments showed.
         shrunk: For a simulated run: the sizes before and after.
         is_interrupted: Whether Ctrl-C ended the experiments.
     """
@@ -98,7 +98,7 @@ def reduce_finding(
     anomaly: str | None = None,
     report: ReportLine = lambda _line: None,
 ) -> ReducedFinding:
-    """Confirm and reduce a stored violation. Both its reports and those of the reduced run say what was tried.
+    """Confirm and reduce a stored violation. The reports of the original and the reduced run say what was tried.
 
     A finding that does not repeat is still a finding: it is returned as it is. Call this in the main thread.
 

@@ -30,7 +30,7 @@ SWITCHES: Final = frozenset(
         "--debug",
     }
 )
-"""The options without a value. Every other option has one, also those of systems, workloads and environments."""
+"""The options without a value. Every other option has one, including system, workload and environment options."""
 PLAN_SUFFIXES: Final = (".toml", ".json")
 HISTORY_SUFFIXES: Final = (".jsonl", ".edn", ".gz")
 

@@ -104,7 +104,7 @@ class ServerCommand(NamedTuple):
 
 
 def extend_path(path: str, search_path: Sequence[str]) -> str:
-    """Put the folders of `search_path` before a PATH. Of those that match one glob, the newest version comes first."""
+    """Put the folders of `search_path` before a PATH. If a glob matches several, the newest version comes first."""
     folders = []
     for pattern in search_path:
         folders += sorted(glob.glob(pattern), key=_extract_numbers, reverse=True)  # noqa: PTH207 (the pattern is absolute)
@@ -244,7 +244,7 @@ def summarize_state(family: dict[int, str]) -> Literal["running", "paused", "sto
 
 
 def send_signal(pids: Iterable[int], signal_number: signal.Signals) -> None:
-    """Signal those of the processes that still exist."""
+    """Signal the processes that still exist."""
     for pid in pids:
         with contextlib.suppress(OSError):
             os.kill(pid, signal_number)

@@ -386,7 +386,7 @@ class SupervisedNode(ABC):
         async with self._lock:
             programs = [selected for selected in self.select(program) if selected.phase is not ExpectedState.NEW]
             for selected in programs:
-                await self._notice_exit(selected)  # afterwards, an exit could not be told from our signal
+                await self._notice_exit(selected)  # afterwards, an exit would look like the effect of our signal
                 selected.phase = ExpectedState.DOWN
             await self._signal_all(programs, action)
 

@@ -22,7 +22,7 @@ BUGS: Final = {
 def describe_blind_spots(environment: Environment, options: Mapping[str, Any]) -> list[str]:
     """Return a sentence for each class of bugs that cannot be found here, with the reason and a remedy.
 
-    The environment need not have started anything. `options` are those of the plan.
+    The environment need not have started anything. `options` are the plan's options.
     """
     available = available_faults(environment, options)
     lacking = environment.lacking(options) if isinstance(environment, Tunable) else {}

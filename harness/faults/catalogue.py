@@ -40,7 +40,7 @@ def find_fault(name: str) -> FaultKind:
 
 
 def usable_faults() -> dict[str, FaultKind]:
-    """Return all kinds of faults by name, except those of products whose driver is not installed."""
+    """Return all kinds of faults by name, except the faults of products whose driver is not installed."""
     kinds = {}
     for name in registry.names("faults"):
         with suppress(MissingDriverError):

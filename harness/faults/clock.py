@@ -41,7 +41,7 @@ FROZEN_PPM: Final = -1_000_000
 STROBE_MS: Final = (50.0, 2_000.0)
 STROBE_PAUSE_S: Final = (0.01, 0.3)
 Offsets = Mapping[str, int]
-"""By node, its wall clock minus that of the harness, in nanoseconds."""
+"""By node, its wall clock minus the harness's clock, in nanoseconds."""
 
 
 class Jump:

@@ -331,7 +331,7 @@ def _median(trips: RoundTrips) -> float:
 
 
 def count_overtaking(answers: Sequence[int]) -> int:
-    """Count the answers that arrived before that of an earlier probe. Duplicates are ignored.
+    """Count the answers that arrived before the answer to an earlier probe. Duplicates are ignored.
 
     >>> count_overtaking([1, 3, 2, 2, 4])
     1

@@ -128,7 +128,7 @@ class EachThread(msgspec.Struct, frozen=True):
         copies.update(zip(free, offers.alternatives, strict=True))
         if op is not None:
             return op, EachThread(self.original, copies)
-        # The copies of the free threads are exhausted, but that of a busy thread may have more.
+        # The copies of the free threads are exhausted, but a busy thread's copy may have more.
         if any(copies.get(thread, self.original) is not None for thread in threads):
             return BUSY, EachThread(self.original, copies)
         return None

@@ -96,7 +96,7 @@ def _as_recorded(op: Op) -> Op:
 
 
 def _describe_other_cas(asked: Any, op: Op) -> str:
-    """A compare-and-set need not repeat [old, new] in its answer. If it does, they must be those of the request."""
+    """A compare-and-set need not repeat [old, new] in its answer. If it does, they must match the request."""
     answered = op.value
     repeats = isinstance(answered, list) and len(answered) in (2, 3)
     if repeats and answered[:2] != asked:

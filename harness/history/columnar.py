@@ -659,7 +659,7 @@ def _is_certain(columns: _BlockColumns, examples: Sequence[WrittenEvent], header
 
 
 def _list_examples(columns: _BlockColumns, is_fault: Mask, parser: _BlockParser) -> list[WrittenEvent]:
-    """List events that stand for those of all clients: some for each combination of function, type and tag."""
+    """List a sample of the clients' events: some for each combination of function, type and tag."""
     # Pack the three columns into one int32. With 4 types and 5 tags, f 2, kind 3 and tag 1 give (2 * 4 + 3) * 5 + 1.
     combinations = (columns["f"].astype(np.int32) * len(_TYPES) + columns["kind"]) * _TAG_COUNT + columns["tag"]
     of_clients = combinations[~is_fault] if is_fault.any() else combinations

@@ -25,7 +25,7 @@ class History:
 
     Attributes:
         header: Says what the operations mean.
-        events: Every event, including those of faults. `events[i].index == i`.
+        events: Every event, including fault events. `events[i].index == i`.
         truncated: A sentence if the file was cut off inside a line, else "".
         unknown: The indexes of the write invocations whose value was not recorded. It is null in `events`.
         lines: For Jepsen's formats, the line of the file in which each event begins; else empty.

@@ -6,7 +6,7 @@
     >>> guess_model([Op(f="add", value=1), Op(type="ok", f="read", value=1)]).candidates
     ('counter', 'counter-bounds', 'eventual-counter')
 
-A wrong model would blame a correct system. So where the history leaves a doubt, there are only candidates.
+A wrong model would blame a correct system. So if the history is ambiguous, there are only candidates.
 """
 
 from __future__ import annotations
@@ -68,16 +68,16 @@ class Guess(NamedTuple):
 
     Attributes:
         candidates: Empty if no model has its functions.
-        doubt: Why none is chosen, as a clause; "" if there is exactly one, or none at all.
+        ambiguity: Why none is chosen, as a clause; "" if there is exactly one, or none at all.
     """
 
     candidates: tuple[str, ...] = ()
-    doubt: str = ""
+    ambiguity: str = ""
 
     @property
     def model(self) -> str:
-        """The model, or "" if a doubt remains."""
-        return self.candidates[0] if self.candidates and not self.doubt else ""
+        """The model, or "" if the history is ambiguous."""
+        return self.candidates[0] if self.candidates and not self.ambiguity else ""
 
 
 def guess_model(events: Sequence[Op], preferred: Sequence[str] = ()) -> Guess:
@@ -183,10 +183,10 @@ def _compare_shapes(model: str, events: Sequence[Op], types: Types) -> Guess:
     if stored and returned and stored.isdisjoint(returned):
         stored_shapes = " and ".join(sorted(stored))
         returned_shapes = " and ".join(sorted(returned))
-        doubt = f"its {store}s have {stored_shapes}, but its {give_back}s {returned_shapes}"
+        ambiguity = f"its {store}s have {stored_shapes}, but its {give_back}s {returned_shapes}"
         if model == "register" and returned == {_LISTS}:
-            return Guess((model, "comments"), doubt)
-        return Guess((model,), doubt)
+            return Guess((model, "comments"), ambiguity)
+        return Guess((model,), ambiguity)
     if stored - {_SINGLE} and types[give_back, "invoke"]:
         return Guess((model,), f"a {give_back} is invoked with a value, so the values may contain keys")
     if model == "cas-register" and stored == {_LISTS}:

@@ -72,7 +72,7 @@ class Operations:
         f: A code into `fs`.
         key: A code into `keys`.
         argument: The value of the invocation, as a code into `values`.
-        result: Likewise the value of the completion, or that of the invocation if there is no completion.
+        result: Likewise the value of the completion, or the invocation's value if there is no completion.
         generation, log_index: The version in the completion; -1 if it has none.
         invoke_ns, response_ns: The times of the two events; -1 if unknown.
         events: All events of the history, for explanations.

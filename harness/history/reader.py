@@ -1,4 +1,4 @@
-"""Reads a history file, in our format or that of another tool.
+"""Reads a history file, in our format or another tool's.
 
     read_history(Path("store/latest"))                      a run directory: its history.jsonl
     read_history(Path("history.jsonl"))                     ours, or any file with one JSON operation per line
@@ -6,7 +6,7 @@
     read_history(Path("history.edn"))                       Jepsen's; also its history.txt, jepsen.log or run folder
 
 The format is detected from the content, and any of them may be compressed with gzip. `harness.history.normalize`
-normalizes the events, `harness.history.foreign` translates those of other tools, and `harness.history.validate`
+normalizes the events, `harness.history.foreign` translates other tools' events, and `harness.history.validate`
 validates them. One malformed line rejects the whole file, because skipping events could cause false violations. The
 exception is a truncated last line, which is how a killed run ends: it is dropped, and `History.truncated` says so.
 

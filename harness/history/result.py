@@ -136,7 +136,7 @@ class Result(msgspec.Struct, frozen=True):
         plan: The plan as JSON data; empty for a foreign history.
         duration_ns: Time of the last event.
         repeat: The command that runs the same plan again; "" for a foreign history.
-        faults: Every fault with its proof, in order.
+        faults: Every fault with its evidence, in order.
         coverage: Every circumstance in which the plan's faults, or those that were injected, can hit; empty if there
             were none, or if the circumstances are unknown.
         claims: What the run has and has not shown, which is how strong the result is; empty for a foreign history.

@@ -584,7 +584,7 @@ class EventCheck:
         return f"the value of {subject} must be {rule.text}, not {quote_value(value)}"
 
     def describe_other_scans(self, f: str, asked: Any, answered: Any) -> str:
-        """Describe how the scans in a well-formed answer differ from those of its request; "" if they don't."""
+        """Describe how the scans in a well-formed answer differ from the requested scans; "" if they don't."""
         if not self._may_scan(f) or list_queries(asked) == list_queries(answered):
             return ""
         wanted = quote_value(list_queries(asked))

@@ -110,7 +110,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
         shared_order: Whether that definition asks for one order of writes for all sessions.
         per_key: Whether each key was judged by itself, with at most one anomaly.
         undecided_keys: The keys that could not be decided, at most 100.
-        kinds: How reports speak of its anomalies and of those of its parts.
+        kinds: How reports describe its anomalies, including its parts' anomalies.
     """
 
     checker: str
@@ -139,7 +139,7 @@ def pick_worst_answer(answers: Iterable[Answer]) -> Answer:
 
 
 def flatten_verdicts(verdicts: Iterable[Verdict]) -> Iterator[Verdict]:
-    """Yield each verdict, followed by those of its parts."""
+    """Yield each verdict, followed by the verdicts of its parts."""
     for verdict in verdicts:
         yield verdict
         yield from flatten_verdicts(verdict.parts)

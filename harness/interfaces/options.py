@@ -38,7 +38,7 @@ def prefix_clashing(options: Iterable[Option], owner: str, taken: Sequence[Optio
 
 
 def unprefix_options(options: Mapping[str, T], owner: str) -> dict[str, T]:
-    """Return a plan's options, with those of the owner under their unprefixed names.
+    """Return a plan's options, with the owner's options under their unprefixed names.
 
     >>> unprefix_options({"read": 0.5, "etcd-read": "serializable"}, "etcd")["read"]
     'serializable'

@@ -102,10 +102,10 @@ class Clocks(Protocol):
     """Fault interface: the wall clock of each node."""
 
     async def offset_ns(self, node: str) -> int:
-        """Return the node's wall clock minus that of the harness."""
+        """Return the node's wall clock minus the harness's clock."""
 
     async def set_offset_ns(self, node: str, offset_ns: int) -> None:
-        """Set the node's wall clock to that of the harness plus `offset_ns`."""
+        """Set the node's wall clock to the harness's clock plus `offset_ns`."""
 
 
 @runtime_checkable
@@ -346,7 +346,7 @@ class Cluster:
         image: What the servers run in; None if the harness did not choose an image.
         upgrade_image: What a rolling upgrade installs; the same as `image` if it installs no other.
         faulty_port: The port that the fault `port` cuts; 0 for the client port.
-        key_prefix: Keeps the keys of this run apart from those of earlier runs; "" for a cluster that is new.
+        key_prefix: Keeps the keys of this run apart from earlier runs' keys; "" for a cluster that is new.
         aliases: The names by which the servers know each node, if they are not "n1" and "n2".
         offline: The nodes that have no network now, because their server is stopped.
     """

@@ -35,7 +35,7 @@ EXIT_S: Final = 2.0
 DRAIN_S: Final = 0.2
 """How long to read the pipes after an exit. A child may hold them open for ever."""
 TIMEOUT_SHARE: Final = 0.9
-"""A program is told this share of its time, so that it can still answer after its own request has timed out."""
+"""A program gets this share of its time, so that it can still answer after its own request has timed out."""
 LINES_QUOTED: Final = 3
 QUOTE_MAX: Final = 300
 NOT_QUOTED: Final = re.compile(r"[\s^~]*|\s+at .*")

@@ -51,7 +51,7 @@ class NamesOperations(Protocol):
         """The `f` values that it can send."""
 
     def find_needed(self, plan: Plan) -> frozenset[str]:
-        """Those that clients must understand."""
+        """The operations that clients must understand."""
 
 
 class ClientPrograms:
@@ -328,7 +328,7 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
     def client(cluster: Cluster, home: str, options: Mapping[str, Any], _seed: int) -> ProgramClient:
         return ProgramClient(programs, cluster, home, options)
 
-    # The system may be of any class, so the copy gets attributes of its own, which hide those of the class.
+    # The system may be of any class, so the copy gets instance attributes, which hide the class attributes.
     vars(changed).update(
         operations=workload.operations,
         follows_node=True,

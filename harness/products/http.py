@@ -66,7 +66,7 @@ def request_json(http: HTTPConnectionPool, method: str, path: str, body: Any = N
 class JsonStream:
     """A request whose answer goes on and on, with one JSON value per line. A thread of its own reads it.
 
-    Create it on the event loop. The arguments are those of `request_json`. The stream closes the pool when it ends,
+    Create it on the event loop. The arguments are as in `request_json`. The stream closes the pool when it ends,
     which it also does after a silence as long as the pool's timeout.
     """
 

@@ -265,7 +265,7 @@ def _judge(test: Test, run: Run, failure: Failure | None, observers: Sequence[Ob
 
     for observer in observers:
         observer.on_phase("judge")
-    # If the process was told to exit, leave most of the remaining time for storing the run.
+    # If the process was asked to exit, leave most of the remaining time for storing the run.
     seconds = min(test.plan.check_budget_s, shutdown.get_time_left_s() / 3)
     budget = Budget(seconds, listener=show_progress, on_checker=begin_checker)
     try:

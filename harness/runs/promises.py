@@ -97,7 +97,7 @@ def find_promised(test: ResolvedTest, faults: Collection[str] | None = None) -> 
     A system that declares nothing gives up nothing. If the set is empty, the test can only find a crash or corruption.
 
     Args:
-        faults: Kinds of faults; None for those of the plan.
+        faults: Kinds of faults; None for the plan's faults.
     """
     from splitbrain.reports.story.why import explain_promise
 

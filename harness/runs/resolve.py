@@ -366,7 +366,7 @@ def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
 
 
 def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
-    """Return the checkers that the plan names, else those of its promises, else those of its workload."""
+    """Return the checkers that the plan names. If it names none, its promises decide, or else its workload."""
     if plan.promises and not plan.checkers:
         return tuple(promises.choose_checkers(plan, workload))
     workload_checkers = {checker.info.name: checker for checker in workload.checkers(plan)}

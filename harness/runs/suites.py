@@ -221,7 +221,7 @@ def suite_of(header: Header, level: str = "", functions: Collection[str] = ()) -
 
 
 def judged_guarantees(workload: str, promises: Promises) -> tuple[str, ...]:
-    """Return those of the promised guarantees that the checkers of the named workload judge."""
+    """Return the promised guarantees that the checkers of the named workload judge."""
     plugin = registry.load("workloads", workload)
     options = {option.name: option.default for option in plugin.options}
     checkers = plugin.checkers(Plan(workload=workload, options=options))

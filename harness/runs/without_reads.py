@@ -69,7 +69,7 @@ def _without_answer(op: Op) -> Op:
 
 
 def _label_as_updates(verdict: Verdict) -> Verdict:
-    """Rename the verdict and its anomalies, so that reports can tell them from those of reads."""
+    """Rename the verdict and its anomalies, so that reports can distinguish them from anomalies of reads."""
     anomalies = []
     for anomaly in verdict.anomalies:
         # These names already say that no stale read explains the anomaly.

@@ -35,7 +35,7 @@ WantedAnomalies = frozenset[tuple[str, str]]
 
 
 def choose_anomalies(result: Result, name: str | None = None) -> WantedAnomalies:
-    """Return the run's anomalies that are called `name`, or else those of the most serious kind.
+    """Return the run's anomalies that are called `name`, or else its most serious kind of anomalies.
 
     Raises:
         UsageError: It has none.

@@ -44,7 +44,7 @@ def list_faults(plan: Plan) -> list[PlannedFault]:
 
 
 def list_operations(plan: Plan) -> list[PlannedOp]:
-    """List the operations: those of the main phase first, and each phase in order of time."""
+    """List the operations: the main phase first, and each phase in order of time."""
     return sorted(plan.operations or (), key=lambda op: (op.phase == "final", op.at_s))
 
 

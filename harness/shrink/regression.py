@@ -31,7 +31,7 @@ def {name}():
 
 
 def name_test(anomaly: Anomaly) -> str:
-    """Return the name of the test's function, which is also that of its file."""
+    """Return the name of the test's function, which also names its file."""
     return "test_no_" + re.sub(r"\W", "_", anomaly.name)
 
 

@@ -263,7 +263,7 @@ def shrink(
             search.seeds_min *= 2
             is_minimal = _minimize(search)
     except OutOfBudget:
-        if is_minimal:  # a round with twice the seeds was cut short, so report those of the round before
+        if is_minimal:  # a round with twice the seeds was cut short, so report the previous round's seeds
             search.seeds_min //= 2
 
     # The last pass gets the share of the budget that was held back for it.

@@ -6,8 +6,9 @@ Results map to JUnit as follows:
     error     a checker could not decide, nothing was really tested, or the run itself failed
     skipped   a checker found nothing in a run that failed early, or an advisory checker could not decide
 
-An undecided checker is an error and not "skipped", because servers show skipped cases as green, and a nightly job that
-decides nothing must not look like one that found nothing. Control characters are escaped, so the XML is well-formed.
+An inconclusive checker is an error and not "skipped", because servers show skipped cases as green, and a nightly job
+that decides nothing must not look like one that found nothing. Control characters are escaped, so the XML is well-
+formed.
 
 A scenario has one more case, which fails if it did not go as written. If it did, the violations that it expects are
 skipped.
@@ -98,9 +99,9 @@ def _add_run_case(suite: ElementTree.Element, result: Result, verdicts: Sequence
     case = _add_case(suite, result, "run")
     case.set("time", _format_seconds(result))
     is_decided = result.outcome in ("valid", "violation")
-    # An undecided checker has an error in its own case, and one error is enough.
-    has_undecided_checker = any(verdict.answer == "unknown" and verdict.role != "advisory" for verdict in verdicts)
-    if result.outcome in FAILED or not (is_decided or has_undecided_checker):
+    # An inconclusive checker has an error in its own case, and one error is enough.
+    has_inconclusive_checker = any(verdict.answer == "unknown" and verdict.role != "advisory" for verdict in verdicts)
+    if result.outcome in FAILED or not (is_decided or has_inconclusive_checker):
         error = ElementTree.SubElement(case, "error", type=result.outcome, message=sanitize(result.headline, 300))
         error.text = sanitize(result.reason or result.headline, 4000)
     output = ElementTree.SubElement(case, "system-out")

@@ -72,7 +72,7 @@ def _link_overviews(summary: NightSummary) -> list[tuple[str, str]]:
 
 
 def render_github_annotations(summary: NightSummary) -> str:
-    """Render workflow commands: an error for each gap and new finding, a warning for others that need a look."""
+    """Render workflow commands: an error for each gap and new finding, a warning for other urgent findings."""
     lines = []
     for gap in summary.gaps:
         text = f"{sanitize(gap.clause)}. {sanitize(gap.detail, DETAIL_MAX)}"

@@ -161,7 +161,7 @@ class _RunGrid:
         self.configurations = sorted(ranks, key=lambda name: (min(ranks[name]), name))
 
     def find_state(self, records: Sequence[Record]) -> str:
-        """Return the state of a night's runs, which is that of their most urgent finding."""
+        """Return the state of the most urgent finding of a night's runs."""
         states = []
         for record in records:
             states += [self._find_anomaly_state(record, seen.anomaly) for seen in record.findings if seen.failed]

@@ -30,7 +30,7 @@ _FRAME: Final = re.compile(r"^[^\[{]{0,8}(?=[\[{])")
 
 
 class NetworkMessage(NamedTuple):
-    """One message. `arrived_ns` is None for one that never did; times are those of the simulation's clock."""
+    """One message. `arrived_ns` is None for one that never did; times are on the simulation's clock."""
 
     sent_ns: int
     arrived_ns: int | None

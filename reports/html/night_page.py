@@ -58,7 +58,7 @@ def _describe_findings(summary: NightSummary) -> list[dict[str, Any]]:
 
 
 def _describe_changes(finding: TriagedFinding) -> str:
-    """Say which versions differ from those of the last good run; "" if none do."""
+    """Say which versions have changed since the last good run; "" if none do."""
     if finding.good is None:
         return ""
     changes = []

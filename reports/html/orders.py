@@ -31,17 +31,17 @@ _MODELS: Final = {"list": "log", "lock": "fenced-lock"}
 """The model for each header name that denotes a suite of checkers."""
 
 
-def find_orders(history: History, broken: Collection[Any], *, undecided: bool = False) -> list[ObjectOrder]:
+def find_orders(history: History, broken: Collection[Any], *, is_inconclusive: bool = False) -> list[ObjectOrder]:
     """Order as many objects as the limits allow.
 
     Args:
         broken: The keys that the checkers found invalid.
-        undecided: Whether a checker gave no answer. A plug-in's model is then not called, since it may never return.
+        is_inconclusive: Whether a checker gave no answer. If so, skip a plug-in's model, which may never return.
     """
     name = _MODELS.get(history.header.model, history.header.model)
     if not is_model(name) or history.header.order == "session" or len(history.operations) > ROWS_MAX:
         return []
-    if undecided and not is_built_in(name):
+    if is_inconclusive and not is_built_in(name):
         return []
     try:
         targets = build_objects(history, model(name))

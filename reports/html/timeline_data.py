@@ -73,8 +73,8 @@ def build_timeline_data(
     facts = pack_operations(blobs, history, marked=[index for anomaly in anomalies for index in anomaly.ops])
 
     broken_keys = [finding.anomaly.key for finding in findings if finding.verdict.answer == "invalid"]
-    is_undecided = any(verdict.answer == "unknown" for verdict in result.verdicts)
-    pack_orders(blobs, find_orders(history, broken_keys, undecided=is_undecided))
+    is_inconclusive = any(verdict.answer == "unknown" for verdict in result.verdicts)
+    pack_orders(blobs, find_orders(history, broken_keys, is_inconclusive=is_inconclusive))
 
     lines_by_fault = _list_fault_events(history, faults) if has_times(history.operations) else {}
     fault_lines = [line for lines in lines_by_fault.values() for line in lines]

@@ -4,7 +4,7 @@
 
 1. Derive each node's roles and faults over time (`nodes.py`).
 2. Group the anomalies by kind, the most serious first (`groups.py`). Without any, the story says what was tested.
-3. Search the history for anomalies that are easier to understand than those of the checkers (`regrouping.py`).
+3. Search the history for anomalies that are easier to understand than what the checkers report (`regrouping.py`).
 4. Choose the simplest example of the most serious group (`examples.py`).
 5. Select the faults and elections that have to do with the example (`relations.py`), and number them (`moments.py`).
 6. Say whether the system promises that this does not happen (`why.py`).
@@ -226,7 +226,7 @@ def _find_loss_ns(write: ClientCall, lost_writes: Container[int], events: Sequen
     return 0 if write.index in lost_writes else None
 
 
-# ── telling the example ──────────────────────────────────────────────────────────────────────────────────────────────
+# ── showing the example ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _tell_example(

@@ -161,7 +161,7 @@ def _format_numbers(noun: str, numbers: list[int]) -> str:
     return f"{noun}s {', '.join(words)}"
 
 
-def _join(parts: list[str], most: int = PARTS_MAX) -> str:
-    if len(parts) > most:
-        parts = [*parts[: most - 1], f"{len(parts) - most + 1} more"]
+def _join(parts: list[str], limit: int = PARTS_MAX) -> str:
+    if len(parts) > limit:
+        parts = [*parts[: limit - 1], f"{len(parts) - limit + 1} more"]
     return " and ".join(parts)

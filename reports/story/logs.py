@@ -199,7 +199,7 @@ def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
 def read_lines(
     folder: Path, events: Iterable[LogEvent], origin: Origin | None, about_ns: int, skipped: Container[str] = ()
 ) -> list[TimedLogLine]:
-    """Return the LINES_MAX log lines nearest to `about_ns`, by time, with those of `events` marked.
+    """Return the LINES_MAX log lines nearest to `about_ns`, by time, and mark the lines of `events`.
 
     `folder`, `origin` and `skipped` are as for `read_events`.
     """

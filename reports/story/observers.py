@@ -79,7 +79,7 @@ def _find_reads_of_order(operations: Operations, example: AnomalyExample) -> Ite
 
 
 def _find_older_writes(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
-    """Yield the writes that a proof has put before those of its cycle. A read that missed the latter returned one."""
+    """Yield the writes that a proof orders before its cycle's writes. A read that missed a cycle's write saw one."""
     anomaly = example.anomaly
     if anomaly is None or anomaly.rule != "txn-proof":
         return

@@ -1,4 +1,4 @@
-"""Searches the history for anomalies that are easier to understand than those of the checkers.
+"""Searches the history for anomalies that are easier to understand than what the checkers report.
 
 A checker reports what its algorithm trips over, such as a cycle of transactions. The same history often shows something
 simpler: an appended value that is gone (`lists.py`), a lock with two holders (`locks.py`), or a deleted value that came

@@ -250,7 +250,7 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
         keys: the objects concerned, as far as they are known.
         parts: the same anomalies by circumstance; their counts add up to the number that is known in detail.
         ops: the decisive operation of each stored anomaly: examples to step through.
-        density: how many of those that are known in detail happened in each hundredth of the run.
+        density: how many of the operations that are known in detail happened in each hundredth of the run.
     """
 
     name: str
@@ -291,7 +291,7 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         summary: the next line: what one client experienced; "" when the story has no example.
         moments: the numbered lines, by time, at most seven.
         conclusion: one sentence that ends the story; "" when the decisive moment says what is wrong.
-        operations: those of the example, by time.
+        operations: the example's operations, by time.
         links: for a cycle of transactions, why each comes before the next.
         nodes: a row for each node of the cluster.
         why: what the configuration does not promise, or that this is a bug; None when the system does not say.

@@ -68,7 +68,7 @@ class CorrectRow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BugsReport(msgspec.Struct, frozen=True, kw_only=True):
-    """All searches. `bound` is the 95 % upper bound on the false alarm rate; `version` is that of this format."""
+    """All searches. `bound` is the 95 % upper bound on the false alarm rate; `version` is the format's version."""
 
     bugs: tuple[BugRow, ...]
     correct: tuple[CorrectRow, ...]

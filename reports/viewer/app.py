@@ -1,4 +1,4 @@
-"""Defines the screens of the viewer: all runs of a store, and one run. Their keys are those of the two pages."""
+"""Defines the screens of the viewer: all runs of a store, and one run. They use the same keys as the two pages."""
 
 from __future__ import annotations
 
@@ -235,11 +235,11 @@ class RunScreen(TabScreen):
         axis = self._window.make_axis(width)
         ruler = draw_ruler(axis, self._time_ns)
         free_lines = height - LIST_LINES
-        nodes = draw_nodes(run, axis, most=max(1, free_lines // 2 - 1))
+        nodes = draw_nodes(run, axis, limit=max(1, free_lines // 2 - 1))
         if self._shown != "Timeline" or self.tab.number is None:
             return [*nodes, ruler]
         client_lines = min(free_lines, height * 2 // 3) - len(nodes) - 2  # the ruler and the legend take two
-        *clients, legend = draw_clients(run, axis, self.tab.kept, self.tab.number, most=max(1, client_lines))
+        *clients, legend = draw_clients(run, axis, self.tab.kept, self.tab.number, limit=max(1, client_lines))
         return [*nodes, *clients, ruler, legend]
 
     def action_show(self, name: str) -> None:

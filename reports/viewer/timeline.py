@@ -53,10 +53,10 @@ class Viewport:
         return Axis(times=(self.start_ns, self.start_ns + self.length_ns), columns=(0, last_column))
 
 
-def draw_nodes(run: LoadedRun, axis: Axis, most: int) -> list[Text]:
-    """Draw at most `most` nodes, and their faults. Nodes of the story are preferred."""
+def draw_nodes(run: LoadedRun, axis: Axis, limit: int) -> list[Text]:
+    """Draw up to `limit` nodes, and their faults. Nodes of the story are preferred."""
     all_nodes = run.story.nodes
-    preferred = sorted(all_nodes, key=lambda row: not row.place)[:most]
+    preferred = sorted(all_nodes, key=lambda row: not row.place)[:limit]
     lines = draw_window([row for row in all_nodes if row in preferred], axis, NAME_WIDTH)
     hidden_count = len(all_nodes) - len(preferred)
     if hidden_count:
@@ -90,13 +90,13 @@ def draw_ruler(axis: Axis, cursor_ns: int) -> Text:
     return line
 
 
-def draw_clients(run: LoadedRun, axis: Axis, rows: NDArray[np.int64], selected: int, most: int) -> Iterator[Text]:
+def draw_clients(run: LoadedRun, axis: Axis, rows: NDArray[np.int64], selected: int, limit: int) -> Iterator[Text]:
     """Draw a line for each client that has an operation in the window, and last the legend.
 
     Args:
         rows: The operations that the filter keeps.
         selected: The row of one of them.
-        most: How many clients there is room for. Those around the selected one are drawn.
+        limit: How many clients there is room for. The clients around the selected one are drawn.
     """
     operations = run.operations
     start_ns, stop_ns = axis.times
@@ -104,16 +104,16 @@ def draw_clients(run: LoadedRun, axis: Axis, rows: NDArray[np.int64], selected: 
     processes = operations.process[rows]
     clients = np.unique(processes)
     selected_place = int(np.searchsorted(clients, operations.process[selected]))
-    first = max(0, min(selected_place - most // 2, len(clients) - most))
-    for client in clients[first : first + most]:
+    first = max(0, min(selected_place - limit // 2, len(clients) - limit))
+    for client in clients[first : first + limit]:
         name = set_cell_size(sanitize(process_name(operations.names[client])), NAME_WIDTH)
         yield Text.assemble((f" {name}  ", "dim"), *_draw_cells(run, axis, rows[processes == client], selected))
 
     legend = Text(" ")
     for sign, style, meaning in CELLS:
         legend.append(sign, style).append(f" {meaning}  ", "dim")
-    if len(clients) > most:
-        legend.append(f" {most} of {len(clients)} clients", "dim")
+    if len(clients) > limit:
+        legend.append(f" {limit} of {len(clients)} clients", "dim")
     yield legend
 
 

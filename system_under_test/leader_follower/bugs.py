@@ -28,7 +28,7 @@ from typing import Any
 class BugSetting:
     """The workload, faults and options with which to search for a bug. The correct store is run with the same ones.
 
-    The attributes are those of a plan, except:
+    The attributes are the same as in a plan, except:
 
     Attributes:
         options: Options of the store and the workload, as (name, value).

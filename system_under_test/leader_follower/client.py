@@ -161,7 +161,7 @@ class StoreClient:
         return answer
 
     async def _retry(self, op: Op, request: dict[str, Any], first_attempt: Op, deadline: float) -> Op:
-        """Repeat a request while nodes refuse it. If they all do, the outcome is that of the first attempt."""
+        """Repeat a request while nodes refuse it. If they all do, return the outcome of the first attempt."""
         for_any_node = structs.replace(op, node=None)
         while asyncio.get_running_loop().time() < deadline:
             answer = await self._ask_with_redirects(for_any_node, request, deadline)

@@ -133,7 +133,7 @@ class Configuration:
         Args:
             name: This node.
             nodes: All nodes, in the same order everywhere.
-            options: Values by option name. Those that don't concern the server are ignored.
+            options: Values by option name. Options that don't concern the server are ignored.
 
         Raises:
             ValueError: An option has an invalid value.

@@ -62,8 +62,8 @@ _CLOCK_JUMPS: Final[dict[str, Any]] = {
 _RANDOM_CUTS: Final[dict[str, Any]] = {"target": "random", "interval_s": 0.7, "duration_s": 0.9}
 
 
-def _safe_except(**switches: Setting) -> dict[str, Setting]:
-    return {**SAFE, **switches}
+def _safe_except(**options: Setting) -> dict[str, Setting]:
+    return {**SAFE, **options}
 
 
 def _build_replication_rows() -> list[NamedRow]:

@@ -84,7 +84,7 @@ class FinishedRound:
     Attributes:
         outcome: As in `HuntReport.outcomes`.
         seconds: Since the hunt began.
-        findings: Those that no earlier round had.
+        findings: The findings that no earlier round had.
     """
 
     round: Round
@@ -365,7 +365,7 @@ class Hunt(Campaign):
     def _add_findings(
         self, case: Round, result: CaseResult[RoundFacts], facts: RoundFacts, seconds: float
     ) -> list[Finding]:
-        """Count the anomalies of a round, and return those of a new kind."""
+        """Count the anomalies of a round, and return the ones of a new kind."""
         new_findings = []
         story = None if result.run is None else read_story(result.run)
         for broken in facts.broken:

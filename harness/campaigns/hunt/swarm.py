@@ -77,7 +77,7 @@ ELECTIONS_PER_TIMEOUT: Final = 5
 LONGEST_TIMEOUT_S: Final = 10.0
 LONGEST_ROUND_S: Final = 60.0
 UNDECIDED_MAX: Final = 3
-"""Drop a workload after this many undecided rounds, if it never had a decided one and another workload did."""
+"""Drop a workload after this many rounds without a decision, if it never had one and another workload did."""
 NO_FAULTS: Final = "no faults"
 FAULT_FIELDS: Final = frozenset({"nemesis", "faults", "episodes"})
 """The fields of a plan with which a user chooses the faults."""

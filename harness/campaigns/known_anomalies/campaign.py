@@ -21,7 +21,7 @@ from splitbrain.harness.runs.records import read_story
 
 @dataclass(frozen=True, kw_only=True)
 class AnomalyCase(Case[None]):
-    """An attempt to show the anomaly `name`, or a run of its control. `arguments` are those of `splitbrain run`."""
+    """An attempt to show the anomaly `name`, or a run of its control. `arguments` go to `splitbrain run`."""
 
     arguments: str
 

@@ -131,7 +131,7 @@ def summarize(all_results: list[AnomalyResults]) -> str:
 
 
 def read_trials(store: Path, entry: KnownAnomaly) -> list[Trial]:
-    """Read an entry's trials. Those of a command that has changed since are left out.
+    """Read an entry's trials. Skip trials whose command has changed since.
 
     Raises:
         StoreError: The file is unreadable or broken.

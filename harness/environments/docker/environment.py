@@ -74,7 +74,7 @@ class DockerEnvironment(Environment):
                 raise PlanError(f"{reason}.")
 
     def describe_source(self, system: System, options: Mapping[str, Any]) -> list[str]:
-        """Name the image, and that of a rolling upgrade."""
+        """Name the image, and the image of a rolling upgrade."""
         choices = _choose_images(system, unprefix_options(options, self.name))
         labels = ("image", "next image")
         lines = []
@@ -120,7 +120,7 @@ class DockerEnvironment(Environment):
 
 
 def _choose_images(system: System, options: Mapping[str, Any]) -> list[tuple[System, str]]:
-    """Pair each version of the product with its value of `--image`: the first, and that of a rolling upgrade if any."""
+    """Pair each version of the product with its value of `--image`: the first version, and the upgrade's if any."""
     image = str(options.get("image", ""))
     upgrade_version = str(options.get("upgrade_to", ""))
     upgrade_image = str(options.get("upgrade_image", ""))

@@ -180,7 +180,7 @@ class IptablesNet(CountsPackets):
             by_node = {node: parse_ip_addresses(output) for node, output in zip(nodes, outputs, strict=True)}
             counts = Counter(address for addresses in by_node.values() for address in addresses)
             for node, addresses in by_node.items():
-                # An address that several nodes have, such as that of a bridge, is private to each.
+                # An address that several nodes have, such as a bridge's, is private to each.
                 unique = [address for address in addresses if counts[address] == 1]
                 main_address = self._control.addresses[node]
                 self._addresses[node] = tuple(dict.fromkeys([main_address, *unique]))

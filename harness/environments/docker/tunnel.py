@@ -185,7 +185,7 @@ class Tunnel:
                 self._errors = (self._errors + piece)[-ERROR_BYTES_MAX:]
 
     def _listen_at(self, open_ports: set[int]) -> None:
-        """Listen for those of the container's open ports that are forwarded, and close all other listeners."""
+        """Listen for each open container port that is forwarded, and close all other listeners."""
         for port in self._listeners.keys() - open_ports:
             listener = self._listeners.pop(port)
             self._loop.remove_reader(listener)

@@ -38,7 +38,7 @@ HIDDEN_ELECTION_SHARE: Final = 0.2
 
 
 class FaultProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """The progress of one fault of the current episode. Times are those of the history; None means not yet.
+    """The progress of one fault of the current episode. Times are on the history's clock; None means not yet.
 
     Attributes:
         index: Its position in the plan's list.

@@ -56,7 +56,7 @@ class Folder:
         models: The models that fit its workload or its checker.
         verdict: "valid", "invalid" or "unknown"; "" if the folder has none.
         failed_parts: The names of the checkers in `results.edn` whose answer is not "valid".
-        reads_uncommitted: Whether the consumers of Kafka were told to read uncommitted messages.
+        reads_uncommitted: Whether the consumers of Kafka were configured to read uncommitted messages.
         initial: The value at which registers start, None if they start empty; UNSET if the folder does not show it.
         shows_registers: Whether `results.edn` has the state of a register.
     """

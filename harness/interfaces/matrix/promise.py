@@ -84,7 +84,7 @@ class Promises(Protocol):
 
     @property
     def guarantees(self) -> Sequence[str]:
-        """Names of the guarantees, which are those of the checkers that judge them."""
+        """Names of the guarantees. Each is named after the checker that judges it."""
 
     @property
     def faults(self) -> Sequence[Faults]:

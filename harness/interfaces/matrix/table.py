@@ -90,7 +90,7 @@ class MatrixRow(msgspec.Struct, frozen=True):
 
     Attributes:
         observations: One for each guarantee, then one for each checker that found an unexplained violation.
-        figures: Those of all runs together; None if no run recorded a history.
+        figures: The combined figures of all runs; None if no run recorded a history.
         troubles: Why runs proved nothing, each reason once.
     """
 

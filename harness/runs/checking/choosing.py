@@ -70,8 +70,8 @@ def _describe_missing_model(history: History, functions: set[str]) -> str:
     named_functions = sorted(function for function in functions if function)
     left_open = f"its operations ({', '.join(named_functions)}) leave it open"
     guess = guess_model(history.events)
-    if guess.doubt:
-        return f"{left_open}, since {guess.doubt}; give --model {' or '.join(guess.candidates)}, if that is meant"
+    if guess.ambiguity:
+        return f"{left_open}, since {guess.ambiguity}; give --model {' or '.join(guess.candidates)}, if that is meant"
     some_model_fits = any(functions <= operations.keys() for operations in MODELS.values())
     if some_model_fits:
         return f"{left_open}; give --model, one of {all_models}"

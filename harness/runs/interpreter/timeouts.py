@@ -31,7 +31,7 @@ class Timeouts:
         self._short_timeouts: dict[int, tuple[int | str, float]] = {}  # worker → (its current process, the timeout)
 
     def seconds(self, worker: int, process: int | str) -> float:
-        """Return the timeout of a process. It never changes, because the client is told it when it is opened."""
+        """Return the timeout of a process. It never changes, because the client receives it when it is opened."""
         if worker not in self.impatient:
             return self.patient_s
         known_process, timeout_s = self._short_timeouts.get(worker, (None, 0.0))

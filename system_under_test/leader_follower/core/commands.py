@@ -152,7 +152,7 @@ def build_command(f: str, key: Any, value: Any) -> list[Any]:
 def is_command(value: Any) -> bool:
     """Whether this is a valid command. Entries from other nodes are checked before they reach the state machine."""
     if not isinstance(value, list):
-        return value is None
+        return value is None  # the no-op entry that a new leader appends
     if len(value) == 2 and value[0] in CHANGES:
         return isinstance(value[1], str)
     if len(value) == 4 and value[0] == "once":

@@ -241,7 +241,7 @@ class Tracer:
             os.killpg(self.strace.pid, number)
 
     def follow(self) -> int:
-        """Handle each report of strace, until it ends. Returns its exit status, which is that of its command."""
+        """Handle each report of strace, until it ends. Returns its exit status, which it takes from its command."""
         while True:
             _, status = os.waitpid(self.strace.pid, os.WUNTRACED)
             if not os.WIFSTOPPED(status):

@@ -35,7 +35,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-# These names are those of the kernel's netlink.h and nfnetlink_queue.h.
+# These names come from the kernel's netlink.h and nfnetlink_queue.h.
 NETLINK_NETFILTER = 12
 NLM_F_REQUEST = 1
 NLM_F_ACK = 4
