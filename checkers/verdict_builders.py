@@ -63,7 +63,9 @@ def build_verdict(
             counts=counts,
         )
     if why_inconclusive:
-        return Verdict(checker=checker, answer="unknown", summary="Undecided.", counts=counts, reason=why_inconclusive)
+        return Verdict(
+            checker=checker, answer="unknown", summary="Inconclusive.", counts=counts, reason=why_inconclusive
+        )
     return Verdict(checker=checker, answer="valid", summary=summary, counts=counts, certificate=certificate)
 
 

@@ -62,10 +62,10 @@ class OffsetConsistency:
             if to_token(anomaly.key) not in registers.uncertain
         )
         if verdict.anomalies and not anomalies:
-            reason = "only an indeterminate transaction can explain a group's offsets, and its answer names none."
-            return Verdict(checker=self.info.name, answer="unknown", summary="Undecided.", reason=reason)
+            reason = "an indeterminate transaction may have committed offsets that the history does not record."
+            return Verdict(checker=self.info.name, answer="unknown", summary="Inconclusive.", reason=reason)
         if verdict.answer == "valid":
-            verdict = replace(verdict, summary="Each group was told the offsets that it had committed last.")
+            verdict = replace(verdict, summary="Each group read back its last committed offsets.")
         return replace(verdict, checker=self.info.name, anomalies=anomalies)
 
 
@@ -139,9 +139,9 @@ def _name_register(group: Any, log: str) -> Any:
 
 def _describe_register(register: Any) -> str:
     if isinstance(register, str):
-        return f"the group was told for log {format_plain(register)}"
+        return f"the group read for log {format_plain(register)}"
     group, log = register
-    return f"group {format_plain(group)} was told for log {format_plain(log)}"
+    return f"group {format_plain(group)} read for log {format_plain(log)}"
 
 
 def _split_by_log(

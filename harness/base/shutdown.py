@@ -86,7 +86,7 @@ def _exit_after_signal(signal_pipe: int) -> None:
     _ends_ns = clock.monotonic_ns() + int(ENDS_S * 1e9)
     clock.sleep_s(ENDS_S)
     with suppress(OSError):  # the terminal may be gone
-        os.write(2, f"splitbrain: Ended, since it was not over {ENDS_S:g} s after it was told to end.\n".encode())
+        os.write(2, f"splitbrain: Forced to exit: still running {ENDS_S:g} s after it was asked to end.\n".encode())
     os._exit(exit_code)
 
 

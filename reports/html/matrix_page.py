@@ -53,7 +53,7 @@ class _Banner(NamedTuple):
 _BANNERS: Final = {  # by exit code
     0: _Banner("valid", "PROMISES KEPT", "✓", "Every promise was kept."),
     1: _Banner("violation", "PROMISE BROKEN", "✗", "A promise was broken."),
-    2: _Banner("inconclusive", "UNDECIDED", "?", "No promise was broken, but some were not decided."),
+    2: _Banner("inconclusive", "INCONCLUSIVE", "?", "No promise was broken, but some were not decided."),
     255: _Banner("harness", "RUNS FAILED", "!", "Some runs failed."),
 }
 

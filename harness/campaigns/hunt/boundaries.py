@@ -152,7 +152,7 @@ def list_rounds(test: Test, most: int | None) -> SingleFaultRounds:
     disk_uses = sum(boundary.event in DISK_EVENTS for boundary in boundaries)
     messages = sum(boundary.event == SEND for boundary in boundaries)
     summary = (
-        f"{disk_uses} uses of disks, {messages} messages, {' and '.join(kinds)}: "
+        f"{disk_uses} disk accesses, {messages} messages, {' and '.join(kinds)}: "
         f"{len(singles)} of {len(all_faults)} single faults, {len(pairs)} pairs"
     )
     return SingleFaultRounds(faults=[*singles, *pairs], summary=summary)

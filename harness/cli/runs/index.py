@@ -19,7 +19,7 @@ def build_parser() -> Parser:
     )
     add_store(parser)
     add_known(parser)
-    parser.add_argument("--again", action="store_true", help="make the index from the run directories first")
+    parser.add_argument("--again", action="store_true", help="first rebuild the index from the run directories")
     return parser
 
 

@@ -165,7 +165,7 @@ def test_the_page_is_self_contained_and_has_no_script() -> None:
 
 @pytest.mark.parametrize(
     ("matrix", "word"),
-    [(KEPT, "PROMISES KEPT"), (BROKEN, "PROMISE BROKEN"), (table(run(linearizability="unknown")), "UNDECIDED")],
+    [(KEPT, "PROMISES KEPT"), (BROKEN, "PROMISE BROKEN"), (table(run(linearizability="unknown")), "INCONCLUSIVE")],
 )
 def test_the_page_begins_with_one_word(matrix, word) -> None:
     assert re.search(r"<h1>.*?</span>(.*?)</h1>", render_matrix_page(matrix))[1] == word

@@ -43,7 +43,7 @@ def dispatch(arguments):
 cli._dispatch = dispatch
 sys.exit(cli.main())
 """
-ENDED = "splitbrain: Ended, since it was not over 0.5 s after it was told to end.\n"
+ENDED = "splitbrain: Forced to exit: still running 0.5 s after it was asked to end.\n"
 
 
 @pytest.mark.parametrize(

@@ -72,7 +72,7 @@ def test_single_faults_hit_every_use_of_every_disk(tmp_path, capsys):
     assert report["findings"] == []
     assert {row["name"].split()[0] for row in report["rows"] if row["total"]["rounds"]} == {"power"}
     assert re.search(
-        r"^\d+ uses of disks, \d+ messages, power: 6 of \d+ single faults, 0 pairs$", captured.err, re.MULTILINE
+        r"^\d+ disk accesses, \d+ messages, power: 6 of \d+ single faults, 0 pairs$", captured.err, re.MULTILINE
     )
 
 
