@@ -16,7 +16,15 @@ from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Verdict
 from splitbrain.reports.story import Story
 from splitbrain.reports.summary import ANSWER_GLYPHS
-from splitbrain.reports.text import format_count, format_name, format_others, lower_first, sanitize
+from splitbrain.reports.text import (
+    NAME_LIMIT,
+    TITLE_LIMIT,
+    format_count,
+    format_name,
+    format_others,
+    lower_first,
+    sanitize,
+)
 
 Change = Literal["new", "resolved", "open", "untested"]
 HARMLESS_SETTINGS: Final = frozenset({"seed", "check_budget_s"})
@@ -223,14 +231,14 @@ def _compare_verdicts(a: Result, b: Result) -> Iterator[ComparedVerdict]:
         verdict_b = verdicts_b.get(checker)
         if all(verdict is None or verdict.role == "measure" for verdict in (verdict_a, verdict_b)):
             continue  # the figures show these
-        name = sanitize(checker, 60).replace("-", " ").capitalize()
+        name = sanitize(checker, NAME_LIMIT).replace("-", " ").capitalize()
         yield ComparedVerdict(name=name, a=_summarize_answer(verdict_a), b=_summarize_answer(verdict_b))
 
 
 def _summarize_answer(verdict: Verdict | None) -> CheckerAnswer:
     if verdict is None:
         return CheckerAnswer(sign="–", summary="not judged")
-    return CheckerAnswer(sign=ANSWER_GLYPHS[verdict.answer].unicode, summary=sanitize(verdict.summary, 200))
+    return CheckerAnswer(sign=ANSWER_GLYPHS[verdict.answer].unicode, summary=sanitize(verdict.summary, TITLE_LIMIT))
 
 
 def _compare_measures(a: Result, b: Result) -> Iterator[Figure]:
@@ -282,7 +290,7 @@ def _flatten_plan(plan: Mapping[str, Any]) -> dict[str, Any]:
 
 def _find_differences(a: Mapping[str, Any], b: Mapping[str, Any]) -> tuple[ComparedSetting, ...]:
     return tuple(
-        ComparedSetting(name=sanitize(name, 60), a=_format_setting(a.get(name)), b=_format_setting(b.get(name)))
+        ComparedSetting(name=sanitize(name, NAME_LIMIT), a=_format_setting(a.get(name)), b=_format_setting(b.get(name)))
         for name in sorted({*a, *b})
         if a.get(name) != b.get(name)
     )

@@ -9,7 +9,7 @@ from splitbrain.harness.history.circumstances import ELECTING, FOLLOWER, LEADER
 from splitbrain.harness.history.fault_families import CLOCK, CRASHING, CUTTING, PAUSING
 from splitbrain.harness.history.faults import name_fault
 from splitbrain.harness.history.result import Result
-from splitbrain.reports.text import sanitize
+from splitbrain.reports.text import NOTE_LIMIT, WORD_LIMIT, sanitize
 
 FAMILIES: Final = {
     "partition": CUTTING,
@@ -23,12 +23,12 @@ FAMILIES: Final = {
 
 def list_shown(result: Result) -> list[str]:
     """Return a sentence for each claim that the run has shown."""
-    return [sanitize(claim.shown, 800) for claim in result.claims if claim.shown]
+    return [sanitize(claim.shown, limit=800) for claim in result.claims if claim.shown]
 
 
 def list_untested(result: Result) -> list[str]:
     """Return a sentence for each thing that the run did not test, and that a valid run need not test."""
-    sentences = [sanitize(gap.detail, 800) for gap in result.gaps if gap.is_tolerated]
+    sentences = [sanitize(gap.detail, limit=800) for gap in result.gaps if gap.is_tolerated]
     if not result.faults:
         return sentences
     absent = _list_absent_faults(result)
@@ -39,7 +39,7 @@ def list_untested(result: Result) -> list[str]:
 
 def list_blind_spots(result: Result) -> list[str]:
     """Return a sentence for each class of bugs that the run's environment could not show."""
-    return [sanitize(sentence, 400) for sentence in result.blind_spots]
+    return [sanitize(sentence, NOTE_LIMIT) for sentence in result.blind_spots]
 
 
 def _list_absent_faults(result: Result) -> list[str]:
@@ -47,7 +47,7 @@ def _list_absent_faults(result: Result) -> list[str]:
     kinds = {fault.kind for fault in result.faults}
     families = [name for name, members in FAMILIES.items() if kinds.isdisjoint(members)]
     covered = kinds.union(*(FAMILIES[name] for name in families))
-    others = [name_fault(sanitize(kind, 24)) for kind in result.plan.get("nemesis", ()) if kind not in covered]
+    others = [name_fault(sanitize(kind, WORD_LIMIT)) for kind in result.plan.get("nemesis", ()) if kind not in covered]
     return families + others
 
 
@@ -64,7 +64,7 @@ def _describe_spared(result: Result) -> list[str]:
     if not kinds_on_leader:
         sentences.append("No fault hit the leader.")
     elif kinds != kinds_on_leader:
-        nouns = [name_fault(sanitize(kind, 24)) for kind in sorted(kinds - kinds_on_leader)]
+        nouns = [name_fault(sanitize(kind, WORD_LIMIT)) for kind in sorted(kinds - kinds_on_leader)]
         sentences.append(f"No {join_words(nouns, 'or')} hit the leader.")
     if all(cell.role == LEADER for cell in hits):
         sentences.append(f"No fault hit a {FOLLOWER}.")

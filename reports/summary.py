@@ -9,7 +9,16 @@ from typing import Final, NamedTuple
 
 from splitbrain.harness.history.result import FaultEvidence, Result
 from splitbrain.harness.history.verdict import Anomaly, Answer, Outcome, Verdict
-from splitbrain.reports.text import format_count, format_duration, format_name, format_number, sanitize
+from splitbrain.reports.text import (
+    SENTENCE_LIMIT,
+    TITLE_LIMIT,
+    WORD_LIMIT,
+    format_count,
+    format_duration,
+    format_name,
+    format_number,
+    sanitize,
+)
 
 
 class Glyph(NamedTuple):
@@ -116,7 +125,10 @@ def summarize_faults(result: Result) -> str:
     unproven = [fault for fault in result.faults if not fault.proven]
     if not unproven:
         return f"{total}, proven" if len(result.faults) == 1 else f"{total}, all proven"
-    names = [f"{sanitize(fault.fault, 20)} ({sanitize(fault.kind, 20)})" for fault in unproven[:UNPROVEN_NAMES_MAX]]
+    names = [
+        f"{sanitize(fault.fault, limit=20)} ({sanitize(fault.kind, limit=20)})"
+        for fault in unproven[:UNPROVEN_NAMES_MAX]
+    ]
     text = f"{total}, {format_number(len(unproven))} unproven: {', '.join(names)}"
     if len(unproven) > len(names):
         text += f" and {len(unproven) - len(names)} more"
@@ -125,19 +137,19 @@ def summarize_faults(result: Result) -> str:
 
 def format_fault_name(fault: FaultEvidence) -> str:
     """Name a fault by its kind, and its shape or its nodes: "partition {n1 n2} | {n3 n4 n5}", "kill n2"."""
-    where = sanitize(fault.detail, 80) or " ".join(format_name(node, 20) for node in fault.nodes)
-    return f"{sanitize(fault.kind, 24)} {where}".strip()
+    where = sanitize(fault.detail, limit=80) or " ".join(format_name(node, 20) for node in fault.nodes)
+    return f"{sanitize(fault.kind, WORD_LIMIT)} {where}".strip()
 
 
 def summarize_verdict(verdict: Verdict) -> str:
     """Return the checker's summary and what was not re-checked. For an inconclusive verdict, return the reason."""
     if verdict.answer == "unknown" and verdict.reason:
-        return sanitize(verdict.reason, 600)
-    summary = sanitize(verdict.summary or verdict.reason, 600)
+        return sanitize(verdict.reason, SENTENCE_LIMIT)
+    summary = sanitize(verdict.summary or verdict.reason, SENTENCE_LIMIT)
     return f"{summary} {describe_missing_recheck(verdict)}".rstrip()
 
 
 def describe_missing_recheck(verdict: Verdict) -> str:
     """Say how much of a certificate was re-checked: "Re-checked 12 of 40 keys." Return "" if all of it was."""
-    text = sanitize(verdict.not_rechecked, 200)
+    text = sanitize(verdict.not_rechecked, TITLE_LIMIT)
     return f"{text[0].upper()}{text[1:]}." if text else ""

@@ -19,6 +19,16 @@ import msgspec
 
 from splitbrain.harness.base.output import escape_line
 
+# Limits for `sanitize`, in characters, by the kind of text.
+WORD_LIMIT: Final = 24
+LABEL_LIMIT: Final = 40
+NAME_LIMIT: Final = 60
+TITLE_LIMIT: Final = 200
+NOTE_LIMIT: Final = 400
+SENTENCE_LIMIT: Final = 600
+PARAGRAPH_LIMIT: Final = 1000
+TEXT_LIMIT: Final = 2000
+
 _ASCII: Final = str.maketrans(
     {"→": "->", "—": "-", "–": "-", "−": "-", "…": "~", "←": "<-", "µ": "u", "·": "-", "×": "x", "⋯": "~"}
 )

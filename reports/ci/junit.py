@@ -35,7 +35,16 @@ from splitbrain.reports.summary import (
 )
 from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures, list_coverage_lines
 from splitbrain.reports.terminal.report import format_story
-from splitbrain.reports.text import format_name, format_number, sanitize
+from splitbrain.reports.text import (
+    NAME_LIMIT,
+    PARAGRAPH_LIMIT,
+    SENTENCE_LIMIT,
+    TEXT_LIMIT,
+    TITLE_LIMIT,
+    format_name,
+    format_number,
+    sanitize,
+)
 
 _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50
@@ -53,7 +62,7 @@ class ScenarioOutcome(Protocol):
 
 def render_junit(result: Result, story: Story | None = None, scenario: ScenarioOutcome | None = None) -> bytes:
     """Render the XML as UTF-8. The story goes into the failure of the checker that it explains."""
-    suite = ElementTree.Element("testsuite", name=sanitize(result.title, 200))
+    suite = ElementTree.Element("testsuite", name=sanitize(result.title, TITLE_LIMIT))
     exit_code = result.exit_code if scenario is None else scenario.exit_code
     _add_properties(suite, result, exit_code)
     verdicts = _flatten_verdicts(result.verdicts)
@@ -85,12 +94,14 @@ def _add_properties(suite: ElementTree.Element, result: Result, exit_code: int) 
     properties = ElementTree.SubElement(suite, "properties")
     for name, value in facts.items():
         if value:
-            ElementTree.SubElement(properties, "property", name=sanitize(name, 60), value=sanitize(value, 2000))
+            ElementTree.SubElement(
+                properties, "property", name=sanitize(name, NAME_LIMIT), value=sanitize(value, TEXT_LIMIT)
+            )
 
 
 def _add_case(suite: ElementTree.Element, result: Result, name: str) -> ElementTree.Element:
     return ElementTree.SubElement(
-        suite, "testcase", classname=sanitize(result.title, 200), name=sanitize(name, 100), time="0"
+        suite, "testcase", classname=sanitize(result.title, TITLE_LIMIT), name=sanitize(name, limit=100), time="0"
     )
 
 
@@ -102,10 +113,10 @@ def _add_run_case(suite: ElementTree.Element, result: Result, verdicts: Sequence
     # An inconclusive checker has an error in its own case, and one error is enough.
     has_inconclusive_checker = any(verdict.answer == "unknown" and verdict.role != "advisory" for verdict in verdicts)
     if result.outcome in FAILED or not (is_decided or has_inconclusive_checker):
-        error = ElementTree.SubElement(case, "error", type=result.outcome, message=sanitize(result.headline, 300))
-        error.text = sanitize(result.reason or result.headline, 4000)
+        error = ElementTree.SubElement(case, "error", type=result.outcome, message=sanitize(result.headline))
+        error.text = sanitize(result.reason or result.headline, limit=4000)
     output = ElementTree.SubElement(case, "system-out")
-    output.text = "\n".join(sanitize(line, 1000) for line in _describe_run(result) if line)
+    output.text = "\n".join(sanitize(line, PARAGRAPH_LIMIT) for line in _describe_run(result) if line)
 
 
 def _describe_run(result: Result) -> Iterator[str]:
@@ -126,7 +137,7 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
     if verdict.answer == "invalid":
         _add_failure(case, result, verdict, story)
     elif verdict.answer == "unknown":
-        message = sanitize(summary or "undecided", 300)
+        message = sanitize(summary or "undecided")
         if verdict.role == "advisory":
             ElementTree.SubElement(case, "skipped", message=message)
         else:
@@ -152,17 +163,21 @@ def _add_failure(case: ElementTree.Element, result: Result, verdict: Verdict, st
     omitted = count_anomalies(verdict) - len(anomalies)
     if omitted > 0:
         lines.append(f"and {format_number(omitted)} more")
-    failure = ElementTree.SubElement(case, "failure", type=sanitize(kind, 60), message=sanitize(message, 600))
+    failure = ElementTree.SubElement(
+        case, "failure", type=sanitize(kind, NAME_LIMIT), message=sanitize(message, SENTENCE_LIMIT)
+    )
     failure.text = "\n".join(lines) or summary
 
 
 def _add_scenario_case(suite: ElementTree.Element, result: Result, scenario: ScenarioOutcome) -> None:
     case = _add_case(suite, result, "scenario")
     if scenario.surprises:
-        failure = ElementTree.SubElement(case, "failure", type="surprise", message=sanitize(scenario.surprises[0], 600))
-        failure.text = "\n".join(sanitize(surprise, 2000) for surprise in scenario.surprises)
+        failure = ElementTree.SubElement(
+            case, "failure", type="surprise", message=sanitize(scenario.surprises[0], SENTENCE_LIMIT)
+        )
+        failure.text = "\n".join(sanitize(surprise, TEXT_LIMIT) for surprise in scenario.surprises)
     elif scenario.exit_code:
-        message = sanitize(result.reason or result.headline, 300)
+        message = sanitize(result.reason or result.headline)
         ElementTree.SubElement(case, "error", type=result.outcome, message=message)
     else:
         for expected in suite.findall("testcase/failure"):
@@ -171,7 +186,7 @@ def _add_scenario_case(suite: ElementTree.Element, result: Result, scenario: Sce
 
 
 def _describe_anomaly(anomaly: Anomaly) -> str:
-    sentence = sanitize(anomaly.sentence, 2000)
+    sentence = sanitize(anomaly.sentence, TEXT_LIMIT)
     if anomaly.key is None:
         return sentence
     return f"key {format_name(anomaly.key)}: {sentence}"

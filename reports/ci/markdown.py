@@ -38,7 +38,15 @@ from splitbrain.reports.terminal.coverage import (
     summarize_coverage,
 )
 from splitbrain.reports.terminal.report import format_story
-from splitbrain.reports.text import format_count, format_duration, format_json, format_name, sanitize
+from splitbrain.reports.text import (
+    LABEL_LIMIT,
+    SENTENCE_LIMIT,
+    format_count,
+    format_duration,
+    format_json,
+    format_name,
+    sanitize,
+)
 
 _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50
@@ -57,7 +65,7 @@ def render_markdown(result: Result, story: Story | None = None) -> str:
 
 
 def _render_paragraphs(result: Result, story: Story | None) -> Iterator[str]:
-    headline = story.headline if story else sanitize(result.headline, 600)
+    headline = story.headline if story else sanitize(result.headline, SENTENCE_LIMIT)
     yield f"## {GLYPHS[result.outcome].unicode} {format_outcome(result)} · {escape_markdown(headline)}"
     if story:
         yield escape_markdown(story.summary)
@@ -77,9 +85,9 @@ def _render_paragraphs(result: Result, story: Story | None) -> Iterator[str]:
         yield _render_coverage(result)
     if result.repeat:
         yield "### Repeat it"
-        yield _render_code(sanitize(result.repeat, 4000), "sh")
+        yield _render_code(sanitize(result.repeat, limit=4000), "sh")
     if result.plan:
-        plan = sanitize(format_json(result.plan), 20_000)
+        plan = sanitize(format_json(result.plan), limit=20000)
         yield _render_details("Plan", _render_code(plan, "json"))
 
 
@@ -122,7 +130,7 @@ def _render_checkers(result: Result) -> str:
     rows = []
     for verdict in sort_worst_first(result.verdicts):
         answer = f"{ANSWER_GLYPHS[verdict.answer].unicode} {verdict.answer}"
-        rows.append((answer, sanitize(verdict.checker, 40), summarize_verdict(verdict)))
+        rows.append((answer, sanitize(verdict.checker, LABEL_LIMIT), summarize_verdict(verdict)))
     return _render_table(("", "checker", "what it says"), rows)
 
 
@@ -136,7 +144,7 @@ def _render_faults(faults: Sequence[FaultEvidence]) -> str:
 
 def _list_fault_cells(fault: FaultEvidence) -> tuple[str, ...]:
     return (
-        sanitize(fault.fault, 40),
+        sanitize(fault.fault, LABEL_LIMIT),
         format_fault_name(fault),
         f"{fault.start_ns / 1e9:.2f} s",
         "never" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from splitbrain.harness.history import History
-from splitbrain.reports.text import sanitize
+from splitbrain.reports.text import NAME_LIMIT, sanitize
 
 WIDTH: Final = 1000.0
 HEIGHT: Final = 40.0
@@ -52,7 +52,7 @@ def plot_clocks(history: History, duration_ns: int) -> tuple[ClockRow, ...]:
     rows = []
     for node, samples in sorted(by_node.items())[:ROWS_MAX]:
         points = _format_points(samples[:POINTS_MAX], duration_ns, full_scale)
-        rows.append(ClockRow(node=sanitize(node, 60), range=_format_range(samples), points=points))
+        rows.append(ClockRow(node=sanitize(node, NAME_LIMIT), range=_format_range(samples), points=points))
     return tuple(rows)
 
 

@@ -14,7 +14,7 @@ from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, format_share, group
 from splitbrain.reports.story.structure import NodeRow, RoleSpan
 from splitbrain.reports.summary import GLYPHS, format_outcome
-from splitbrain.reports.text import format_count, sanitize
+from splitbrain.reports.text import NOTE_LIMIT, format_count, sanitize
 
 ROW_PX: Final = 26
 LABEL_SHARE_MIN: Final = 0.09
@@ -48,7 +48,7 @@ def _describe_side(letter: str, side: Side, end_ns: int) -> dict[str, Any]:
         "outcome": side.result.outcome,
         "word": f"{GLYPHS[side.result.outcome].unicode} {format_outcome(side.result).capitalize()}",
         "headline": side.story.headline,
-        "repeat": sanitize(side.result.repeat or side.name, 400),
+        "repeat": sanitize(side.result.repeat or side.name, NOTE_LIMIT),
         "page": quote(side.page, errors="surrogateescape"),
         "names": [row.node for row in rows],
         "picture": _draw_nodes(rows, end_ns),

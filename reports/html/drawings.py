@@ -164,7 +164,7 @@ def draw_cycle(anomaly: Anomaly, operations: Operations) -> CycleDrawing | None:
     ]
     legend = []
     for kind in dict.fromkeys(edge.kind for edge in edges):
-        label, explanation = _ARROW_WORDS.get(kind, (sanitize(str(kind), 12), ""))
+        label, explanation = _ARROW_WORDS.get(kind, (sanitize(str(kind), limit=12), ""))
         legend.append((kind, label, explanation))
     return CycleDrawing(
         wide=_draw_ring(boxes, edges, width=640, box_width=220),

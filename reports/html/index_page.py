@@ -21,7 +21,7 @@ from splitbrain.harness.archive.triage import STATES, URGENT, Triage, TriagedFin
 from splitbrain.reports.html.shell import embed_json, render_page
 from splitbrain.reports.html.svg import element, group
 from splitbrain.reports.night import count_failed_runs, find_longest_outage_s, format_frequency
-from splitbrain.reports.text import format_count, sanitize
+from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, format_count, sanitize
 
 NEEDS_MAX: Final = 4
 GRID_ROWS: Final = 40
@@ -89,15 +89,15 @@ def describe_finding(finding: TriagedFinding) -> dict[str, Any]:
     elif finding.anomaly:
         frequency = f"{finding.failed} of {finding.runs} runs"
     else:
-        frequency = sanitize(finding.why, 200)
+        frequency = sanitize(finding.why, TITLE_LIMIT)
     since = "since last night" if finding.state == "new" else f"since {format_night(finding.since)}"
     where = " · ".join(filter(None, (finding.configuration.key, finding.fault, frequency, since)))
     return {
         "id": finding.id,
         "state": finding.state,
         "word": finding.word.capitalize(),
-        "headline": sanitize(finding.headline, 200),
-        "where": sanitize(where, 600),
+        "headline": sanitize(finding.headline, TITLE_LIMIT),
+        "where": sanitize(where, SENTENCE_LIMIT),
         "link": link_to_run(finding.example),
         "anomaly": finding.anomaly,
     }
@@ -192,10 +192,10 @@ class _RunGrid:
             outage_s = find_longest_outage_s(records)
             yield {
                 "night": night,
-                "where": sanitize(configuration, 300),
-                "fault": sanitize(fault, 100),
+                "where": sanitize(configuration),
+                "fault": sanitize(fault, limit=100),
                 "state": self.find_state(records),
-                "text": sanitize(worst.headline, 200),
+                "text": sanitize(worst.headline, TITLE_LIMIT),
                 "runs": [[_name_run(record), _choose_sign(record), link_to_run(record)] for record in failed_first],
                 "out": None if outage_s is None else round(outage_s, 2),
             }
@@ -203,7 +203,7 @@ class _RunGrid:
     def list_grid_rows(self) -> list[dict[str, Any]]:
         """Return a row for each configuration, with a cell for each fault."""
         return [
-            {"name": sanitize(name, 300), "cells": [self._describe_cell(name, fault) for fault in self.faults]}
+            {"name": sanitize(name), "cells": [self._describe_cell(name, fault) for fault in self.faults]}
             for name in self.configurations[:GRID_ROWS]
         ]
 

@@ -15,7 +15,15 @@ from typing import Any, Final, NamedTuple
 from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
 from splitbrain.reports.html.shell import hash_source, load_template, read_assets
 from splitbrain.reports.terminal.matrix import format_observation, label_row
-from splitbrain.reports.text import sanitize
+from splitbrain.reports.text import (
+    LABEL_LIMIT,
+    NAME_LIMIT,
+    NOTE_LIMIT,
+    PARAGRAPH_LIMIT,
+    SENTENCE_LIMIT,
+    TEXT_LIMIT,
+    sanitize,
+)
 
 ROW_PX: Final = 22
 HEAD_PX: Final = 120
@@ -126,10 +134,10 @@ def render_matrix_page(table: MatrixTable) -> str:
         legend=_LEGEND,
         rows=[_describe_row(number, row, table) for number, row in enumerate(table.rows)],
         statements=[
-            (statement.shown, sanitize(statement.sentence, 400), sanitize(statement.figures, 1000))
+            (statement.shown, sanitize(statement.sentence, NOTE_LIMIT), sanitize(statement.figures, PARAGRAPH_LIMIT))
             for statement in table.statements
         ],
-        command=sanitize(table.command, 2000),
+        command=sanitize(table.command, TEXT_LIMIT),
         style=style,
         policy=_build_policy(style),
     )
@@ -183,7 +191,7 @@ class _MatrixLayout:
         top = HEAD_PX
         for title, members in sections.items():
             top += GROUP_PX
-            section = MatrixSection(title=sanitize(title, 100), top=top, lines=[])
+            section = MatrixSection(title=sanitize(title, limit=100), top=top, lines=[])
             for number, row in members:
                 section.lines.append(self._lay_out_row(number, row, top))
                 top += ROW_PX
@@ -199,7 +207,7 @@ class _MatrixLayout:
         unjudged_lefts = [left for guarantee, left in self._promise_columns.items() if guarantee not in judged]
         return MatrixLine(
             top=top,
-            name=sanitize(cell.name or cell.workload, 100),
+            name=sanitize(cell.name or cell.workload, limit=100),
             named=bool(cell.name),
             values=values,
             dots=[(left + 6, kind in cell.faults) for kind, left in self._fault_columns.items()],
@@ -216,7 +224,7 @@ class _MatrixLayout:
             state=observation.state,
             text=format_observation(observation),
             target=f"row-{row_number}-{observation.guarantee}",
-            title=sanitize(title, 600),
+            title=sanitize(title, SENTENCE_LIMIT),
         )
 
 
@@ -230,7 +238,7 @@ def _describe_row(number: int, row: MatrixRow, table: MatrixTable) -> dict[str, 
         "id": f"row-{number}",
         "name": label_row(row, table),
         "faults": row.cell.format_faults(),
-        "workload": sanitize(row.cell.workload, 60),
+        "workload": sanitize(row.cell.workload, NAME_LIMIT),
         "observations": [
             {
                 "id": f"row-{number}-{observation.guarantee}",
@@ -239,20 +247,20 @@ def _describe_row(number: int, row: MatrixRow, table: MatrixTable) -> dict[str, 
                 "word": STATE_WORDS[observation.state],
                 "count": f"{observation.broken} of {observation.decided} runs",
                 "predicted": "holds" if observation.promise.holds else "may break",
-                "reason": sanitize(observation.promise.reason, 600),
-                "sentence": sanitize(observation.sentence, 1000),
-                "repeat": sanitize(observation.repeat, 2000),
+                "reason": sanitize(observation.promise.reason, SENTENCE_LIMIT),
+                "sentence": sanitize(observation.sentence, PARAGRAPH_LIMIT),
+                "repeat": sanitize(observation.repeat, TEXT_LIMIT),
             }
             for observation in row.observations
         ],
-        "troubles": [sanitize(trouble, 600) for trouble in row.troubles[:TROUBLES_MAX]],
+        "troubles": [sanitize(trouble, SENTENCE_LIMIT) for trouble in row.troubles[:TROUBLES_MAX]],
     }
 
 
 def _format_value(value: object) -> str:
     if isinstance(value, bool):
         return "on" if value else "off"
-    return sanitize(str(value), 40)
+    return sanitize(str(value), LABEL_LIMIT)
 
 
 def _build_policy(style: str) -> str:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from splitbrain.reports.html.packing import Blobs
-from splitbrain.reports.text import sanitize
+from splitbrain.reports.text import NAME_LIMIT, sanitize
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.recording import RecordedEvent
@@ -91,7 +91,7 @@ def pack_messages(blobs: Blobs, messages: Sequence[NetworkMessage]) -> None:
     blobs.add("message.source", [codes[message.source] for message in messages])
     blobs.add("message.target", [codes[message.target] for message in messages])
     blobs.add_texts("message.texts", [sanitize(message.text, 2 * TEXT_MAX) for message in messages])
-    blobs.add_texts("message.names", [sanitize(name, 60) for name in names])
+    blobs.add_texts("message.names", [sanitize(name, NAME_LIMIT) for name in names])
 
 
 def _encode_travel_time(message: NetworkMessage) -> int:

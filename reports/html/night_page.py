@@ -15,7 +15,7 @@ from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, format_share, group
 from splitbrain.reports.night import DETAIL_MAX, NightCombination, NightSummary, find_longest_outage_s
-from splitbrain.reports.text import sanitize
+from splitbrain.reports.text import SENTENCE_LIMIT, sanitize
 
 
 def render_night(summary: NightSummary) -> bytes:
@@ -51,7 +51,7 @@ def _describe_findings(summary: NightSummary) -> list[dict[str, Any]]:
             "mark": shlex.join(["splitbrain", "runs", "known", finding.id, "REASON", *file_options]),
             "changes": _describe_changes(finding),
             "run": finding.example.run,
-            "why": sanitize(finding.why, 300),
+            "why": sanitize(finding.why),
         }
         descriptions.append(description)
     return descriptions
@@ -68,7 +68,7 @@ def _describe_changes(finding: TriagedFinding) -> str:
             changes.append(f"{name} from {old} to {new}")
     if not changes:
         return ""
-    return sanitize(f"Changed since the last good run: {'; '.join(changes)}.", 600)
+    return sanitize(f"Changed since the last good run: {'; '.join(changes)}.", SENTENCE_LIMIT)
 
 
 def _format_comparison(store: str, finding: TriagedFinding) -> str:
@@ -87,8 +87,8 @@ def _describe_combination(combination: NightCombination) -> dict[str, Any]:
     outage_s = find_longest_outage_s(combination.records)
     example = next((record for record in combination.records if record.findings), combination.records[0])
     return {
-        "configuration": sanitize(combination.configuration, 300),
-        "fault": sanitize(combination.fault, 100),
+        "configuration": sanitize(combination.configuration),
+        "fault": sanitize(combination.fault, limit=100),
         "state": combination.state,
         "failed": combination.failed,
         "runs": runs,

@@ -27,7 +27,7 @@ from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import OK, Interner
 from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.rows import has_times
-from splitbrain.reports.text import format_json, format_number, sanitize
+from splitbrain.reports.text import NAME_LIMIT, format_json, format_number, sanitize
 
 ROWS_MAX: Final = 1_000_000
 TEXTS_BYTES_MAX: Final = 1_800_000
@@ -157,7 +157,7 @@ def _pack_texts(blobs: Blobs, operations: Operations, rows: Numbers) -> int:
     error_codes, error_texts = encode_errors(operations, rows)
     blobs.add("error", error_codes)
     blobs.add_texts("errors", error_texts)
-    blobs.add_texts("fs", [sanitize(str(f), 60) for f in operations.fs])
+    blobs.add_texts("fs", [sanitize(str(f), NAME_LIMIT) for f in operations.fs])
     blobs.add_texts("keys", [_format_word(key) for key in operations.keys])
     blobs.add_texts("names", [_format_word(name) for name in operations.names])
     values = format_values(operations.values)
@@ -168,7 +168,7 @@ def _pack_texts(blobs: Blobs, operations: Operations, rows: Numbers) -> int:
 
 def _format_word(word: Any) -> str:
     text = word if isinstance(word, str) else format_json(word)
-    return sanitize(text, 120)
+    return sanitize(text, limit=120)
 
 
 def _choose_value_limit(values: Sequence[str]) -> int:
@@ -199,7 +199,7 @@ def encode_errors(operations: Operations, rows: Numbers) -> tuple[Numbers, list[
         row_errors = (operations.events[index].error if index >= 0 else None for index in completions)
         codes = np.fromiter(map(interner.code, row_errors), dtype=np.int64, count=len(rows))
         errors = interner.values
-    return codes, ["", *(sanitize(str(error), 300) for error in errors[1:])]
+    return codes, ["", *(sanitize(str(error)) for error in errors[1:])]
 
 
 def _pack_histograms(

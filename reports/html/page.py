@@ -45,6 +45,13 @@ from splitbrain.reports.summary import (
 from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures
 from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import (
+    LABEL_LIMIT,
+    NAME_LIMIT,
+    NOTE_LIMIT,
+    PARAGRAPH_LIMIT,
+    TEXT_LIMIT,
+    TITLE_LIMIT,
+    WORD_LIMIT,
     format_count,
     format_duration,
     format_moment,
@@ -148,7 +155,7 @@ def render_html(content: Content) -> str:
         **_describe_run(content),
         examples=len(timeline.facts.get("anomalies", ())),
         filters=FILTERS,
-        trouble=sanitize(content.trouble, 1000),
+        trouble=sanitize(content.trouble, PARAGRAPH_LIMIT),
         data=embed_json(timeline.facts),
         packed=timeline.columns,
         policy=content_policy(style, script),
@@ -176,14 +183,14 @@ def _describe_verdict(content: Content) -> dict[str, Any]:
         "word": _OUTCOME_WORDS.get(result.outcome, result.outcome).capitalize(),
         "sign": sign,
         "icon": _ICON.format(_ICON_COLOURS.get(result.outcome, _INCONCLUSIVE_COLOUR), sign),
-        "title": sanitize(result.title, 200),
+        "title": sanitize(result.title, TITLE_LIMIT),
         "seed": seed,
         "lead": lead,
-        "notes": [sanitize(note, 4000) for note in notes if note],
+        "notes": [sanitize(note, limit=4000) for note in notes if note],
         "facts": _list_facts(content),
-        "gaps": [sanitize(gap.detail, 800) for gap in gaps],
-        "errors": [(sanitize(error.error, 200), error.count) for error in result.errors],
-        "advice": [sanitize(advice, 400) for advice in dict.fromkeys(gap.advice for gap in gaps)],
+        "gaps": [sanitize(gap.detail, limit=800) for gap in gaps],
+        "errors": [(sanitize(error.error, TITLE_LIMIT), error.count) for error in result.errors],
+        "advice": [sanitize(advice, NOTE_LIMIT) for advice in dict.fromkeys(gap.advice for gap in gaps)],
         "shown": list_shown(result),
         "untested": (*content.story.untested, *list_blind_spots(result)),
     }
@@ -212,10 +219,12 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
 
 
 def _summarize_system(plan: Mapping[str, Any]) -> str:
-    system = sanitize(short_name(str(plan.get("system"))), 40)
+    system = sanitize(short_name(str(plan.get("system"))), LABEL_LIMIT)
     nodes = format_count(plan["nodes"], "node") if isinstance(plan.get("nodes"), int) else ""
     environment = plan.get("on")
-    where = "simulated" if environment_traits(environment).is_simulated else f"on {sanitize(str(environment), 20)}"
+    where = (
+        "simulated" if environment_traits(environment).is_simulated else f"on {sanitize(str(environment), limit=20)}"
+    )
     return ", ".join(filter(None, (system, nodes, where)))
 
 
@@ -231,7 +240,7 @@ def _summarize_load(result: Result, shrunk: Mapping[str, Any]) -> str:
 
 
 def _summarize_fault_kinds(faults: Sequence[FaultEvidence]) -> str:
-    kinds = Counter(sanitize(fault.kind, 24) for fault in faults)
+    kinds = Counter(sanitize(fault.kind, WORD_LIMIT) for fault in faults)
     text = ", ".join(format_count(count, kind) for kind, count in kinds.most_common(FAULT_KINDS_MAX))
     if all(fault.roles == ("leader",) for fault in faults):
         text += " of the leader"
@@ -324,7 +333,7 @@ def _list_cycles(findings: Sequence[NumberedAnomaly], history: History) -> dict[
 def _summarize_cycle(anomaly: Anomaly, history: History) -> str:
     """Return a text such as "G1c: 2 transactions on k1, k2, from 4.20 s"."""
     edges = list_dependencies(anomaly)
-    text = f"{sanitize(anomaly.name, 60)}: {format_count(len(edges), 'transaction')}"
+    text = f"{sanitize(anomaly.name, NAME_LIMIT)}: {format_count(len(edges), 'transaction')}"
     keys = list(dict.fromkeys(format_name(edge.key, 24) for edge in edges if edge.key is not None))
     if keys:
         text += f" on {', '.join(keys[:CYCLE_KEYS_MAX])}"
@@ -348,7 +357,7 @@ def _describe_findings(content: Content, findings: Sequence[NumberedAnomaly]) ->
     for verdict in content.result.verdicts:
         is_shown_as_gap = has_gaps and verdict.role == "coverage"
         if verdict.answer == "unknown" and not is_shown_as_gap:
-            undecided.append((_format_title(sanitize(verdict.checker, 60)), summarize_verdict(verdict)))
+            undecided.append((_format_title(sanitize(verdict.checker, NAME_LIMIT)), summarize_verdict(verdict)))
     return {
         "anomalies_total": sum(group.count for group in story.groups),
         "groups": [_describe_group(group, findings, content) for group in story.groups],
@@ -381,7 +390,7 @@ def _describe_group(group: AnomalyGroup, findings: Sequence[NumberedAnomaly], co
         keys = format_count(len(group.keys), "key")
     else:
         keys = ", ".join(format_name(key, 24) for key in group.keys)
-    guarantee = sanitize(group.guarantee, 60).replace("-", " ")
+    guarantee = sanitize(group.guarantee, NAME_LIMIT).replace("-", " ")
     return {
         "count": group.count,
         "at_least": group.at_least,
@@ -402,7 +411,7 @@ def _describe_example(anomaly: Anomaly, history: History | None) -> dict[str, An
     if index is None and anomaly.ops:
         index = anomaly.ops[0]
     cycle = draw_cycle(anomaly, history.operations) if history else None
-    return {"sentence": sanitize(anomaly.sentence, 2000), "op": index, "cycle": cycle}
+    return {"sentence": sanitize(anomaly.sentence, TEXT_LIMIT), "op": index, "cycle": cycle}
 
 
 def _format_interval(start_ns: int | None, stop_ns: int | None) -> str:
@@ -450,12 +459,12 @@ def _describe_checker(verdict: Verdict) -> dict[str, Any]:
     figures = [(name, format_number(count)) for name, count in verdict.counts.items()]
     figures += [(name, f"{measure:,.4g}") for name, measure in verdict.measures.items()]
     return {
-        "name": sanitize(verdict.checker, 60),
+        "name": sanitize(verdict.checker, NAME_LIMIT),
         "answer": verdict.answer,
         "sign": ANSWER_GLYPHS[verdict.answer].unicode,
         "word": _ANSWERS[verdict.answer],
         "said": summarize_verdict(verdict),
-        "figures": [(sanitize(name.replace("_", " "), 60), text) for name, text in figures[:FIGURES_MAX]],
+        "figures": [(sanitize(name.replace("_", " "), NAME_LIMIT), text) for name, text in figures[:FIGURES_MAX]],
         "parts": [_describe_checker(part) for part in sort_worst_first(verdict.parts)[:FIGURES_MAX]],
     }
 
@@ -469,7 +478,7 @@ def _describe_fault(number: int, fault: FaultEvidence) -> dict[str, Any]:
         "proven": fault.proven,
         "hit": describe_circumstance(fault),
         "figures": format_figures(fault),
-        "evidence": [sanitize(sentence, 400) for sentence in fault.evidence[:EVIDENCE_MAX]],
+        "evidence": [sanitize(sentence, NOTE_LIMIT) for sentence in fault.evidence[:EVIDENCE_MAX]],
     }
 
 
@@ -479,12 +488,12 @@ def list_settings(result: Result) -> list[tuple[str, str]]:
     if isinstance(settings.get("options"), dict):
         options = settings.pop("options")
         settings.update(options)
-    return [(sanitize(name, 60), _format_setting(value)) for name, value in sorted(settings.items())]
+    return [(sanitize(name, NAME_LIMIT), _format_setting(value)) for name, value in sorted(settings.items())]
 
 
 def _format_setting(value: Any) -> str:
     if value in ("", None):
         return "–"
     if isinstance(value, list) and all(isinstance(element, str) for element in value):
-        return sanitize(", ".join(value), 400) or "–"
+        return sanitize(", ".join(value), NOTE_LIMIT) or "–"
     return format_name(value, 400)

@@ -24,7 +24,7 @@ from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import TimedLogLine
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.summary import NumberedAnomaly, format_fault_name, list_findings
-from splitbrain.reports.text import sanitize
+from splitbrain.reports.text import LABEL_LIMIT, NAME_LIMIT, NOTE_LIMIT, PARAGRAPH_LIMIT, sanitize
 
 ANOMALIES_MAX: Final = 100
 FAULTS_MAX: Final = 500
@@ -93,9 +93,9 @@ def list_examples(story: Story, findings: Sequence[NumberedAnomaly]) -> list[Mar
     """Return the anomalies that a reader steps through. The one of the story comes first."""
     anomalies = [
         MarkedAnomaly(
-            name=sanitize(finding.anomaly.name, 60),
-            guarantee=sanitize(finding.anomaly.guarantee, 60),
-            sentence=sanitize(finding.anomaly.sentence, 1000),
+            name=sanitize(finding.anomaly.name, NAME_LIMIT),
+            guarantee=sanitize(finding.anomaly.guarantee, NAME_LIMIT),
+            sentence=sanitize(finding.anomaly.sentence, PARAGRAPH_LIMIT),
             ops=tuple(finding.anomaly.ops[:MARKED_OPS_MAX]),
             culprit=finding.anomaly.culprit,
             finding=finding.number,
@@ -112,8 +112,8 @@ def list_examples(story: Story, findings: Sequence[NumberedAnomaly]) -> list[Mar
             return [anomaly, *anomalies]
     # No checker reported the story's example.
     example = MarkedAnomaly(
-        name=sanitize(story.groups[0].name, 60),
-        guarantee=sanitize(story.groups[0].guarantee, 60),
+        name=sanitize(story.groups[0].name, NAME_LIMIT),
+        guarantee=sanitize(story.groups[0].guarantee, NAME_LIMIT),
         sentence=story.summary,
         ops=story_ops,
         culprit=decisive,
@@ -124,8 +124,8 @@ def list_examples(story: Story, findings: Sequence[NumberedAnomaly]) -> list[Mar
 def _describe_fault(fault: FaultEvidence, lines: Sequence[TimedLogLine]) -> dict[str, Any]:
     """Times are in microseconds, and "events" are indices in the history."""
     return {
-        "id": sanitize(fault.fault, 60),
-        "kind": sanitize(fault.kind, 40),
+        "id": sanitize(fault.fault, NAME_LIMIT),
+        "kind": sanitize(fault.kind, LABEL_LIMIT),
         "name": format_fault_name(fault),
         "start": fault.start_ns / 1000,
         "stop": None if fault.stop_ns is None else fault.stop_ns / 1000,
@@ -154,7 +154,7 @@ def _make_log_line(op: Op) -> TimedLogLine:
     if not isinstance(evidence, list):
         evidence = [evidence]
     details = ", ".join(str(part) for part in (where, *evidence, op.error) if part)
-    log = LogLine(node="fault", file="", line=op.index, text=sanitize(f"{op.f}: {details}", 400))
+    log = LogLine(node="fault", file="", line=op.index, text=sanitize(f"{op.f}: {details}", NOTE_LIMIT))
     return TimedLogLine(time_ns=op.time or 0, log=log, kind="fault")
 
 
@@ -166,4 +166,4 @@ def _pack_logs(blobs: Blobs, logs: Sequence[TimedLogLine]) -> None:
     blobs.add("log.line", [line.log.line for line in logs], by_difference=True)
     blobs.add("log.kind", [_LOG_KINDS.index(line.kind) for line in logs])
     blobs.add_texts("log.texts", [line.log.text for line in logs])
-    blobs.add_texts("log.nodes", [sanitize(node, 60) for node, _ in files])
+    blobs.add_texts("log.nodes", [sanitize(node, NAME_LIMIT) for node, _ in files])

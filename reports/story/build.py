@@ -50,7 +50,7 @@ from splitbrain.reports.story.structure import (
 from splitbrain.reports.story.why import explain_anomaly
 from splitbrain.reports.strength import list_untested
 from splitbrain.reports.summary import list_findings, summarize_verdict
-from splitbrain.reports.text import format_number, sanitize
+from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, format_number, sanitize
 
 NODES_MAX: Final = 1000
 """A stored plan is not trusted. If it claims more nodes than this, its count is ignored."""
@@ -104,7 +104,7 @@ def build_story(result: Result, sources: StorySources) -> Story:
     if not groups:
         return Story(
             headline=_make_headline_without_finding(result),
-            summary=sanitize(result.headline, 600),
+            summary=sanitize(result.headline, SENTENCE_LIMIT),
             nodes=tuple(nodes.values()),
             tested=tuple(_list_passed_checks(result)),
             untested=tuple(list_untested(result)),
@@ -127,7 +127,7 @@ def build_story(result: Result, sources: StorySources) -> Story:
     return replace(
         story,
         why=_explain_group(result, sources, groups[0]),
-        tried=tuple(sanitize(sentence, 300) for sentence in sources.tried),
+        tried=tuple(sanitize(sentence) for sentence in sources.tried),
         groups=tuple(groups),
         tested=tuple(_list_passed_checks(result)),
         untested=tuple(list_untested(result)),
@@ -175,7 +175,7 @@ def _find_first_sentence(result: Result) -> str:
     findings = list_findings(result)
     if not findings:
         return ""
-    return sanitize(findings[0].anomaly.sentence, 600)
+    return sanitize(findings[0].anomaly.sentence, SENTENCE_LIMIT)
 
 
 # ── choosing the example ─────────────────────────────────────────────────────────────────────────────────────────────
@@ -284,7 +284,7 @@ def _find_other_cause(result: Result, example: AnomalyExample) -> str:
     """Return what else may have caused the anomaly according to its checker, such as a client that retries."""
     for finding in list_findings(result):
         if finding.anomaly.culprit == example.decisive.index and finding.anomaly.other_cause:
-            return sanitize(finding.anomaly.other_cause, 300)
+            return sanitize(finding.anomaly.other_cause)
     return ""
 
 
@@ -355,12 +355,12 @@ def _assign_places(moments: Sequence[Moment]) -> dict[str, int]:
 def _make_headline_without_finding(result: Result) -> str:
     if result.outcome == "untested" and not result.plan:
         return "This history proves nothing"
-    headline = _HEADLINES_WITHOUT_FINDING.get(result.outcome) or sanitize(result.headline, 200)
+    headline = _HEADLINES_WITHOUT_FINDING.get(result.outcome) or sanitize(result.headline, TITLE_LIMIT)
     if result.outcome != "valid":
         return headline
     if result.plan and not result.faults:
         return f"{headline}, but no fault was injected"
-    caveats = [sanitize(gap.caveat, 100) for gap in result.gaps if gap.caveat]
+    caveats = [sanitize(gap.caveat, limit=100) for gap in result.gaps if gap.caveat]
     if result.faults and caveats:
         return f"{headline}, but {' and '.join(caveats)}"
     return headline
@@ -372,7 +372,7 @@ def _list_passed_checks(result: Result) -> Iterator[PassedCheck]:
         if verdict.role == "guarantee" or (verdict.role == "advisory" and verdict.guarantees):
             for leaf in _list_leaf_verdicts(verdict):
                 if leaf.answer == "valid":
-                    yield PassedCheck(checker=sanitize(leaf.checker, 40), summary=summarize_verdict(leaf))
+                    yield PassedCheck(checker=sanitize(leaf.checker, LABEL_LIMIT), summary=summarize_verdict(leaf))
 
 
 def _list_leaf_verdicts(verdict: Verdict) -> Iterator[Verdict]:

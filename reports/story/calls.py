@@ -17,7 +17,15 @@ from splitbrain.harness.history.operations import NEVER
 from splitbrain.harness.history.scans import SCANS
 from splitbrain.reports.rows import read_status
 from splitbrain.reports.story.delivery import describe_operation, describe_revision
-from splitbrain.reports.text import format_json, format_key, format_name, format_value, sanitize
+from splitbrain.reports.text import (
+    LABEL_LIMIT,
+    WORD_LIMIT,
+    format_json,
+    format_key,
+    format_name,
+    format_value,
+    sanitize,
+)
 
 VALUE_MAX: Final = 30
 LABEL_MAX: Final = 20
@@ -75,7 +83,7 @@ class ClientCall:
     @property
     def client(self) -> str:
         """The client's display name, such as "p5"."""
-        return sanitize(process_name(self.process), 12)
+        return sanitize(process_name(self.process), limit=12)
 
     @property
     def is_read(self) -> bool:
@@ -106,7 +114,7 @@ def read_call(operations: Operations, row: int) -> ClientCall:
         argument=operations.values[operations.argument[row]],
         result=operations.values[operations.result[row]],
         status=read_status(operations, row),
-        node="" if node is None else sanitize(str(node), 40),
+        node="" if node is None else sanitize(str(node), LABEL_LIMIT),
         start_ns=_none_if_negative(int(operations.invoke_ns[row])),
         stop_ns=None if response == NEVER else _none_if_negative(int(operations.response_ns[row])),
         version=version if min(version) >= 0 else None,
@@ -144,7 +152,7 @@ def label_call(call: ClientCall, missing: str = "") -> str:
         return f"read: {format_call_value(call.result)}" if call.status == "ok" else "read"
     if call.f == "cas" and _has_length(call.argument, 2):
         return f"change to {format_call_value(call.argument[1])}"
-    label = sanitize(call.f, 24)
+    label = sanitize(call.f, WORD_LIMIT)
     if call.argument is not None and call.f != "acquire":
         label += f" {format_call_value(call.argument)}"
     if call.status == "ok" and call.result not in (None, call.argument):
@@ -267,7 +275,7 @@ def _describe_retrieval(call: ClientCall, key: str) -> _Predicate | None:
 
 def _describe_unknown(call: ClientCall, key: str) -> _Predicate:
     """Describe an operation for which there are no special words."""
-    action = f"asks for {sanitize(call.f, 24)}"
+    action = f"asks for {sanitize(call.f, WORD_LIMIT)}"
     if call.argument is not None:
         action += f" {format_call_value(call.argument)}"
     action += _optional(" of ", key)

@@ -27,7 +27,7 @@ from splitbrain.harness.history.operations import NEVER, Interner
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.reports.rows import find_rows, list_dependencies
 from splitbrain.reports.story.calls import ClientCall, format_call_value, read_call
-from splitbrain.reports.text import format_name, format_pause, sanitize
+from splitbrain.reports.text import SENTENCE_LIMIT, format_name, format_pause, sanitize
 
 ROWS_MAX: Final = 200_000
 CALLS_MAX: Final = 5
@@ -271,7 +271,7 @@ def _example_from_anomaly(operations: Operations, anomaly: Anomaly) -> AnomalyEx
     return AnomalyExample(
         calls=calls,
         decisive=decisive,
-        summary=sanitize(anomaly.sentence, 600),
+        summary=sanitize(anomaly.sentence, SENTENCE_LIMIT),
         anomaly=anomaly,
         omitted=len(rows) - len(calls),
         keys=keys,

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.result import FaultEvidence
-from splitbrain.reports.text import sanitize
+from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, sanitize
 
 
 class _Verb(NamedTuple):
@@ -74,26 +74,26 @@ def find_sides(fault: FaultEvidence) -> list[list[str]]:
     """Return the two sides of a complete partition; [] for any other shape."""
     if len(fault.sides) != 2:
         return []
-    return [[sanitize(node, 80) for node in side] for side in fault.sides]
+    return [[sanitize(node, limit=80) for node in side] for side in fault.sides]
 
 
 def describe_fault_start(fault: FaultEvidence, summary: str) -> str:
     """Say how a fault begins. For a product's own fault, `summary` says what it does; for any other, it is ""."""
     if fault.kind == "partition":
         return _describe_partition(fault)
-    kind = sanitize(fault.kind, 24)
+    kind = sanitize(fault.kind, WORD_LIMIT)
     if not fault.nodes:
         return f"The fault {kind} begins."
     verb = _START_VERBS.get(fault.kind)
     if fault.program:
-        program = sanitize(fault.program, 24)
+        program = sanitize(fault.program, WORD_LIMIT)
         if verb is not None:
             return f"The program {program} on {_name_targets(fault)} {verb.singular}."
         return f"The fault {kind} begins for the program {program} on {_join_nodes(fault.nodes)}."
     if verb is not None:
-        crash_point = f" {sanitize(fault.crash_point, 120)}" if fault.crash_point else ""
+        crash_point = f" {sanitize(fault.crash_point, limit=120)}" if fault.crash_point else ""
         return f"{_name_targets(fault)} {verb.agree_with(fault.nodes)}{crash_point}."
-    meaning = f": {sanitize(summary, 120)}" if summary else ""
+    meaning = f": {sanitize(summary, limit=120)}" if summary else ""
     return f"The fault {kind} begins on {_join_nodes(fault.nodes)}{meaning}."
 
 
@@ -101,7 +101,7 @@ def describe_fault_end(fault: FaultEvidence) -> str:
     """Say how a fault ends, such as "n2 starts again"."""
     if fault.kind == "partition":
         return "The network is whole again."
-    kind = sanitize(fault.kind, 24)
+    kind = sanitize(fault.kind, WORD_LIMIT)
     if not fault.nodes:
         return f"The fault {kind} ends."
     nodes = _join_nodes(fault.nodes)
@@ -109,14 +109,14 @@ def describe_fault_end(fault: FaultEvidence) -> str:
     if verb is None:
         return f"The fault {kind} on {nodes} ends."
     if fault.program:
-        return f"The program {sanitize(fault.program, 24)} on {nodes} {verb.singular}."
+        return f"The program {sanitize(fault.program, WORD_LIMIT)} on {nodes} {verb.singular}."
     return f"{nodes} {verb.agree_with(fault.nodes)}."
 
 
 def _describe_partition(fault: FaultEvidence) -> str:
     sides = find_sides(fault)
     if not sides:
-        return f"The network is cut: {sanitize(fault.detail, 80)}."
+        return f"The network is cut: {sanitize(fault.detail, limit=80)}."
     first, second = sides
     if len(first) != 1:
         return f"The network splits into {' '.join(first)} and {' '.join(second)}."
@@ -132,7 +132,7 @@ def _name_targets(fault: FaultEvidence) -> str:
 
 
 def _join_nodes(nodes: Sequence[str]) -> str:
-    return join_words([sanitize(node, 40) for node in nodes])
+    return join_words([sanitize(node, LABEL_LIMIT) for node in nodes])
 
 
 def _spell_number(number: int) -> str:

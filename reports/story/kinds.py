@@ -13,7 +13,7 @@ import msgspec
 
 from splitbrain.harness.history.verdict import AnomalyKind, Verdict, flatten_verdicts
 from splitbrain.reports.story.structure import AnomalyGroup
-from splitbrain.reports.text import format_number, sanitize
+from splitbrain.reports.text import NAME_LIMIT, TITLE_LIMIT, format_number, sanitize
 
 # The story finds these in the history itself, where they explain a checker's anomalies more simply.
 LOST_APPEND: Final = AnomalyKind(
@@ -74,13 +74,13 @@ def find_kind(name: str, guarantee: str = "", verdicts: Iterable[Verdict] = ()) 
             if kind.name == name:
                 return msgspec.structs.replace(
                     kind,
-                    headline=sanitize(kind.headline, 200),
-                    single=sanitize(kind.single, 200),
-                    one=sanitize(kind.one, 200),
-                    many=sanitize(kind.many, 200),
+                    headline=sanitize(kind.headline, TITLE_LIMIT),
+                    single=sanitize(kind.single, TITLE_LIMIT),
+                    one=sanitize(kind.one, TITLE_LIMIT),
+                    many=sanitize(kind.many, TITLE_LIMIT),
                 )
-    promise = sanitize(guarantee or name, 60).replace("-", " ")
-    words = sanitize(name, 60).replace("-", " ")
+    promise = sanitize(guarantee or name, NAME_LIMIT).replace("-", " ")
+    words = sanitize(name, NAME_LIMIT).replace("-", " ")
     return AnomalyKind(
         name=name,
         headline=f"{promise[:1].upper()}{promise[1:]} was broken",

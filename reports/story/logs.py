@@ -38,7 +38,7 @@ import msgspec
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.op import LEADER_SEEN, Op, Version
 from splitbrain.reports.story.structure import LogLine
-from splitbrain.reports.text import sanitize
+from splitbrain.reports.text import LABEL_LIMIT, sanitize
 
 BYTES_MAX: Final = 64 << 20
 TEXT_MAX: Final = 300
@@ -190,7 +190,7 @@ def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
         time_ns = op.time or 0
         if not elections:
             time_ns = -1  # the first leader was elected before the history began
-        node = sanitize(op.value["node"], 40)
+        node = sanitize(op.value["node"], LABEL_LIMIT)
         is_inferred = op.value.get("known_by") in ("traffic", "answers")
         elections.append(LogEvent(time_ns=time_ns, node=node, kind="elected", log=None, is_inferred=is_inferred))
     return elections

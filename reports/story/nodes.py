@@ -21,7 +21,7 @@ from splitbrain.harness.history.upgrades import UPGRADE, NodeUpgrade
 from splitbrain.reports.story.faults import find_sides
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.structure import LogMark, NodeFault, NodeRow, RoleSpan, State, VersionSpan
-from splitbrain.reports.text import sanitize
+from splitbrain.reports.text import NAME_LIMIT, WORD_LIMIT, sanitize
 
 _STATE_AFTER: Final[dict[str, State]] = {
     "elected": "leader",
@@ -41,7 +41,7 @@ def find_condition(fault: FaultEvidence) -> str:
         return "off"
     if fault.kind == "partition" and find_sides(fault):
         return "cut off"
-    return sanitize(fault.kind, 24)
+    return sanitize(fault.kind, WORD_LIMIT)
 
 
 def build_node_rows(
@@ -90,7 +90,7 @@ def _find_fault_spans(node: str, faults: Sequence[FaultEvidence], upgrade: NodeU
     for fault in faults:
         if fault.proven and node in fault.nodes:
             condition = find_condition(fault)
-            fault_id = sanitize(fault.fault, 60)
+            fault_id = sanitize(fault.fault, NAME_LIMIT)
             spans.append(NodeFault(condition, start_ns=fault.start_ns, stop_ns=fault.stop_ns, fault=fault_id))
     if upgrade is not None and upgrade.stopping_ns is not None:
         spans.append(NodeFault("off", start_ns=upgrade.stopping_ns, stop_ns=upgrade.started_ns, fault=UPGRADE))
@@ -142,13 +142,13 @@ def fault_at(row: NodeRow | None, time_ns: int) -> NodeFault | None:
 
 def _find_versions(upgrade: NodeUpgrade, end_ns: int) -> tuple[VersionSpan, ...]:
     old = VersionSpan(
-        version=sanitize(upgrade.old, 60), start_ns=0, stop_ns=upgrade.started_ns or end_ns, is_proven=True
+        version=sanitize(upgrade.old, NAME_LIMIT), start_ns=0, stop_ns=upgrade.started_ns or end_ns, is_proven=True
     )
     if upgrade.started_ns is None:
         return (old,)
     has_answered = upgrade.step != "started"
     new = VersionSpan(
-        version=sanitize(upgrade.new, 60), start_ns=upgrade.started_ns, stop_ns=end_ns, is_proven=has_answered
+        version=sanitize(upgrade.new, NAME_LIMIT), start_ns=upgrade.started_ns, stop_ns=end_ns, is_proven=has_answered
     )
     return old, new
 

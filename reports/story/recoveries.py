@@ -12,7 +12,7 @@ from splitbrain.harness.history.result import FaultEvidence
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.reports.story.calls import ClientCall, read_call
 from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample, sort_calls
-from splitbrain.reports.text import format_count, sanitize
+from splitbrain.reports.text import SENTENCE_LIMIT, format_count, sanitize
 
 
 def find_slow_recoveries(
@@ -27,7 +27,7 @@ def find_slow_recoveries(
         calls = _list_until_success(history, lifted_ns[fault])
         if not calls:
             continue
-        summary = sanitize(anomaly.sentence, 600) + _describe_failures(history, calls)
+        summary = sanitize(anomaly.sentence, SENTENCE_LIMIT) + _describe_failures(history, calls)
         first_and_last = calls if len(calls) == 1 else [calls[0], calls[-1]]
         yield AnomalyExample(calls=sort_calls(first_and_last), decisive=calls[-1], summary=summary, fault=fault)
 
@@ -52,5 +52,5 @@ def _describe_failures(history: History, calls: Sequence[ClientCall]) -> str:
     if not errors:
         return ""
     error, count = errors.most_common(1)[0]
-    which = f', {count:,} of them with "{sanitize(error, 80)}"' if error else ""
+    which = f', {count:,} of them with "{sanitize(error, limit=80)}"' if error else ""
     return f" Meanwhile {format_count(errors.total(), 'operation')} did not succeed{which}."

@@ -66,7 +66,7 @@ def explain_promise(
         promise = promises.promise(configuration, mentioned_faults, guarantee, anomaly)
         if not promise.holds:
             return None
-    reason = sanitize(promise.reason, 300)
+    reason = sanitize(promise.reason)
     if promise.holds:
         return Why(promised=True, text="This is a bug: the configuration promises it.", reason=reason)
 
@@ -74,8 +74,8 @@ def explain_promise(
     if option is None:
         return Why(promised=False, text=f"This configuration does not promise it: {reason}.", reason=reason)
     name, safe_value = option
-    setting = sanitize(format_option(name, configuration[name]), 80)
-    remedy = sanitize(format_option(name, safe_value), 80)
+    setting = sanitize(format_option(name, configuration[name]), limit=80)
+    remedy = sanitize(format_option(name, safe_value), limit=80)
     return Why(promised=False, text=f"With {setting}, {reason}.", reason=reason, option=setting, remedy=remedy)
 
 

@@ -17,7 +17,7 @@ from math import inf
 import msgspec
 
 from splitbrain.reports.intervals import format_upper_bound, median_interval
-from splitbrain.reports.text import format_count, format_number, sanitize
+from splitbrain.reports.text import NOTE_LIMIT, format_count, format_number, sanitize
 
 
 class BugWitness(msgspec.Struct, frozen=True):
@@ -107,7 +107,7 @@ def format_bug(row: BugRow, width: int = 100) -> Iterator[str]:
     successes = f"{len(row.runs)}/{row.searches} found"
     yield f"{row.name:<28} {successes}   runs {_format_median(row):<12} {_list_checkers(row)} on {row.workload}"
     if row.witness is not None:
-        yield from _wrap(sanitize(row.witness.sentence, 400), width)
+        yield from _wrap(sanitize(row.witness.sentence, NOTE_LIMIT), width)
 
 
 def format_correct_store(report: BugsReport, width: int = 100) -> Iterator[str]:
@@ -115,7 +115,7 @@ def format_correct_store(report: BugsReport, width: int = 100) -> Iterator[str]:
     for row in report.correct:
         yield f"  correct store, {row.setting:<32} {_format_outcomes(row)}"
         for alarm in row.alarms:
-            yield from _wrap(f"FALSE ALARM or bug: {sanitize(alarm.sentence, 400)}", width)
+            yield from _wrap(f"FALSE ALARM or bug: {sanitize(alarm.sentence, NOTE_LIMIT)}", width)
             yield f"    {alarm.repeat}"
     yield from _format_totals(report)
 
@@ -152,7 +152,7 @@ def _format_markdown_row(row: BugRow) -> str:
     checkers = _list_checkers(row) or "none"
     witness_size = "–" if row.witness is None else str(row.witness.operations)
     cells = (f"`{row.name}`", row.safeguard, row.made_by, row.workload, checkers, seeds, witness_size)
-    return "| " + " | ".join(sanitize(cell, 400).replace("|", "\\|") for cell in cells) + " |"
+    return "| " + " | ".join(sanitize(cell, NOTE_LIMIT).replace("|", "\\|") for cell in cells) + " |"
 
 
 def _format_outcomes(row: CorrectRow) -> str:

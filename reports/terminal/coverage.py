@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from splitbrain.harness.history.circumstances import PHASES
 from splitbrain.harness.history.result import FaultEvidence, FaultHits, Result
-from splitbrain.reports.text import format_number, sanitize
+from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, format_number, sanitize
 
 KINDS_MAX: Final = 40
 FIGURES: Final = ("first success", "recovery", "longest outage", "dip")
@@ -53,7 +53,7 @@ def list_coverage_lines(result: Result) -> list[CoverageLine]:
             hits.append(_describe_role(role, hit_phases))
             if missed_phases:
                 gaps.append(_describe_role(role, missed_phases))
-        lines.append(CoverageLine(kind=sanitize(kind, 24), struck="; ".join(hits), never="; ".join(gaps)))
+        lines.append(CoverageLine(kind=sanitize(kind, WORD_LIMIT), struck="; ".join(hits), never="; ".join(gaps)))
     return lines
 
 
@@ -63,7 +63,7 @@ def list_coverage_rows(result: Result) -> list[CoverageRow]:
     for kind, cells_by_role in _group_by_kind(result.coverage):
         for role, cells in cells_by_role.items():
             texts = tuple(_format_cell(cells, phase) for phase in PHASES)
-            rows.append(CoverageRow(kind=sanitize(kind, 24), role=sanitize(role, 24), cells=texts))
+            rows.append(CoverageRow(kind=sanitize(kind, WORD_LIMIT), role=sanitize(role, WORD_LIMIT), cells=texts))
     return rows
 
 
@@ -77,8 +77,8 @@ def describe_circumstance(fault: FaultEvidence) -> str:
     """Describe the roles that a fault hit and the cluster's phase: "leader, follower; steady"."""
     if not fault.phase:
         return ""
-    roles = ", ".join(dict.fromkeys(sanitize(role, 20) for role in fault.roles))
-    return f"{roles or 'no node'}; {sanitize(fault.phase, 20)}"
+    roles = ", ".join(dict.fromkeys(sanitize(role, limit=20) for role in fault.roles))
+    return f"{roles or 'no node'}; {sanitize(fault.phase, limit=20)}"
 
 
 def format_figures(fault: FaultEvidence) -> tuple[str, ...]:
@@ -105,7 +105,7 @@ def _group_by_kind(coverage: Sequence[FaultHits]) -> list[tuple[str, dict[str, l
 
 
 def _describe_role(role: str, phases: Iterable[str]) -> str:
-    return f"{sanitize(role, 24)} {', '.join(sanitize(phase, 40) for phase in phases)}".strip()
+    return f"{sanitize(role, WORD_LIMIT)} {', '.join(sanitize(phase, LABEL_LIMIT) for phase in phases)}".strip()
 
 
 def _format_cell(cells: Iterable[FaultHits], phase: str) -> str:

@@ -12,7 +12,7 @@ from rich.text import Text
 
 from splitbrain.reports.summary import ANSWER_GLYPHS
 from splitbrain.reports.terminal.console import make_console
-from splitbrain.reports.text import sanitize, to_ascii
+from splitbrain.reports.text import NAME_LIMIT, PARAGRAPH_LIMIT, sanitize, to_ascii
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.doctor import Diagnosis
@@ -84,7 +84,7 @@ class _DoctorTable:
         answer: Answer = "valid" if available else "invalid"
         sign = ANSWER_GLYPHS[answer].choose(unicode=self._is_unicode)
         sign_style = "bold green" if available else "bold red"
-        lines = self._wrap(f"{sign} {sanitize(label, 60):<{self._label_width}}  ", text)
+        lines = self._wrap(f"{sign} {sanitize(label, NAME_LIMIT):<{self._label_width}}  ", text)
         lines[0].stylize(sign_style, 0, len(sign))
         if remedy and not available:
             arrow = "→" if self._is_unicode else ">"
@@ -95,7 +95,7 @@ class _DoctorTable:
         self._print(self._wrap(self._indent, text, "dim"))
 
     def _wrap(self, lead: str, text: str, style: str = "") -> list[Text]:
-        text = sanitize(text, 1000)
+        text = sanitize(text, PARAGRAPH_LIMIT)
         if not self._is_unicode:
             text = to_ascii(text)
         pieces = textwrap.wrap(

@@ -33,7 +33,18 @@ from splitbrain.harness.history.op import NEMESIS, Op, process_name
 from splitbrain.harness.history.upgrades import UPGRADE
 from splitbrain.harness.plan import Plan
 from splitbrain.reports.terminal.console import make_console
-from splitbrain.reports.text import format_count, format_duration, format_number, sanitize
+from splitbrain.reports.text import (
+    LABEL_LIMIT,
+    NAME_LIMIT,
+    NOTE_LIMIT,
+    TEXT_LIMIT,
+    TITLE_LIMIT,
+    WORD_LIMIT,
+    format_count,
+    format_duration,
+    format_number,
+    sanitize,
+)
 
 PHASES: Final = (
     "provision", "set up", "main", "heal", "recover", "quiet", "final reads", "collect logs", "tear down", "judge",
@@ -104,7 +115,7 @@ class LivePanel:
         self._plan = plan
         self._now_ns = now_ns
         self._quiet = quiet
-        self._header = tuple(sanitize(line, 2000) for line in header)
+        self._header = tuple(sanitize(line, TEXT_LIMIT) for line in header)
         self._console = console or make_console(stderr=True)
         self._unicode = "utf" in self._console.encoding.lower()
         self._live: Live | None = None
@@ -160,7 +171,7 @@ class LivePanel:
 
     def phase(self, name: str) -> None:
         """Note that a phase of the run begins."""
-        self._phase = sanitize(name, 40)
+        self._phase = sanitize(name, LABEL_LIMIT)
         self._phase_start_ns = self._now_ns()
         self._step = _SetupStep()
         if self._phase not in self._phases:
@@ -171,13 +182,13 @@ class LivePanel:
     def news(self, step: str, line: str) -> None:
         """Show a setup step and its latest line of output. Safe to call from any thread."""
         previous_title = self._step.title
-        self._step = _SetupStep(title=sanitize(step, 200), line=sanitize(line, 200))
+        self._step = _SetupStep(title=sanitize(step, TITLE_LIMIT), line=sanitize(line, TITLE_LIMIT))
         if self._step.title != previous_title and self._prints_plain_lines:
             self._print(f"{'':10}{self._step.title}")
 
     def logged(self, node: str, line: str) -> None:
         """Show the last line of a node's log. Safe to call from any thread."""
-        self._log_lines[node] = sanitize(line, 200)
+        self._log_lines[node] = sanitize(line, TITLE_LIMIT)
 
     def warn(self, text: str) -> None:
         """Print a warning above the panel. Safe to call from any thread.
@@ -185,11 +196,11 @@ class LivePanel:
         Without a panel it is left to the log, unless it comes while provisioning: it then concerns what is tested.
         """
         if self._live is not None or self._phase == "provision":
-            self._print(sanitize(text, 400), "yellow")
+            self._print(sanitize(text, NOTE_LIMIT), "yellow")
 
     def say(self, text: str) -> None:
         """Print a line in response to a key, above the panel if there is one."""
-        self._print(sanitize(text, 400))
+        self._print(sanitize(text, NOTE_LIMIT))
 
     def next_checker(self) -> None:
         """Clear the progress text for the next checker."""
@@ -198,9 +209,9 @@ class LivePanel:
     def progress(self, text: str) -> None:
         """Show a checker's progress. Its first message stays, with the latest below it. May be called often."""
         if self._step.title:
-            self._step = self._step._replace(line=sanitize(text, 200))
+            self._step = self._step._replace(line=sanitize(text, TITLE_LIMIT))
         else:
-            self._step = _SetupStep(title=sanitize(text, 200))
+            self._step = _SetupStep(title=sanitize(text, TITLE_LIMIT))
 
     def event(self, op: Op) -> None:
         """Count an event. The run calls this for every event, so it does little else."""
@@ -239,7 +250,7 @@ class LivePanel:
         """Print a line when a node has been started in its new version."""
         if self._quiet or not isinstance(op.value, dict) or op.value.get("step") != "started":
             return
-        text = sanitize(f"{op.value.get('node')} starts version {op.value.get('version')}", 100)
+        text = sanitize(f"{op.value.get('node')} starts version {op.value.get('version')}", limit=100)
         self._print(f"{self.elapsed_ns / 1e9:6.1f} s  {UPGRADE:<12}  {text}")
 
     def _track_fault(self, op: Op) -> None:
@@ -248,12 +259,12 @@ class LivePanel:
             return
         verb, _, kind = op.f.partition("-")
         value: dict[str, Any] = op.value if isinstance(op.value, dict) else {}
-        fault_id = sanitize(str(value.get("fault") or ""), 40)
+        fault_id = sanitize(str(value.get("fault") or ""), LABEL_LIMIT)
         if verb == "start" and fault_id:
-            kind = sanitize(kind, 24)
+            kind = sanitize(kind, WORD_LIMIT)
             nodes = tuple(map(str, value.get("nodes") or ()))
             where = value.get("detail") or " ".join(nodes)
-            text = f"{kind} {sanitize(str(where), 60)}".strip()
+            text = f"{kind} {sanitize(str(where), NAME_LIMIT)}".strip()
             window = _TrackedFault(text=text, kind=kind, nodes=nodes, start_ns=op.time or 0)
             self.faults = self.faults | {fault_id: text}
             self._windows = self._windows | {fault_id: window}
@@ -299,7 +310,9 @@ class LivePanel:
         descriptions = []
         for op in invocations:
             age = format_duration(max(0, now_ns - (op.time or 0)))
-            descriptions.append((op.process, f"{sanitize(process_name(op.process), 20)} {_format_call(op)} {age}"))
+            descriptions.append(
+                (op.process, f"{sanitize(process_name(op.process), limit=20)} {_format_call(op)} {age}")
+            )
         return descriptions
 
     # ── plain lines ──────────────────────────────────────────────────────────────────────────────────────────────────
@@ -470,7 +483,7 @@ def _pad(rows: list[Text], height: int) -> list[Text]:
 
 def _format_call(op: Op) -> str:
     """Format an operation briefly: "write k8"."""
-    return sanitize(op.f if op.key is None else f"{op.f} {op.key}", 24)
+    return sanitize(op.f if op.key is None else f"{op.f} {op.key}", WORD_LIMIT)
 
 
 def format_title(plan: Plan) -> str:
@@ -486,4 +499,4 @@ def format_title(plan: Plan) -> str:
         faults,
         f"seed {plan.seed}",
     )
-    return sanitize("   ".join(parts), 400)
+    return sanitize("   ".join(parts), NOTE_LIMIT)

@@ -22,7 +22,7 @@ from rich.text import Text
 from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.terminal.report import format_run_path
-from splitbrain.reports.text import format_count, sanitize
+from splitbrain.reports.text import NOTE_LIMIT, SENTENCE_LIMIT, TEXT_LIMIT, TITLE_LIMIT, format_count, sanitize
 
 STYLES: Final[dict[State, str]] = {
     "held": "green",
@@ -77,7 +77,7 @@ def format_observation(observation: Observation) -> str:
 
 def label_row(row: MatrixRow, table: MatrixTable) -> str:
     """Return a row's name, or else its non-default options."""
-    return sanitize(row.cell.name or row.cell.describe(table.usual), 200)
+    return sanitize(row.cell.name or row.cell.describe(table.usual), TITLE_LIMIT)
 
 
 def _build_grid(table: MatrixTable) -> Grid:
@@ -111,12 +111,12 @@ def _describe_statements(table: MatrixTable) -> Iterator[Text]:
     if table.statements:
         yield Text("\nStatements of the pattern, and what was seen", "bold")
     for statement in table.statements:
-        sentence = sanitize(statement.sentence, 300)
+        sentence = sanitize(statement.sentence)
         if statement.shown:
             yield Text.assemble(("✓ ", "green"), sentence)
         else:
             yield Text.assemble(("– ", "yellow"), sentence, "  (not shown)")
-        yield Text(f"    {sanitize(statement.figures, 600)}", "dim")
+        yield Text(f"    {sanitize(statement.figures, SENTENCE_LIMIT)}", "dim")
 
 
 def _describe_broken_promises(table: MatrixTable) -> Iterator[Text]:
@@ -127,7 +127,7 @@ def _describe_broken_promises(table: MatrixTable) -> Iterator[Text]:
                 yield Text(f"\nBROKEN  {observation.guarantee} in {runs}: {label_row(row, table)}", "bold red")
                 yield Text(f"  faults    {row.cell.format_faults()}")
                 yield Text(f"  promised  {observation.promise.reason}")
-                yield Text(f"  seen      {sanitize(observation.sentence, 600)}")
+                yield Text(f"  seen      {sanitize(observation.sentence, SENTENCE_LIMIT)}")
                 yield _format_command("  repeat    ", observation.repeat)
 
 
@@ -140,7 +140,7 @@ def _describe_undecided(table: MatrixTable) -> Iterator[Text]:
             place = f"{label_row(row, table)}, faults {row.cell.format_faults()}"
             yield Text(f"\n? {place}: {', '.join(undecided)} undecided", "magenta")
             for trouble in row.troubles[:TROUBLES_MAX]:
-                yield Text(f"    {sanitize(trouble, 400)}")
+                yield Text(f"    {sanitize(trouble, NOTE_LIMIT)}")
 
 
 def _summarize(table: MatrixTable, folder: Path | None) -> Iterator[Text]:
@@ -169,6 +169,6 @@ def _format_processes(jobs: int) -> str:
 
 
 def _format_command(lead: str, text: str) -> Text:
-    line = Text.assemble((lead, "dim"), (sanitize(text, 2000), "cyan"))
+    line = Text.assemble((lead, "dim"), (sanitize(text, TEXT_LIMIT), "cyan"))
     line.no_wrap = False  # don't insert line breaks, so that it can be copied
     return line

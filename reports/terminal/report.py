@@ -50,7 +50,17 @@ from splitbrain.reports.summary import (
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.terminal.coverage import list_coverage_lines, summarize_coverage
 from splitbrain.reports.terminal.staleness import format_staleness_table
-from splitbrain.reports.text import format_moment, format_name, sanitize, to_ascii
+from splitbrain.reports.text import (
+    LABEL_LIMIT,
+    NOTE_LIMIT,
+    PARAGRAPH_LIMIT,
+    SENTENCE_LIMIT,
+    TITLE_LIMIT,
+    format_moment,
+    format_name,
+    sanitize,
+    to_ascii,
+)
 
 WIDEST: Final = 100
 """Wider lines are hard to read."""
@@ -114,12 +124,12 @@ def print_checkers(rows: Mapping[str, Sequence[Mapping[str, str]]], console: Con
     width = min(console.width, WIDEST)
 
     def print_wrapped(lead: str, text: str, style: str = "") -> None:
-        for line in textwrap.wrap(sanitize(text, 400), width - len(lead)):
+        for line in textwrap.wrap(sanitize(text, NOTE_LIMIT), width - len(lead)):
             console.print(Text(lead + line, style), no_wrap=True, overflow="crop")
             lead = " " * len(lead)
 
     for checker in rows["checkers"]:
-        console.print(Text(sanitize(checker["name"], 40), style="bold"))
+        console.print(Text(sanitize(checker["name"], LABEL_LIMIT), style="bold"))
         print_wrapped("    ", checker["summary"])
         facts = filter(None, (checker["role"], checker["cost"], checker["source"]))
         print_wrapped("    ", " · ".join(facts), "dim")
@@ -348,7 +358,7 @@ class _ReportWriter:
         verdict.append(f"  {headline}", "bold")
 
         # Until the second line fits, first shorten the title step by step, and then drop facts from the end.
-        title = wrapper.make_encodable(sanitize(result.title, 120))
+        title = wrapper.make_encodable(sanitize(result.title, limit=120))
         facts = [wrapper.make_encodable(fact) for fact in list_facts(result)]
         while facts and cell_len("   ".join([title, *facts])) > wrapper.width:
             if cell_len(title) > TITLE_MIN:
@@ -369,7 +379,7 @@ class _ReportWriter:
     def _format_checkers(self) -> list[Text]:
         """Name the checkers that found something, and the weakest levels that they show to be broken."""
         verdicts = self._result.verdicts
-        text = ", ".join(sanitize(verdict.checker, 40) for verdict in verdicts if verdict.answer == "invalid")
+        text = ", ".join(sanitize(verdict.checker, LABEL_LIMIT) for verdict in verdicts if verdict.answer == "invalid")
         if not text:
             return []
         if levels := find_weakest_broken(verdicts):
@@ -383,7 +393,7 @@ class _ReportWriter:
             anomaly = finding.anomaly
             if anomaly.before and anomaly.ops and (number := moment_numbers.get(min(anomaly.ops))):
                 name = "the state" if anomaly.key is None else format_name(anomaly.key, 24)
-                text = f"When line {number} begins, {name} can only be {sanitize(anomaly.before, 300)}."
+                text = f"When line {number} begins, {name} can only be {sanitize(anomaly.before)}."
                 return self._wrapper.label("state", text, max_lines=2)
         return []
 
@@ -430,11 +440,11 @@ class _ReportWriter:
         """Say what an untested run lacks, what its commonest errors were, and what to change."""
         gaps = [gap for gap in self._result.gaps if not gap.is_tolerated]
         details = " ".join(gap.detail for gap in gaps)
-        errors = [sanitize(str(error), 200) for error in self._result.errors]
+        errors = [sanitize(str(error), TITLE_LIMIT) for error in self._result.errors]
         advice = " ".join(dict.fromkeys(gap.advice for gap in gaps))
-        yield from self._wrapper.label("why", sanitize(details, 800), "yellow", max_lines=4)
+        yield from self._wrapper.label("why", sanitize(details, limit=800), "yellow", max_lines=4)
         yield from self._wrapper.label_list("errors", errors, max_lines=1)
-        yield from self._wrapper.label("change", sanitize(advice, 600), "bold", max_lines=3)
+        yield from self._wrapper.label("change", sanitize(advice, SENTENCE_LIMIT), "bold", max_lines=3)
 
     def _format_notes(self) -> Iterator[Text]:
         """List the caveats of the verdict, and the definition that each violation was judged by."""
@@ -442,21 +452,21 @@ class _ReportWriter:
         label = self._wrapper.label
         for verdict in flatten_verdicts(result.verdicts):
             if verdict.answer == "invalid" and verdict.definition:
-                yield from label("judged", f"by {sanitize(verdict.definition, 600)}", max_lines=2)
+                yield from label("judged", f"by {sanitize(verdict.definition, SENTENCE_LIMIT)}", max_lines=2)
             if verdict.not_rechecked:
-                note = f"{sanitize(verdict.checker, 40)}: {describe_missing_recheck(verdict)}"
+                note = f"{sanitize(verdict.checker, LABEL_LIMIT)}: {describe_missing_recheck(verdict)}"
                 yield from label("note", note, max_lines=2)
         if self._run is not None:
             if product := self._run.product():
                 yield from self._format_product(product)
             if failures := self._run.client_failures():
-                yield from label("clients", sanitize(failures, 600), "yellow", max_lines=7)
+                yield from label("clients", sanitize(failures, SENTENCE_LIMIT), "yellow", max_lines=7)
         if result.reason and not self._lacks_evidence():
-            yield from label("why", sanitize(result.reason, 600), "yellow", max_lines=4)
+            yield from label("why", sanitize(result.reason, SENTENCE_LIMIT), "yellow", max_lines=4)
         for note in result.notes:
-            yield from label("folder", sanitize(note, 300), max_lines=2)
+            yield from label("folder", sanitize(note), max_lines=2)
         if result.truncated:
-            yield from label("note", sanitize(result.truncated, 300), "yellow", max_lines=2)
+            yield from label("note", sanitize(result.truncated), "yellow", max_lines=2)
 
     def _format_product(self, product: Mapping[str, str]) -> Iterator[Text]:
         """Name the versions and images that were tested, and say if one is not the official image."""
@@ -464,16 +474,16 @@ class _ReportWriter:
         tested = " ".join(filter(None, (product.get("product"), product.get("version"))))
         if "image" in product:
             tested += f", {_describe_image(product['image'], product.get('digest', ''))}"
-        yield from label("tested", sanitize(tested, 300), max_lines=2)
+        yield from label("tested", sanitize(tested), max_lines=2)
         if "upgrade_image" in product:
             upgrade = _describe_image(product["upgrade_image"], product.get("upgrade_digest", ""))
             new_versions = [row.versions[1].version for row in self._story.nodes if len(row.versions) > 1]
             if new_versions and parse_version(new_versions[0]):
                 upgrade = f"{new_versions[0]}, {upgrade}"
-            yield from label("", sanitize(f"then {upgrade}", 300), max_lines=2)
+            yield from label("", sanitize(f"then {upgrade}"), max_lines=2)
         for field, subject in (("fall_back", "This"), ("upgrade_fall_back", "The second")):
             if field in product:
-                note = f"{subject} is our own build, because {sanitize(product[field], 300)}."
+                note = f"{subject} is our own build, because {sanitize(product[field])}."
                 yield from label("image", note, "yellow", max_lines=3)
 
     # ── what to do next ──────────────────────────────────────────────────────────────────────────────────────────────
@@ -483,7 +493,7 @@ class _ReportWriter:
         if self._run is None:
             return []
         result = self._result
-        path = shlex.quote(sanitize(format_run_path(self._run.path), 1000))
+        path = shlex.quote(sanitize(format_run_path(self._run.path), PARAGRAPH_LIMIT))
         is_latest = (default_store() / "latest").resolve() == self._run.path.resolve()
         argument = "" if is_latest else f" {path}"  # `show` and `shrink` take the latest run by default
 
@@ -491,7 +501,7 @@ class _ReportWriter:
         if result.outcome == "violation" and not self._story.tried:
             next_steps.append(_Suggestion(f"splitbrain shrink{argument}", "smaller"))
         if fail_over := self._find_untried_fail_over():
-            system = shlex.quote(sanitize(str(result.plan["system"]), 100))
+            system = shlex.quote(sanitize(str(result.plan["system"]), limit=100))
             next_steps.append(_Suggestion(f"splitbrain run {system} --faults {fail_over}", "change the leader"))
 
         if environment_traits(result.plan.get("on")).is_simulated:
@@ -531,7 +541,7 @@ class _ReportWriter:
         """Yield what every checker says, how the operations ended, and the circumstances of the faults."""
         result = self._result
         wrap = self._wrapper.wrap
-        yield from wrap(" ", sanitize(result.headline, 600))
+        yield from wrap(" ", sanitize(result.headline, SENTENCE_LIMIT))
         for verdict in sort_worst_first(result.verdicts):
             yield from self._format_verdict(verdict)
         yield from wrap(" run  ", f"{describe_outcomes(result)}; {summarize_faults(result)}")
@@ -541,21 +551,21 @@ class _ReportWriter:
                 never = f"never: {line.never}" if line.never else ""
                 yield from wrap(f"   {line.kind}  ", " · ".join(filter(None, (line.struck, never))), max_lines=3)
         if self._run is not None and (durations := self._run.durations()):
-            phases = [f"{sanitize(name, 30)} {seconds:.1f} s" for name, seconds in durations[:DURATIONS_MAX]]
+            phases = [f"{sanitize(name, limit=30)} {seconds:.1f} s" for name, seconds in durations[:DURATIONS_MAX]]
             yield from wrap(" took  ", ", ".join(phases))
         yield Text()
 
     def _format_verdict(self, verdict: Verdict) -> Iterator[Text]:
         wrapper = self._wrapper
         glyph = ANSWER_GLYPHS[verdict.answer].choose(unicode=wrapper.unicode)
-        lead = f" {glyph} {sanitize(verdict.checker, 30)}  "
+        lead = f" {glyph} {sanitize(verdict.checker, limit=30)}  "
         lines = wrapper.wrap(lead, summarize_verdict(verdict) or verdict.answer, max_lines=3)
         lines[0].stylize(_ANSWER_STYLES[verdict.answer], 0, len(lead))
         yield from lines
         anomaly = next((anomaly for anomaly in verdict.anomalies if anomaly.before), None)
         if anomaly is not None:
-            yield from wrapper.wrap("    ", sanitize(anomaly.sentence, 1000), max_lines=9)
-            states = f"Possible states before that: {sanitize(anomaly.before, 300)}."
+            yield from wrapper.wrap("    ", sanitize(anomaly.sentence, PARAGRAPH_LIMIT), max_lines=9)
+            states = f"Possible states before that: {sanitize(anomaly.before)}."
             yield from wrapper.wrap("    ", states, max_lines=3)
         for row in format_staleness_table(verdict):
             yield Text(f"    {wrapper.truncate(row, wrapper.width - 4)}")

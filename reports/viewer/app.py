@@ -25,7 +25,7 @@ from splitbrain.reports.html.page import FILTERS
 from splitbrain.reports.story.picture import draw_story
 from splitbrain.reports.summary import GLYPHS, format_outcome, list_facts
 from splitbrain.reports.terminal.comparison import format_comparison
-from splitbrain.reports.text import format_count, format_name, sanitize
+from splitbrain.reports.text import PARAGRAPH_LIMIT, format_count, format_name, sanitize
 from splitbrain.reports.viewer import tabs
 from splitbrain.reports.viewer.frame import WIDE, Sheet, TabScreen, bind, format_keys
 from splitbrain.reports.viewer.loaded import LoadedRun
@@ -204,7 +204,7 @@ class RunScreen(TabScreen):
         verdict = f"{format_outcome(result)} {GLYPHS[result.outcome].unicode}  {self._run.story.headline}"
         facts = list_facts(result)
         parts = [verdict, *facts, result.title] if self._is_wide else [verdict, *facts[:2]]
-        return Text(sanitize(" " + "   ".join(parts), 1000))
+        return Text(sanitize(" " + "   ".join(parts), PARAGRAPH_LIMIT))
 
     def _format_tab_names(self) -> Text:
         line = Text()

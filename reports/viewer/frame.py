@@ -17,7 +17,7 @@ from textual.widgets import Static
 
 from splitbrain.harness.base import output
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.reports.text import format_number, sanitize
+from splitbrain.reports.text import PARAGRAPH_LIMIT, format_number, sanitize
 from splitbrain.reports.viewer.tabs import Tab, format_details
 
 WIDE: Final = 112
@@ -42,7 +42,7 @@ class VisibleLines(Widget):
         self._follow_cursor(tab, height)
         for place, number in enumerate(tab.kept[self._top : self._top + height], self._top):
             item = tab.make_item(int(number))
-            text = sanitize(item.text, 1000)
+            text = sanitize(item.text, PARAGRAPH_LIMIT)
             if place == tab.cursor:
                 lines.append(Text(f"›{text}", f"{item.style} not dim reverse".strip()))
             else:
@@ -153,7 +153,7 @@ class TabScreen(Screen[None]):
 
     def say(self, message: str) -> None:
         """Show a message until the next key."""
-        self.fill("status", Text(f" {sanitize(message, 1000)}", "yellow"))
+        self.fill("status", Text(f" {sanitize(message, PARAGRAPH_LIMIT)}", "yellow"))
 
     def redraw(self) -> None:
         """Show the present state."""

@@ -121,7 +121,7 @@ def _make_tab(items: Sequence[Item], heading: str = "", empty: str = "") -> Tab:
 
 def format_details(item: Item) -> Text:
     """Format the details of an item, with a bold title."""
-    paragraphs = [Text(sanitize(paragraph, 4000)) for paragraph in item.details]
+    paragraphs = [Text(sanitize(paragraph, limit=4000)) for paragraph in item.details]
     if paragraphs:
         paragraphs[0].style = "bold"
     return Text("\n").join(paragraphs)
