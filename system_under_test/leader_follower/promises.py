@@ -25,7 +25,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from splitbrain.harness.interfaces.matrix.anomalies import can_explain
-from splitbrain.harness.interfaces.matrix.promise import Configuration as Switches
+from splitbrain.harness.interfaces.matrix.promise import Configuration as Options
 from splitbrain.harness.interfaces.matrix.promise import Faults, NamedRow, Promise, Statement
 from splitbrain.harness.plan import Setting
 
@@ -71,70 +71,70 @@ class Rule:
     A rule that applies to "durability" is one under which writes are lost.
     """
 
-    applies: Callable[[Switches, Faults, str], bool]
+    applies: Callable[[Options, Faults, str], bool]
     reason: str
 
 
-def _elects(switches: Switches) -> bool:
-    return switches["election"] != "none"
+def _elects(options: Options) -> bool:
+    return options["election"] != "none"
 
 
-def _may_fail_over(switches: Switches, faults: Faults) -> bool:
+def _may_fail_over(options: Options, faults: Faults) -> bool:
     """Return whether a leader can be replaced without noticing it, so that two nodes act as leader."""
-    return _elects(switches) and bool(faults & FAILOVER_FAULTS)
+    return _elects(options) and bool(faults & FAILOVER_FAULTS)
 
 
-def _reads_by(mode: str) -> Callable[[Switches, Faults, str], bool]:
-    return lambda switches, _, guarantee: switches["read"] == mode and guarantee in READ_GUARANTEES
+def _reads_by(mode: str) -> Callable[[Options, Faults, str], bool]:
+    return lambda options, _, guarantee: options["read"] == mode and guarantee in READ_GUARANTEES
 
 
 RULES: Final = (
     Rule(_reads_by("follower"), "a follower answers at once, and may lag behind"),
     Rule(_reads_by("bounded"), "a node answers although it lags, as long as that is within the bound"),
     Rule(
-        lambda switches, _, guarantee: switches["read"] == "session" and guarantee == "linearizability",
+        lambda options, _, guarantee: options["read"] == "session" and guarantee == "linearizability",
         "a node catches up with what this session has seen, not with what others wrote",
     ),
     Rule(
-        lambda switches, faults, _: switches["fsync"] != "always" and "power" in faults,
+        lambda options, faults, _: options["fsync"] != "always" and "power" in faults,
         'a node says "done" before the write is synced, and a power cut takes it',
     ),
     Rule(
-        lambda switches, faults, _: switches["replication"] == "async" and _may_fail_over(switches, faults),
+        lambda options, faults, _: options["replication"] == "async" and _may_fail_over(options, faults),
         'a leader says "done" before others know',
     ),
     Rule(
-        lambda switches, faults, _: not switches["fencing"] and _may_fail_over(switches, faults),
+        lambda options, faults, _: not options["fencing"] and _may_fail_over(options, faults),
         "nodes obey a leader that was replaced, and overwrite what the next one has committed",
     ),
     Rule(
-        lambda switches, faults, _: not switches["fencing"] and {"pause", "power"} <= faults,
+        lambda options, faults, _: not options["fencing"] and {"pause", "power"} <= faults,
         "a paused node later obeys what the leader sent before it restarted",
     ),
     Rule(
-        lambda switches, faults, guarantee: (
-            switches["read"] == "leader-local" and guarantee in READ_GUARANTEES and _may_fail_over(switches, faults)
+        lambda options, faults, guarantee: (
+            options["read"] == "leader-local" and guarantee in READ_GUARANTEES and _may_fail_over(options, faults)
         ),
         "a leader that does not know that it was replaced answers from old data",
     ),
     Rule(
-        lambda switches, faults, guarantee: (
-            switches["read"] == "leader-local" and guarantee in READ_GUARANTEES and bool(faults & {"kill", "power"})
+        lambda options, faults, guarantee: (
+            options["read"] == "leader-local" and guarantee in READ_GUARANTEES and bool(faults & {"kill", "power"})
         ),
         "a leader that has just started answers before it knows what was committed",
     ),
     Rule(
-        lambda switches, faults, guarantee: (
-            switches["read"] == "lease"
-            and switches["lease"] == "wall"
+        lambda options, faults, guarantee: (
+            options["read"] == "lease"
+            and options["lease"] == "wall"
             and guarantee in READ_GUARANTEES
             and "clock" in faults
-            and _may_fail_over(switches, faults)
+            and _may_fail_over(options, faults)
         ),
         "another leader can be elected when wall clocks jump, while the old one still trusts its lease",
     ),
 )
-"""The first matching rule wins, so those that need no fault come first."""
+"""The first matching rule wins, so rules that need no fault come first."""
 
 
 class StorePromises:
@@ -147,7 +147,7 @@ class StorePromises:
     scenarios: tuple[NamedRow, ...] = SCENARIOS
     statements: tuple[Statement, ...] = STATEMENTS
 
-    def possible(self, configuration: Switches) -> bool:
+    def possible(self, configuration: Options) -> bool:
         """Whether the server's own validation accepts these options."""
         try:
             Configuration.from_options("n1", ("n1", "n2", "n3"), configuration)
@@ -155,11 +155,11 @@ class StorePromises:
             return False
         return True
 
-    def level(self, configuration: Switches) -> str:
+    def level(self, configuration: Options) -> str:
         """Transactions are strictly serializable, because each is a single entry of the log."""
         return "strict-serializable"
 
-    def promise(self, configuration: Switches, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
+    def promise(self, configuration: Options, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
         for rule in RULES:
             loses_writes = rule.applies(configuration, faults, "durability")
             if rule.applies(configuration, faults, guarantee) and can_explain(anomaly, loses_writes=loses_writes):
@@ -167,33 +167,33 @@ class StorePromises:
         return Promise(True, _explain_guarantee(configuration, guarantee))
 
 
-def _explain_guarantee(switches: Switches, guarantee: str) -> str:
+def _explain_guarantee(options: Options, guarantee: str) -> str:
     """Explain why a guarantee holds. This assumes that no rule applies."""
-    durability_reason = _explain_durability(switches)
+    durability_reason = _explain_durability(options)
     if guarantee == "durability":
         return durability_reason
-    return f"{_explain_reads(switches)}; {durability_reason}"
+    return f"{_explain_reads(options)}; {durability_reason}"
 
 
-def _explain_durability(switches: Switches) -> str:
+def _explain_durability(options: Options) -> str:
     """Explain why acknowledged writes survive."""
-    if not _elects(switches):
+    if not _elects(options):
         return "the fixed leader keeps its log"
-    if switches["replication"] == "sync":
+    if options["replication"] == "sync":
         return "all nodes hold what was acknowledged, including the next leader"
-    if switches["replication"] == "quorum":
+    if options["replication"] == "quorum":
         return "a majority holds what was acknowledged, and no node is elected without one of them"
     return "the leader is never replaced, and it holds all that it acknowledged"
 
 
-def _explain_reads(switches: Switches) -> str:
+def _explain_reads(options: Options) -> str:
     """Explain why reads are fresh enough."""
-    match switches["read"]:
+    match options["read"]:
         case "session":
             return "a node answers once it has applied what the session's token names"
         case "lease":
             return "while the lease lasts, no other node is elected"
-    if switches["read"] == "leader-local" or switches["replication"] == "async":
+    if options["read"] == "leader-local" or options["replication"] == "async":
         return "no other node leads"
     return "a majority confirms the leader after the read has arrived"
 

@@ -129,11 +129,11 @@ class SingleFaultRounds:
     summary: str
 
 
-def list_rounds(test: Test, most: int | None) -> SingleFaultRounds:
+def list_rounds(test: Test, round_count: int | None) -> SingleFaultRounds:
     """List the faults of each round: one fault at every boundary of a run without faults.
 
     Args:
-        most: The number of rounds; None for one at each boundary. With fewer rounds than that, the faults are thinned
+        round_count: None for one round at each boundary. With fewer rounds than that, the faults are thinned
             out evenly. With more, random pairs follow.
 
     Raises:
@@ -145,14 +145,14 @@ def list_rounds(test: Test, most: int | None) -> SingleFaultRounds:
     all_faults = list_single_faults(boundaries, kinds, duration_s=2 * unit_s(plan))
     if not all_faults:
         raise UsageError(f"--single-faults found no place for a fault of the kinds {', '.join(kinds)} in this run.")
-    most = most or len(all_faults)
-    singles = [(fault,) for fault in pick_evenly(all_faults, most)]
-    pairs = sample_pairs(all_faults, most - len(singles), Streams(plan.seed).stream("pairs"))
+    round_count = round_count or len(all_faults)
+    singles = [(fault,) for fault in pick_evenly(all_faults, round_count)]
+    pairs = sample_pairs(all_faults, round_count - len(singles), Streams(plan.seed).stream("pairs"))
 
-    disk_uses = sum(boundary.event in DISK_EVENTS for boundary in boundaries)
+    disk_accesses = sum(boundary.event in DISK_EVENTS for boundary in boundaries)
     messages = sum(boundary.event == SEND for boundary in boundaries)
     summary = (
-        f"{disk_uses} disk accesses, {messages} messages, {' and '.join(kinds)}: "
+        f"{disk_accesses} disk accesses, {messages} messages, {' and '.join(kinds)}: "
         f"{len(singles)} of {len(all_faults)} single faults, {len(pairs)} pairs"
     )
     return SingleFaultRounds(faults=[*singles, *pairs], summary=summary)
@@ -205,7 +205,7 @@ def list_single_faults(boundaries: Sequence[Boundary], kinds: Sequence[str], dur
     """List every possible single fault, in the order in which they would trigger.
 
     Args:
-        boundaries: Those of the reference run.
+        boundaries: The boundaries of the run without faults.
         kinds: Some of `KINDS`.
     """
     return [fault for boundary in boundaries for fault in _faults_at(boundary, kinds, duration_s)]
@@ -224,9 +224,9 @@ def _faults_at(boundary: Boundary, kinds: Sequence[str], duration_s: float) -> I
             yield PlannedFault(kind=kind, after=after, duration_s=duration_s, target=THERE, cuts=cuts)
 
 
-def pick_evenly(faults: Sequence[PlannedFault], most: int) -> list[PlannedFault]:
-    """Pick at most `most` faults, evenly spaced."""
-    count = min(most, len(faults))
+def pick_evenly(faults: Sequence[PlannedFault], limit: int) -> list[PlannedFault]:
+    """Pick at most `limit` faults, evenly spaced."""
+    count = min(limit, len(faults))
     return [faults[index * len(faults) // count] for index in range(count)]
 
 

@@ -29,7 +29,7 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Merge and summarize; the exit code is that of `splitbrain nightly`, or of a shard if that is more urgent."""
+    """Merge and summarize; return the exit code of `splitbrain nightly`, or a shard's if that is more urgent."""
     args = build_parser().parse_args(argv)
     merged = merge_night(
         args.store,
