@@ -46,7 +46,7 @@ CASES = {
     "offsets that no answer names": (
         SENT + UNANSWERED_TXN + operation("committed", ["a"], {"a": 1}, "g"),
         2,
-        "names none",
+        "the history does not record",
     ),
     "a new group begins late": (SENT + JOIN + LATE_POLL, 2, "the group may have begun there"),
     "not at its beginning": (SENT + operation("subscribe", {"a": 0}) + LATE_POLL, 1, "group skipped messages"),
