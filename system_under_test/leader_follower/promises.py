@@ -1,7 +1,7 @@
 """Which guarantees the store promises, for each configuration and each set of faults.
 
-A guarantee can break for only a few reasons, which `RULES` lists. The first rule that applies explains why it may
-break. If no rule applies, the guarantee holds, and a single run that breaks it shows a bug.
+A guarantee can break for only a few reasons, which `_list_dangers` lists. The first one that applies explains why
+it may break. If none applies, the guarantee holds, and a single run that breaks it shows a bug.
 
     >>> weak = {"replication": "async", "election": "raft", "lease": "off", "read": "leader", "fsync": "always"}
     >>> PROMISES.promise(weak | {"fencing": True}, frozenset({"partition"}), "durability").holds
@@ -20,8 +20,7 @@ nodes), and `durability` (no acknowledged write is lost for good).
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Iterator
 from typing import Final
 
 from splitbrain.harness.interfaces.matrix.anomalies import can_explain
@@ -64,77 +63,42 @@ READ_GUARANTEES: Final = frozenset(GUARANTEES) - {"durability"}
 """The guarantees that a read alone can break."""
 
 
-@dataclass(frozen=True)
-class Rule:
-    """A reason why a guarantee may break. `applies` takes the store's options, the faults and the guarantee.
-
-    A rule that applies to "durability" is one under which writes are lost.
-    """
-
-    applies: Callable[[Options, Faults, str], bool]
-    reason: str
-
-
 def _elects(options: Options) -> bool:
     return options["election"] != "none"
 
 
-def _may_fail_over(options: Options, faults: Faults) -> bool:
-    """Return whether a leader can be replaced without noticing it, so that two nodes act as leader."""
-    return _elects(options) and bool(faults & FAILOVER_FAULTS)
+def _list_dangers(options: Options, faults: Faults, guarantee: str) -> Iterator[str]:
+    """Yield every reason why a guarantee may break. The first one is reported, so those that need no fault come first.
 
+    A reason that is also given for "durability" is one for which writes are lost.
+    """
+    read = options["read"]
+    is_about_reads = guarantee in READ_GUARANTEES
+    # A leader can be replaced without noticing it, so that two nodes act as leader.
+    may_fail_over = _elects(options) and bool(faults & FAILOVER_FAULTS)
 
-def _reads_by(mode: str) -> Callable[[Options, Faults, str], bool]:
-    return lambda options, _, guarantee: options["read"] == mode and guarantee in READ_GUARANTEES
+    if is_about_reads and read == "follower":
+        yield "a follower answers at once, and may lag behind"
+    if is_about_reads and read == "bounded":
+        yield "a node answers although it lags, as long as that is within the bound"
+    if guarantee == "linearizability" and read == "session":
+        yield "a node catches up with what this session has seen, not with what others wrote"
 
+    if options["fsync"] != "always" and "power" in faults:
+        yield 'a node says "done" before the write is synced, and a power cut takes it'
+    if options["replication"] == "async" and may_fail_over:
+        yield 'a leader says "done" before others know'
+    if not options["fencing"] and may_fail_over:
+        yield "nodes obey a leader that was replaced, and overwrite what the next one has committed"
+    if not options["fencing"] and {"pause", "power"} <= faults:
+        yield "a paused node later obeys what the leader sent before it restarted"
 
-RULES: Final = (
-    Rule(_reads_by("follower"), "a follower answers at once, and may lag behind"),
-    Rule(_reads_by("bounded"), "a node answers although it lags, as long as that is within the bound"),
-    Rule(
-        lambda options, _, guarantee: options["read"] == "session" and guarantee == "linearizability",
-        "a node catches up with what this session has seen, not with what others wrote",
-    ),
-    Rule(
-        lambda options, faults, _: options["fsync"] != "always" and "power" in faults,
-        'a node says "done" before the write is synced, and a power cut takes it',
-    ),
-    Rule(
-        lambda options, faults, _: options["replication"] == "async" and _may_fail_over(options, faults),
-        'a leader says "done" before others know',
-    ),
-    Rule(
-        lambda options, faults, _: not options["fencing"] and _may_fail_over(options, faults),
-        "nodes obey a leader that was replaced, and overwrite what the next one has committed",
-    ),
-    Rule(
-        lambda options, faults, _: not options["fencing"] and {"pause", "power"} <= faults,
-        "a paused node later obeys what the leader sent before it restarted",
-    ),
-    Rule(
-        lambda options, faults, guarantee: (
-            options["read"] == "leader-local" and guarantee in READ_GUARANTEES and _may_fail_over(options, faults)
-        ),
-        "a leader that does not know that it was replaced answers from old data",
-    ),
-    Rule(
-        lambda options, faults, guarantee: (
-            options["read"] == "leader-local" and guarantee in READ_GUARANTEES and bool(faults & {"kill", "power"})
-        ),
-        "a leader that has just started answers before it knows what was committed",
-    ),
-    Rule(
-        lambda options, faults, guarantee: (
-            options["read"] == "lease"
-            and options["lease"] == "wall"
-            and guarantee in READ_GUARANTEES
-            and "clock" in faults
-            and _may_fail_over(options, faults)
-        ),
-        "another leader can be elected when wall clocks jump, while the old one still trusts its lease",
-    ),
-)
-"""The first matching rule wins, so rules that need no fault come first."""
+    if is_about_reads and read == "leader-local" and may_fail_over:
+        yield "a leader that does not know that it was replaced answers from old data"
+    if is_about_reads and read == "leader-local" and faults & {"kill", "power"}:
+        yield "a leader that has just started answers before it knows what was committed"
+    if is_about_reads and read == "lease" and options["lease"] == "wall" and "clock" in faults and may_fail_over:
+        yield "another leader can be elected when wall clocks jump, while the old one still trusts its lease"
 
 
 class StorePromises:
@@ -160,15 +124,15 @@ class StorePromises:
         return "strict-serializable"
 
     def promise(self, configuration: Options, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
-        for rule in RULES:
-            loses_writes = rule.applies(configuration, faults, "durability")
-            if rule.applies(configuration, faults, guarantee) and can_explain(anomaly, loses_writes=loses_writes):
-                return Promise(False, rule.reason)
-        return Promise(True, _explain_guarantee(configuration, guarantee))
+        for reason in _list_dangers(configuration, faults, guarantee):
+            loses_writes = reason in _list_dangers(configuration, faults, "durability")
+            if can_explain(anomaly, loses_writes=loses_writes):
+                return Promise(holds=False, reason=reason)
+        return Promise(holds=True, reason=_explain_guarantee(configuration, guarantee))
 
 
 def _explain_guarantee(options: Options, guarantee: str) -> str:
-    """Explain why a guarantee holds. This assumes that no rule applies."""
+    """Explain why a guarantee holds. This assumes that nothing endangers it."""
     durability_reason = _explain_durability(options)
     if guarantee == "durability":
         return durability_reason

@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from splitbrain.system_under_test.leader_follower.promises import DIMENSIONS, FAULTS, GUARANTEES, PROMISES, RULES
+from splitbrain.system_under_test.leader_follower.promises import DIMENSIONS, FAULTS, GUARANTEES, PROMISES
 from splitbrain.system_under_test.leader_follower.statements import SAFE, SCENARIOS, STATEMENTS
 from splitbrain.system_under_test.leader_follower.system import OPTIONS, SYSTEM
 
@@ -93,12 +93,12 @@ def test_without_durability_nothing_is_promised() -> None:
             assert not any(PROMISES.promise(configuration, faults, name).holds for name in GUARANTEES)
 
 
-def test_every_rule_is_the_reason_of_some_row_and_every_row_has_a_reason() -> None:
+def test_each_of_the_ten_dangers_is_the_reason_of_some_row_and_every_row_has_a_reason() -> None:
     reasons = {
         PROMISES.promise(configuration, faults, guarantee)
         for configuration, faults, guarantee in product(possible_configurations(), FAULTS, GUARANTEES)
     }
-    assert {rule.reason for rule in RULES} == {promise.reason for promise in reasons if not promise.holds}
+    assert len({promise.reason for promise in reasons if not promise.holds}) == 10
     for promise in reasons:
         assert len(promise.reason.split()) >= 4
         assert not promise.reason.endswith(".")
