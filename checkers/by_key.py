@@ -22,9 +22,9 @@ from typing import Any, Final, Protocol, overload, runtime_checkable
 import numpy as np
 
 from splitbrain.checkers.compose import run_checker
-from splitbrain.checkers.facts import build_failure_verdict, with_facts
 from splitbrain.checkers.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.separate_process import Isolated
+from splitbrain.checkers.verdict_facts import build_failure_verdict, with_facts
 from splitbrain.checkers.wording import format_key
 from splitbrain.harness.base.workers import open_pool
 from splitbrain.harness.history import Header, History

@@ -16,9 +16,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from splitbrain.checkers.facts import build_failure_verdict, build_unknown_verdict, with_facts, with_proven
 from splitbrain.checkers.protocol import CHECKERS_END, Budget, Checker
-from splitbrain.checkers.proven import collecting_proven
+from splitbrain.checkers.proven_anomalies import collecting_proven
+from splitbrain.checkers.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts, with_proven
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import HistoryError

@@ -33,7 +33,7 @@ from splitbrain.checkers.statistics import OUTAGE_S
 from splitbrain.checkers.wording import format_count, format_times
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.answers import MALFORMED
-from splitbrain.harness.history.effects import assess_faults
+from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.fault_families import NETWORK
 from splitbrain.harness.history.faults import FaultWindow, name_fault
 from splitbrain.harness.history.final_answers import (

@@ -12,8 +12,8 @@ import math
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.protocol import CheckerInfo
+from splitbrain.checkers.verdict_facts import with_facts
 from splitbrain.checkers.wording import format_count
 from splitbrain.harness.history.fault_families import PERMANENT_DAMAGE, TEMPORARY_DAMAGE
 from splitbrain.harness.history.faults import FaultWindow

@@ -32,7 +32,7 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import count_hits, list_circumstances
-from splitbrain.harness.history.effects import assess_faults
+from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.faults import FaultWindow, fault_windows, name_fault
 from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED, Op
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations

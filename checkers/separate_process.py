@@ -37,9 +37,9 @@ from typing import Any, Final, TypeVar
 
 import cloudpickle
 
-from splitbrain.checkers.facts import build_failure_verdict, build_unknown_verdict, with_facts, with_proven
 from splitbrain.checkers.protocol import CHECKERS_END, SEARCH_ENDS, Budget, Checker, CheckerInfo
-from splitbrain.checkers.proven import collecting_proven
+from splitbrain.checkers.proven_anomalies import collecting_proven
+from splitbrain.checkers.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts, with_proven
 from splitbrain.harness.base import clock, output
 from splitbrain.harness.base.child_process import ChildProcess
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after

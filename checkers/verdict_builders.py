@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from splitbrain.checkers.datatypes.calls import Call, select_anomalies
-from splitbrain.checkers.proven import record_proven
+from splitbrain.checkers.proven_anomalies import record_proven
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 

@@ -23,7 +23,7 @@ import msgspec
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.checkers.transactions.reading import read_transactions
+from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.harness.randomness.streams import Random, Streams
 
 UNIQUE = 0

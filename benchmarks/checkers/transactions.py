@@ -24,7 +24,7 @@ import msgspec
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.recheck import verify
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.checkers.transactions.reading import read_transactions
+from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.harness.randomness.streams import Streams
 
 LENGTHS = (10_000, 100_000, 500_000, 1_000_000, 2_000_000)

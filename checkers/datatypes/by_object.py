@@ -17,7 +17,7 @@ from splitbrain.checkers.datatypes.calls import Call, group_by_key, select_anoma
 from splitbrain.checkers.datatypes.decision import BrokenRule, Decision
 from splitbrain.checkers.json_values import to_token
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
-from splitbrain.checkers.proven import record_proven
+from splitbrain.checkers.proven_anomalies import record_proven
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.history import History
 from splitbrain.harness.history.header import Header

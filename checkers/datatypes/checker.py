@@ -15,7 +15,7 @@ from splitbrain.checkers.datatypes.calls import group_by_key, select_anomalies
 from splitbrain.checkers.datatypes.decision import BrokenRule
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
 from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.proven import record_proven
+from splitbrain.checkers.proven_anomalies import record_proven
 from splitbrain.checkers.wording import format_name
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History

@@ -32,7 +32,7 @@ import numpy as np
 
 from splitbrain.checkers.certificates.sessions import verify_sessions
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, Checker, CheckerInfo
-from splitbrain.checkers.proven import record_proven
+from splitbrain.checkers.proven_anomalies import record_proven
 from splitbrain.checkers.sessions import exact, likely_order
 from splitbrain.checkers.sessions.definition import (
     CONVERGENT,

@@ -17,13 +17,13 @@ import msgspec
 
 from splitbrain.checkers.coverage import STATUSES, Activity
 from splitbrain.checkers.datatypes.counter_stream import StreamingCounter
-from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.judge import build_stream_result
 from splitbrain.checkers.linearizability.register_stream import StreamingRegister
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions.stream import StreamingSessions
 from splitbrain.checkers.streaming.protocol import StreamingChecker
 from splitbrain.checkers.untimed import weaken_verdict
+from splitbrain.checkers.verdict_facts import with_facts
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.result import Counts, Result

@@ -2,7 +2,7 @@
 
 Start at `checker`. The other modules are, by stage:
 
-    parse steps into columns      table, reading, scans, phantoms
+    parse steps into columns      table, column_reader, scans, phantoms
     check each read by itself     facts
     order, unique values          uncommitted, committed, weak, strong; they use dependencies, dependency_graph,
                                   graph_arrays, cycles and solver

@@ -29,13 +29,13 @@ import numpy as np
 
 from splitbrain.checkers.certificates.transactions import verify_transactions
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, CheckerInfo
+from splitbrain.checkers.transactions.column_reader import LongHistory
 from splitbrain.checkers.transactions.committed import build_committed_graph
 from splitbrain.checkers.transactions.cycles import Cycle
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.kinds import KINDS
 from splitbrain.checkers.transactions.phantoms import allow_phantoms
-from splitbrain.checkers.transactions.reading import LongHistory
 from splitbrain.checkers.transactions.registers import RegisterJudge
 from splitbrain.checkers.transactions.strong import StrongJudge, StrongResult
 from splitbrain.checkers.transactions.table import Ints, TransactionTable, tabulate_history

@@ -80,7 +80,7 @@ class FaultWindow:
         hit_nothing: Whether the servers that it was to end or to pause had all exited already.
         certain_from, certain_until: It was certainly in force between these two events: the completion of the
             injection, and the first attempt to lift it (None if there was none).
-        refutation: A sentence that refutes the evidence, from `harness.history.effects`; else "".
+        refutation: A sentence that refutes the evidence, from `harness.history.fault_effects`; else "".
     """
 
     id: str

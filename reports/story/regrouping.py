@@ -2,7 +2,7 @@
 
 A checker reports what its algorithm trips over, such as a cycle of transactions. The same history often shows something
 simpler: an appended value that is gone (`lists.py`), a lock with two holders (`locks.py`), or a deleted value that came
-back (`gets.py`). This module runs those searches, and changes the groups of anomalies to match.
+back (`kv_reads.py`). This module runs those searches, and changes the groups of anomalies to match.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import AnomalyKind
 from splitbrain.reports.levels import TRANSACTIONS
 from splitbrain.reports.story.examples import AnomalyExample
-from splitbrain.reports.story.gets import explain_gets
 from splitbrain.reports.story.groups import OPS_MAX, with_parts
 from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND, MISSED_APPEND, find_kind, with_count
+from splitbrain.reports.story.kv_reads import explain_gets
 from splitbrain.reports.story.lists import find_missing_appends
 from splitbrain.reports.story.locks import find_double_holders
 from splitbrain.reports.story.structure import AnomalyGroup, NodeRow

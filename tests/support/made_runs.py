@@ -12,9 +12,9 @@ from typing import Any
 import msgspec
 
 from splitbrain.checkers.availability import Availability
-from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.verdict_facts import with_facts
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op

@@ -42,7 +42,7 @@ def _load_long_transactions(path: Path, options: CheckOptions) -> History | None
 
         if not all(isinstance(checker, Transactions) for checker in suites.create_checkers(options.checkers)):
             return None
-    from splitbrain.checkers.transactions.reading import read_transactions
+    from splitbrain.checkers.transactions.column_reader import read_transactions
 
     return read_transactions(path, options.header_fields())
 

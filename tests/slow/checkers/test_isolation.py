@@ -15,11 +15,11 @@ from splitbrain import Model
 from splitbrain.checkers import separate_process
 from splitbrain.checkers.compose import check_all, run_checker
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
-from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.recheck import TOO_LONG, recheck
 from splitbrain.checkers.separate_process import check_isolated
+from splitbrain.checkers.verdict_facts import with_facts
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers import by_key
-from splitbrain.checkers.transactions import reading
+from splitbrain.checkers.transactions import column_reader
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.cli import check as command
 from splitbrain.harness.history import History, columnar, reader
@@ -142,7 +142,7 @@ def compare_formats(file: File, path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 def test_a_history_has_one_verdict_whatever_its_form(tmp_path, monkeypatch, seeds):
     monkeypatch.setattr(by_key, "open_pool", lambda _: InlineExecutor())
     monkeypatch.setattr(columnar, "BLOCK", 300)
-    monkeypatch.setattr(reading, "BLOCK_BYTES", 300)
+    monkeypatch.setattr(column_reader, "BLOCK_BYTES", 300)
     outcomes = Counter()
     for seed in seeds:
         outcome, wrong = compare_formats(spoiled(seed), tmp_path / "history", monkeypatch)

@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.checkers.transactions.reading import read_transactions
+from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.checkers.transactions.table import tabulate_history
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from splitbrain.checkers.streaming.files import check_stream
-from splitbrain.checkers.transactions.reading import read_transactions
+from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import files, reader

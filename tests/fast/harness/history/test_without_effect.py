@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.evidence import RecordedRun, weigh_claims
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.effects import assess_faults
+from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
 

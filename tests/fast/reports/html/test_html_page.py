@@ -16,8 +16,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.protocol import CheckerInfo
+from splitbrain.checkers.verdict_facts import with_facts
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import EXIT_CODES
 from splitbrain.harness.runs import keep

@@ -12,8 +12,8 @@ import pytest
 from rich.cells import cell_len
 from rich.console import Console
 
-from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.protocol import CheckerInfo
+from splitbrain.checkers.verdict_facts import with_facts
 from splitbrain.harness.history.verdict import Outcome
 from splitbrain.reports.story import Story, StorySources, build_story
 from splitbrain.reports.story.picture import draw_story

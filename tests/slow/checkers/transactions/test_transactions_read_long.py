@@ -7,7 +7,7 @@ import msgspec
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.checkers.transactions.reading import read_transactions
+from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.reader import read_history
