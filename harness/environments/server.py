@@ -50,7 +50,7 @@ PR_SET_CHILD_SUBREAPER = 36
 CLONE_NEWUSER = 0x10000000
 TRIES = 500
 PAUSE_S = 0.01
-"""Every wait polls TRIES times with this pause, which makes five seconds."""
+"""A wait with a limit polls TRIES times with this pause, which makes five seconds."""
 TAIL_BYTES = 4096
 STAT_BYTES = 4096
 NOBODY = 65534

@@ -132,15 +132,6 @@ class NodeNamespaces:
                 preexec_fn=partial(end_with_parent, os.getpid()),
             )
             self._listeners.append(listener)
-            self._listeners.append(
-                subprocess.Popen(  # noqa: S603 - our own program
-                    command,
-                    stdin=subprocess.DEVNULL,
-                    stdout=subprocess.DEVNULL,
-                    stderr=subprocess.DEVNULL,
-                    preexec_fn=partial(end_with_parent, os.getpid()),
-                )
-            )
 
     def namespace(self, node: str) -> str:
         """The name of a node's namespace."""

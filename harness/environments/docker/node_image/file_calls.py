@@ -3,7 +3,7 @@
     python3 file_calls.py run STATE DATA MASK PARENT COMMAND...    trace a command until it or the process PARENT ends
     python3 file_calls.py attach STATE DATA MASK PID...            trace running processes, in the background
     python3 file_calls.py watch STATE < points.json                arm these crash points; print where it is held
-    python3 file_calls.py count STATE                              print the calls since the last `take_counts`
+    python3 file_calls.py count STATE                              print the calls since the last `count`
 
 STATE is a file that the tracers of a node share, DATA the data folder, and MASK a regular expression for the parts of
 a file's name that become "#".
@@ -314,7 +314,7 @@ def attach(state: str, data: str, mask: str, *pids: str) -> None:
 
 
 def answer(verb: str, state: str, question: bytes, wait_s: float) -> str:
-    """Carry out `watch` or `take_counts`, with JSON as input and output."""
+    """Carry out `watch` or `count`, with JSON as input and output."""
     if verb == "watch":
         return json.dumps(watch(state, json.loads(question), wait_s))
     return json.dumps(take_counts(state))
