@@ -65,7 +65,7 @@ class LongForkWorkload(Workload):
     name: str = "long-fork"
     summary: str = "writes to groups of keys and reads of a group; judged for reads that see writes in opposite orders"
     operations: frozenset[str] = frozenset({"txn"})
-    options: tuple[Option, ...] = (Option("group", 8, "how many keys are read together", most=100),)
+    options: tuple[Option, ...] = (Option("group", 8, "how many keys are read together", least=1, most=100),)
 
     def header(self, plan: Plan) -> Header:
         return Header(splitbrain=1, model="long-fork", workload=self.name, plan=plan.digest())

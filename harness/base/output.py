@@ -3,7 +3,7 @@
 Histories, file names, plug-ins and remote machines decide part of what is printed, and a terminal obeys the escape
 sequences in it. So all text goes through an `Output`, which escapes control and invisible characters.
 
-    with guarded():
+    with guarding_streams():
         print("\\x1b[2J")        # prints \\u001b[2J
 
 The escapes are the same as in JSON, so a JSON document keeps its meaning.

@@ -111,10 +111,12 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     config = session.config
     if set_order.VARIABLE in os.environ:  # the user has chosen a hash seed
         return
-    if config.option.collectonly or not _is_main_program(config):
+    if config.option.collectonly:
         return
     modules = {item.getparent(pytest.Module) for item in session.items}
     if not any(_simulates(module) for module in modules if module is not None):
+        return
+    if not _is_main_program(config):
         return
     config.get_terminal_writer().line(f"\nStarting again with {set_order.VARIABLE}=0: equal seeds give equal runs.")
     capture = config.pluginmanager.getplugin("capturemanager")
