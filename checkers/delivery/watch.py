@@ -434,6 +434,7 @@ class _WatchAnalysis:
         for seen in sorted(self._revisions_seen, key=attrgetter("call.response")):
             if not self._records or seen.revision > self._records[-1].revision:
                 self._records.append(seen)
+        self._revisions_seen.clear()  # it is as long as the history, and the search needs the memory
         record_ends = [record.call.response for record in self._records]
         for write in with_checkpoints(self._writes):
             earlier_count = bisect_left(record_ends, write.call.invoke)

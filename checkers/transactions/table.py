@@ -11,7 +11,7 @@ codes. 1, 1.0 and true are three different values.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain, compress
@@ -412,10 +412,12 @@ def _encode_values(steps: list[list[Any]], registers: set[int]) -> list[Any] | N
 
 def _are_own_codes(values: list[Any]) -> bool:
     """Whether each value is null, an integer that is not HUGE, or a list of such integers."""
-    numbers = []
-    for value in values:
-        if type(value) is list:
-            numbers += value
-        elif value is not None:
-            numbers.append(value)
-    return set(map(type, numbers)) <= {int} and max(map(abs, numbers), default=0) < HUGE
+    lists = [value for value in values if type(value) is list]
+    scalars = [value for value in values if type(value) is not list and value is not None]
+
+    def iterate_numbers() -> Iterator[Any]:
+        return chain(scalars, chain.from_iterable(lists))  # a copy of all elements would be large
+
+    if not set(map(type, iterate_numbers())) <= {int}:
+        return False
+    return max(map(abs, iterate_numbers()), default=0) < HUGE

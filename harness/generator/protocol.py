@@ -89,6 +89,7 @@ class Step(Protocol):
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
         """Return (the next operation, the generator after it), (`Pending`, the generator), or None when exhausted.
+
         The operation has the process of a free thread, and a `time` of at least `ctx.time_ns` at which it is to start.
         """
 

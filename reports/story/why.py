@@ -30,7 +30,7 @@ def explain_anomaly(
     Args:
         promises, options, faults: As for `explain_promise`.
         anomaly: Its kind.
-        broken: The guarantees that it breaks, the most exact first: `Group.promises`.
+        broken: The guarantees that it breaks, the most exact first: `AnomalyGroup.promises`.
     """
     if anomaly in MISSING_AT_THE_END and "durability" in promises.guarantees:
         return _explain_missing(promises, options, faults, broken)
