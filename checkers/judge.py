@@ -18,28 +18,27 @@ from typing import Any, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.availability import Availability, measure_faults
-from splitbrain.checkers.compose import check_all
-from splitbrain.checkers.coverage import Activity, Coverage, find_commonest, write_reason
-from splitbrain.checkers.evidence import RecordedRun, weigh_claims
-from splitbrain.checkers.exits import check_servers
-from splitbrain.checkers.protocol import Budget, Checker
-from splitbrain.checkers.statistics import Statistics
-from splitbrain.checkers.unknown_writes import drop_explained_anomalies
-from splitbrain.checkers.wording import format_count
+from splitbrain.checkers.core.compose import check_all
+from splitbrain.checkers.core.protocol import Budget, Checker
+from splitbrain.checkers.core.unknown_writes import drop_explained_anomalies
+from splitbrain.checkers.health.availability import Availability, measure_faults
+from splitbrain.checkers.health.coverage import Activity, Coverage, find_commonest, write_reason
+from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
+from splitbrain.checkers.health.exits import check_servers
+from splitbrain.checkers.health.statistics import Statistics
 from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.base.system_files import short_name
-from splitbrain.harness.base.words import join_words
+from splitbrain.harness.base.words import format_count, join_words
 from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import count_hits, list_circumstances
 from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.faults import FaultWindow, fault_windows, name_fault
 from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED, Op
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
-from splitbrain.harness.history.result import Claim, Counts, ErrorCount, FaultEvidence, FaultHits, Result
 from splitbrain.harness.history.servers import Servers
-from splitbrain.harness.history.verdict import Outcome, Verdict, flatten_verdicts
 from splitbrain.harness.plan import Plan, Thresholds
+from splitbrain.harness.verdicts.result import Claim, Counts, ErrorCount, FaultEvidence, FaultHits, Result
+from splitbrain.harness.verdicts.verdict import Outcome, Verdict, flatten_verdicts
 
 _EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
 _GUARANTEES_IN_WORDS: Final = {

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE, UNKNOWN, Call, Model
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.recheck import verify
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 

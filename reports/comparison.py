@@ -12,19 +12,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal, NamedTuple
 
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.base.words import format_count
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import Verdict
 from splitbrain.reports.story import Story
 from splitbrain.reports.summary import ANSWER_GLYPHS
-from splitbrain.reports.text import (
-    NAME_LIMIT,
-    TITLE_LIMIT,
-    format_count,
-    format_name,
-    format_others,
-    lower_first,
-    sanitize,
-)
+from splitbrain.reports.text import NAME_LIMIT, TITLE_LIMIT, format_name, format_others, lower_first, sanitize
 
 Change = Literal["new", "resolved", "open", "untested"]
 HARMLESS_SETTINGS: Final = frozenset({"seed", "check_budget_s"})

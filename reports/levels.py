@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, Literal, NamedTuple
 
-from splitbrain.harness.history.verdict import Verdict, answers_by_guarantee, flatten_verdicts
-from splitbrain.reports.text import format_count, format_number
+from splitbrain.harness.base.words import format_count, format_number
+from splitbrain.harness.verdicts.verdict import Verdict, answers_by_guarantee, flatten_verdicts
 
 State = Literal["held", "broken", "unknown"]
 TRANSACTIONS: Final = "transactions"

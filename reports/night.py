@@ -9,9 +9,10 @@ from typing import Final
 from splitbrain.harness.archive.evidence import NightGap
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import STATES, Triage, TriagedFinding, estimate_share
-from splitbrain.harness.history.verdict import FAILED
+from splitbrain.harness.base.words import format_count
+from splitbrain.harness.verdicts.verdict import FAILED
 from splitbrain.reports.story import Story
-from splitbrain.reports.text import format_count, format_others, lower_first, sanitize
+from splitbrain.reports.text import format_others, lower_first, sanitize
 
 SEEN: Final = ("new", "open", "flaky")
 """The states of findings that still occur, and are not marked as known."""

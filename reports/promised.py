@@ -13,8 +13,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from splitbrain.harness.interfaces.matrix.cells import NarrowedPromises
-from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promise, Promises
+from splitbrain.harness.promises.cells import NarrowedPromises
+from splitbrain.harness.promises.promise import Configuration, Faults, Promise, Promises
 from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, list_implied_levels
 
 EVENTUAL: Final = "eventual"
@@ -24,7 +24,7 @@ OF_LINEARIZABLE_OBJECTS: Final = ("append-only", "counter", "fenced-lock", "set-
 
 @dataclass(frozen=True)
 class RunPromises(NarrowedPromises):
-    """Implements `harness.interfaces.matrix.Promises`.
+    """Implements `harness.promises.Promises`.
 
     Attributes:
         judged: The guarantees by which the run's workload is judged. Others do not count against a stronger one: a

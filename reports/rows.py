@@ -9,7 +9,7 @@ import numpy as np
 
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.operations import FAIL, OK
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 
 class CertifiedDependency(NamedTuple):

@@ -8,7 +8,7 @@ from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.circumstances import ELECTING, FOLLOWER, LEADER
 from splitbrain.harness.history.fault_families import CLOCK, CRASHING, CUTTING, PAUSING
 from splitbrain.harness.history.faults import name_fault
-from splitbrain.harness.history.result import Result
+from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.text import NOTE_LIMIT, WORD_LIMIT, sanitize
 
 FAMILIES: Final = {

@@ -7,18 +7,10 @@ from dataclasses import dataclass
 from itertools import zip_longest
 from typing import Final, NamedTuple
 
-from splitbrain.harness.history.result import FaultEvidence, Result
-from splitbrain.harness.history.verdict import Anomaly, Answer, Outcome, Verdict
-from splitbrain.reports.text import (
-    SENTENCE_LIMIT,
-    TITLE_LIMIT,
-    WORD_LIMIT,
-    format_count,
-    format_duration,
-    format_name,
-    format_number,
-    sanitize,
-)
+from splitbrain.harness.base.words import format_count, format_number
+from splitbrain.harness.verdicts.result import FaultEvidence, Result
+from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Outcome, Verdict
+from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, WORD_LIMIT, format_duration, format_name, sanitize
 
 
 class Glyph(NamedTuple):

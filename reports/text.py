@@ -18,6 +18,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.harness.base.output import escape_line
+from splitbrain.harness.base.words import format_count, format_number
 
 # Limits for `sanitize`, in characters, by the kind of text.
 WORD_LIMIT: Final = 24
@@ -76,18 +77,6 @@ def format_key(key: Any) -> str:
 def format_name(name: Any, limit: int = 40) -> str:
     """Format a key, a node or another name without quotes."""
     return sanitize(name, limit) if isinstance(name, str) else format_value(name, limit)
-
-
-def format_number(number: int) -> str:
-    """Format a number with separators: 48,211."""
-    return f"{number:,}"
-
-
-def format_count(number: int, noun: str, plural: str = "") -> str:
-    """Format a `number` with its `noun`: "1 fault", "2 faults". Pass `plural` if it is irregular."""
-    if number != 1:
-        noun = plural or f"{noun}s"
-    return f"{format_number(number)} {noun}"
 
 
 def format_duration(duration_ns: int) -> str:

@@ -15,33 +15,33 @@ from __future__ import annotations
 TYPE_CHECKING = False  # importing `typing` would cost every command several milliseconds
 
 if TYPE_CHECKING:
+    from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
     from splitbrain.checkers.datatypes.models import Model
-    from splitbrain.checkers.protocol import Budget, Checker, CheckerInfo
     from splitbrain.harness.history import Header, History
     from splitbrain.harness.history.op import Op
-    from splitbrain.harness.history.result import Result
-    from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
+    from splitbrain.harness.judging.judge import judge
     from splitbrain.harness.plan import Plan
+    from splitbrain.harness.publishing.keep import keep
     from splitbrain.harness.runs.execute import execute
     from splitbrain.harness.runs.finished import FinishedRun
-    from splitbrain.harness.runs.judge import judge
-    from splitbrain.harness.runs.keep import keep
     from splitbrain.harness.runs.observer import Observer
     from splitbrain.harness.runs.resolve import Test, resolve
     from splitbrain.harness.testing import run_plan, simulate
+    from splitbrain.harness.verdicts.result import Result
+    from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 else:
     _HOMES = {
         "checkers.datatypes.models": ("Model",),
-        "checkers.protocol": ("Budget", "Checker", "CheckerInfo"),
+        "checkers.core.protocol": ("Budget", "Checker", "CheckerInfo"),
         "harness.history": ("Header", "History"),
         "harness.history.op": ("Op",),
-        "harness.history.verdict": ("Anomaly", "AnomalyKind", "Verdict"),
+        "harness.verdicts.verdict": ("Anomaly", "AnomalyKind", "Verdict"),
         "harness.plan": ("Plan",),
-        "harness.history.result": ("Result",),
+        "harness.verdicts.result": ("Result",),
         "harness.runs.execute": ("execute",),
         "harness.runs.finished": ("FinishedRun",),
-        "harness.runs.judge": ("judge",),
-        "harness.runs.keep": ("keep",),
+        "harness.judging.judge": ("judge",),
+        "harness.publishing.keep": ("keep",),
         "harness.runs.observer": ("Observer",),
         "harness.runs.resolve": ("Test", "resolve"),
         "harness.testing": ("run_plan", "simulate"),

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
-from splitbrain.checkers.protocol import Checker
 from splitbrain.harness.generator import Generator, repeat
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op

@@ -11,9 +11,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.delivery.kafka import LogConsistency
 from splitbrain.checkers.delivery.offsets import OffsetConsistency
-from splitbrain.checkers.protocol import Checker
 from splitbrain.harness import generator as gen
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header

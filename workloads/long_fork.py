@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from splitbrain.checkers.protocol import Checker
+from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.transactions.long_fork import LongFork
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header

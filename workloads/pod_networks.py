@@ -14,8 +14,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
-from splitbrain.checkers.protocol import Checker
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending, time_limit
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op

@@ -15,7 +15,7 @@ from splitbrain.workloads.read_back import Question
 from splitbrain.workloads.roles import Roles
 
 if TYPE_CHECKING:  # `run --help` loads a workload, and must not wait for the checkers
-    from splitbrain.checkers.protocol import Checker
+    from splitbrain.checkers.core.protocol import Checker
     from splitbrain.checkers.streaming import StreamingChecker
 
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from splitbrain.checkers.advisory import Extra
+from splitbrain.checkers.core.advisory import Extra
 from splitbrain.checkers.datatypes import TotalQueue
 from splitbrain.checkers.datatypes.checker import linearizable_queue
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending, phases

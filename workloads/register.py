@@ -33,7 +33,7 @@ from splitbrain.workloads.readers import with_readers
 from splitbrain.workloads.roles import Roles, assign_roles
 
 if TYPE_CHECKING:  # `splitbrain run --help` loads this workload, and should not wait for NumPy and the checkers
-    from splitbrain.checkers.protocol import Checker
+    from splitbrain.checkers.core.protocol import Checker
     from splitbrain.checkers.streaming import StreamingChecker
 
 WRITE_ONCE: Final = "w"
@@ -219,7 +219,7 @@ class RegisterWorkload(Workload):
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         """Durability follows from linearizability, but its checker names and counts the lost writes."""
-        from splitbrain.checkers.durability import Durability
+        from splitbrain.checkers.durability.checker import Durability
         from splitbrain.checkers.linearizability import Linearizability
 
         return (Linearizability(), Durability())

@@ -16,9 +16,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from splitbrain.checkers.advisory import Extra
-from splitbrain.checkers.durability import Durability
-from splitbrain.checkers.protocol import Checker
+from splitbrain.checkers.core.advisory import Extra
+from splitbrain.checkers.core.protocol import Checker
+from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.sessions import Sessions, Token
 from splitbrain.checkers.sessions.definition import MR, RYW
 from splitbrain.checkers.sessions.stream_by_time import StreamingSessionsByTime

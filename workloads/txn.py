@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from splitbrain.checkers.protocol import Checker
+from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.streaming import StreamingChecker
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.stream import StreamingTransactions

@@ -15,8 +15,8 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.delivery.watch import WatchConsistency
-from splitbrain.checkers.protocol import Checker
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending, any_, on_threads, stagger, time_limit
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op

@@ -18,10 +18,10 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.runs.suites import suite_of
+from splitbrain.harness.judging.suites import suite_of
 
 KEYS = [f"k{number}" for number in range(10)]
 WATCHERS = range(5)

@@ -34,8 +34,8 @@ WORKER = """
 import json, resource, sys, time
 from pathlib import Path
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.recheck import verify
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.recheck import verify
 from splitbrain.harness.history.reader import read_history
 imported = time.process_time()
 history = read_history(Path(sys.argv[1]))

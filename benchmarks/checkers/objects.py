@@ -28,10 +28,10 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 import sessions
 
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.datatypes import FencedLock, LinearizableCounter, SetFull, TotalQueue
 from splitbrain.checkers.datatypes.checker import FastPathChecker
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.recheck import verify
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.harness.randomness.streams import Random, Streams

@@ -30,8 +30,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.recheck import verify
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.streaming import StreamingRegister, StreamingSessions

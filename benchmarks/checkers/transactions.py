@@ -21,8 +21,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.recheck import verify
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.harness.randomness.streams import Streams

@@ -26,7 +26,7 @@ from playwright.sync_api import sync_playwright
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
-from splitbrain.harness.runs import overview
+from splitbrain.harness.publishing import overview
 
 NIGHTS = 30
 ADDED_RUNS = 100

@@ -25,9 +25,9 @@ import numpy as np
 
 from splitbrain.harness.history import History
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.result import Counts, FaultEvidence, Result
-from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.harness.runs.pages import write_history_page
+from splitbrain.harness.publishing.pages import write_history_page
+from splitbrain.harness.verdicts.result import Counts, FaultEvidence, Result
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 from splitbrain.reports.story import StorySources, build_story
 
 OPERATIONS = (10_000, 1_000_000)

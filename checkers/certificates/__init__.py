@@ -20,7 +20,7 @@ A verifier confirms that an anomaly breaks its rule, and that the guarantee forb
 rule, it does not confirm the choice of the name. Messages name an operation by the index of its invocation.
 
 A checker registers its verifier as its method `verify(history, verdict)`, which returns `Checks`.
-`checkers.recheck` runs them for as long as there is time.
+`checkers.core.recheck` runs them for as long as there is time.
 """
 
 from collections.abc import Callable, Sequence

@@ -37,7 +37,7 @@ from splitbrain.checkers.certificates.events import NEVER, group, json_of
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, READS_CUT
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 NODE_CHANGES_MIN: Final = 10
 WRITES_PER_NODE_CHANGE_MAX: Final = 5

@@ -19,7 +19,7 @@ from splitbrain.checkers.certificates.events import NEVER, entries, json_of, ope
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 
 class _FinalRead(NamedTuple):

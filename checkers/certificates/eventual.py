@@ -22,7 +22,7 @@ from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbro
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, json_of, operations, select
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 BITS_MAX: Final = 1 << 26
 """The widest range of sums that the verifier lists for a counter."""

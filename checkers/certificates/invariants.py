@@ -30,7 +30,7 @@ from splitbrain.checkers.certificates.counters import find_out_of_bounds
 from splitbrain.checkers.certificates.events import Operation, by_key, json_of, operations, select
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 PAIRS_MAX: Final = 20_000_000
 Certificate = Mapping[str, Any]

@@ -50,7 +50,7 @@ from splitbrain.checkers.certificates.log_events import (
     message_of,
 )
 from splitbrain.harness.base.deadline import with_checkpoints
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 
 def check_log_anomaly(ops: Ops, anomaly: Anomaly, *, is_isolated: bool) -> str:

@@ -45,7 +45,7 @@ from splitbrain.checkers.certificates.log_events import (
 )
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 _BEYOND_ALL_OFFSETS: Final = 1 << 63
 

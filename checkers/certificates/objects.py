@@ -38,7 +38,7 @@ from splitbrain.checkers.datatypes.models import IMPOSSIBLE, Call, Model, frozen
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import FAIL, INFO, OK
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 _STATUS_OF_KIND: Final = {"ok": OK, "fail": FAIL, "info": INFO}
 _TAKES: Final = ("dequeue", "pop", "acquire")

@@ -19,7 +19,7 @@ from splitbrain.checkers.certificates.log_events import find_commits, find_group
 from splitbrain.checkers.certificates.registers import verify_registers
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.verdicts.verdict import Verdict
 
 
 def verify_offsets(history: History, verdict: Verdict) -> Checks:

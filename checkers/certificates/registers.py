@@ -36,7 +36,7 @@ from splitbrain.checkers.certificates.orders import TimedAction, check_lineariza
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 FREE: Final = b"free"
 HELD: Final = b"held"

@@ -40,7 +40,7 @@ from splitbrain.checkers.certificates.registers import RegisterEffect, register_
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 CONFIGURATIONS_MAX: Final = 300_000
 

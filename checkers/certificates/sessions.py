@@ -24,7 +24,7 @@ from splitbrain.checkers.certificates.session_cycles import check_write_cycle
 from splitbrain.checkers.certificates.session_guarantees import expand_levels, parse_variant
 from splitbrain.checkers.certificates.session_orders import check_write_order
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 
 def verify_sessions(history: History, verdict: Verdict) -> Checks:

@@ -29,7 +29,7 @@ from splitbrain.checkers.certificates.accesses import TracedAccess, accesses_of
 from splitbrain.checkers.certificates.events import NEVER
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 _RANK_OF_INITIAL_VALUE: Final = (-1,)
 

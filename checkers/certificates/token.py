@@ -22,7 +22,7 @@ from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess, ac
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import Version
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 NO_VERSION: Final = (-1, -1)
 """Older than every version."""

@@ -17,7 +17,7 @@ from functools import partial
 from splitbrain.checkers.certificates import Checks, describe_unbroken_rule
 from splitbrain.checkers.certificates.events import Operation, by_key, entries, group, json_of, operations, select
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 
 def verify_total_queue(history: History, verdict: Verdict) -> Checks:

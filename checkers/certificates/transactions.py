@@ -47,7 +47,7 @@ from splitbrain.checkers.certificates.transaction_facts import Txn, TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LEVELS, Strength
 from splitbrain.checkers.certificates.transaction_orders import list_order_problems
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 
 def verify_transactions(history: History, verdict: Verdict) -> Checks:

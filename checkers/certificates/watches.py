@@ -48,7 +48,7 @@ from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbro
 from splitbrain.checkers.certificates.events import Operation, group, json_of, operations, select
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 Ops = Sequence[Operation]
 WRITES: Final = ("put", "delete", "txn")

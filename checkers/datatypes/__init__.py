@@ -8,7 +8,7 @@ order the operations directly, and then check that real time agrees with that or
 
 from typing import TYPE_CHECKING
 
-from splitbrain.checkers.lazy_imports import build_lazy_getattr
+from splitbrain.checkers.core.lazy_imports import build_lazy_getattr
 
 if TYPE_CHECKING:
     from splitbrain.checkers.datatypes.counter import LinearizableCounter

@@ -13,15 +13,15 @@ from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from splitbrain.checkers.core.json_values import to_token
+from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget
+from splitbrain.checkers.core.proven_anomalies import record_proven
 from splitbrain.checkers.datatypes.calls import Call, group_by_key, select_anomalies
 from splitbrain.checkers.datatypes.decision import BrokenRule, Decision
-from splitbrain.checkers.json_values import to_token
-from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
-from splitbrain.checkers.proven_anomalies import record_proven
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.history import History
 from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Verdict
 
 
 class Ruling(NamedTuple):

@@ -15,11 +15,11 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.json_values import to_token
+from splitbrain.checkers.core.json_values import to_token
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 ANOMALIES_MAX = 100
 """A verdict lists at most this many anomalies."""

@@ -22,12 +22,12 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Any, Final
 
-from splitbrain.checkers.json_values import Token, to_token
-from splitbrain.checkers.protocol import CheckerInfo
-from splitbrain.checkers.wording import add_retry_caveat, format_key
+from splitbrain.checkers.core.json_values import Token, to_token
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.wording import add_retry_caveat, format_key
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 ANOMALIES_MAX: Final = 100
 INCREMENTS: Final = ("increment", "add")

@@ -13,10 +13,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
+from splitbrain.checkers.core.json_values import thawed
+from splitbrain.checkers.core.wording import APPLIED_TWICE
 from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.json_values import thawed
-from splitbrain.checkers.wording import APPLIED_TWICE
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 Order = list[int]
 
@@ -43,7 +43,7 @@ class BrokenRule(NamedTuple):
     other_cause: str = ""
 
     def add_retry_caveat(self) -> BrokenRule:
-        """See `checkers.wording.add_retry_caveat`."""
+        """See `checkers.core.wording.add_retry_caveat`."""
         return self._replace(sentence=f"{self.sentence} {APPLIED_TWICE}", other_cause=APPLIED_TWICE)
 
     def to_anomaly(self, key: Any) -> Anomaly:

@@ -34,16 +34,16 @@ from typing import Final
 import numpy as np
 
 from splitbrain.checkers.certificates.objects import verify_objects
+from splitbrain.checkers.core.json_values import to_token
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.wording import format_name
 from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
 from splitbrain.checkers.datatypes.calls import Call, find_earliest_ends
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.json_values import to_token
-from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.wording import format_name
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 EXCLUSION: Final = "mutual-exclusion"
 FENCING: Final = "fencing"

@@ -39,17 +39,17 @@ from types import NoneType
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.objects import verify_objects
+from splitbrain.checkers.core.json_values import parse_reported_change, thawed, to_token
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
 from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.json_values import parse_reported_change, thawed, to_token
-from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.wording import add_retry_caveat, format_name, format_times, format_value
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, NEVER
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 GUARANTEE: Final = "linearizability"
 

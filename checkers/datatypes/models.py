@@ -12,10 +12,10 @@ from functools import cache
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.checkers.core.json_values import frozen
+from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.model import IMPOSSIBLE, UNKNOWN, Model, observation
-from splitbrain.checkers.json_values import frozen
-from splitbrain.checkers.wording import format_value
 from splitbrain.harness.base.errors import PlanError, suggest_name
 
 if TYPE_CHECKING:

@@ -31,15 +31,16 @@ from operator import attrgetter
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.total_queue import verify_total_queue
+from splitbrain.checkers.core.json_values import to_token
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
 from splitbrain.checkers.datatypes.calls import Call, find_earliest_ends, group_by_key, select_anomalies
-from splitbrain.checkers.json_values import to_token
-from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.wording import add_retry_caveat, format_count, format_name, format_times, format_value
 from splitbrain.harness.base.memory import gc_paused
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
 from splitbrain.harness.history.infer_model import DRAIN
 from splitbrain.harness.history.operations import FAIL, NEVER, OK
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 GUARANTEE: Final = "total-queue"
 

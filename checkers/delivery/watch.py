@@ -26,6 +26,10 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from splitbrain.checkers.certificates.watches import verify_watch
+from splitbrain.checkers.core.json_values import Token, to_token
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
+from splitbrain.checkers.core.wording import format_plain, format_value
 from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.delivery.store import (
     ABSENT,
@@ -40,17 +44,14 @@ from splitbrain.checkers.delivery.store import (
     StoreSearch,
     Write,
 )
-from splitbrain.checkers.json_values import Token, to_token
-from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
-from splitbrain.checkers.wording import format_count, format_plain, format_value
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import FINAL_READS, process_name
 from splitbrain.harness.history.operations import FAIL, NEVER
-from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 RIVALS_MAX: Final = 3
 """How many of the floating writes that contribute to an anomaly are shown."""

@@ -20,16 +20,17 @@ from typing import Final
 import msgspec
 
 from splitbrain.checkers.certificates.eventual import verify_eventual
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.verdict_builders import build_verdict
+from splitbrain.checkers.core.wording import format_name
 from splitbrain.checkers.datatypes.calls import Call, group_by_key
 from splitbrain.checkers.eventual import counters, sets
 from splitbrain.checkers.eventual.final_reads import describe_unread, find_unanswered, select_final
-from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.verdict_builders import build_verdict
-from splitbrain.checkers.wording import format_count, format_name
 from splitbrain.harness.base.memory import gc_paused
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import process_name
-from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 _SETS: Final = ("eventual-set", "grow-set", "set", "set-final", "set-full")
 _COUNTERS: Final = ("counter", "counter-bounds", "eventual-counter")

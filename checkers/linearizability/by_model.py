@@ -20,7 +20,7 @@ from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.steps import ALTERED, Undecided
 from splitbrain.checkers.linearizability.witness import WindowProof, build_whole_proof, find_small_proof
 from splitbrain.harness.history.op import process_name
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 RULE: Final = "no-order"
 OTHERS_NAMED: Final = 5

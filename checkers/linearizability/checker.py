@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 import numpy as np
 
+from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import MODELS, RegisterColumns, RegisterSteps, build_columns
 from splitbrain.checkers.linearizability.stale import find_possible_states_in_columns
@@ -30,12 +31,11 @@ from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_anomaly, describe_key
 from splitbrain.checkers.linearizability.zone_arrays import ZoneAnalysis
 from splitbrain.checkers.linearizability.zones import decide
-from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, CheckerInfo
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Anomaly, Answer, Verdict
+from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Answer, Verdict
 
 if TYPE_CHECKING:
     from splitbrain.checkers.certificates import Checks

@@ -24,17 +24,17 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.checkers.core.json_values import Truth, to_token
+from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.datatypes.collections import GROW_SET, SET
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE, Call, Model, model
 from splitbrain.checkers.datatypes.registers import MUTEX
-from splitbrain.checkers.json_values import Truth, to_token
 from splitbrain.checkers.linearizability.frontier import StepWindow, search_end_states
 from splitbrain.checkers.linearizability.objects import ModelObject, join_states
 from splitbrain.checkers.linearizability.steps import TooManyStatesError
-from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.operations import FAIL
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 CALLS: Final = 20_000
 WORK: Final = 10_000

@@ -26,12 +26,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from splitbrain.checkers.json_values import Token, to_token
-from splitbrain.checkers.protocol import CheckerInfo
-from splitbrain.checkers.wording import format_key, format_plain
+from splitbrain.checkers.core.json_values import Token, to_token
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.wording import format_key, format_plain
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict
 
 NEVER: Final = 1 << 62
 ANOMALIES_MAX: Final = 100

@@ -7,7 +7,7 @@
 The search starts with a likely order and changes it only where conditions are broken. There, it takes the writes one by
 one. Each waits for the last write in its lists that is not placed yet, and is looked at again when that one is. This is
 Kahn's topological sort (1962), but a condition on n writes costs one entry instead of n edges. That is why it does not
-use `checkers.graphs.walk_topologically`.
+use `checkers.core.graphs.walk_topologically`.
 
 Cost: O(n log n) in NumPy if the likely order holds. Otherwise, a write waits at most once for each write in its lists.
 """
@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from splitbrain.checkers.graphs import find_shortest_path
+from splitbrain.checkers.core.graphs import find_shortest_path
 from splitbrain.checkers.sessions.trace import Column
 
 STARTS_MAX: Final = 64

@@ -31,8 +31,9 @@ from typing import Any, Final
 import numpy as np
 
 from splitbrain.checkers.certificates.sessions import verify_sessions
-from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, Checker, CheckerInfo
-from splitbrain.checkers.proven_anomalies import record_proven
+from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, Checker, CheckerInfo
+from splitbrain.checkers.core.proven_anomalies import record_proven
+from splitbrain.checkers.core.wording import format_key, format_plain
 from splitbrain.checkers.sessions import exact, likely_order
 from splitbrain.checkers.sessions.definition import (
     CONVERGENT,
@@ -51,10 +52,10 @@ from splitbrain.checkers.sessions.exact import Findings
 from splitbrain.checkers.sessions.explain import INTEGRITY, WRITE_ORDER, SessionExplainer
 from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.sessions.trace import NOTHING, ReadTrace, build_trace
-from splitbrain.checkers.wording import format_count, format_key, format_plain
 from splitbrain.harness.base.deadline import TimeIsUp, overtime
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict, answers_by_guarantee
+from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict, answers_by_guarantee
 
 ANOMALIES_MAX: Final = 100
 KEYS_NAMED_MAX: Final = 3

@@ -21,7 +21,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from splitbrain.harness.history import Header
-from splitbrain.harness.history.verdict import Answer, Verdict
+from splitbrain.harness.verdicts.verdict import Answer, Verdict
 
 RYW: Final = "read-your-writes"
 MR: Final = "monotonic-reads"

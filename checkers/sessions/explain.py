@@ -18,13 +18,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
+from splitbrain.checkers.core.wording import format_key, format_plain, format_version
 from splitbrain.checkers.sessions.arrange import Wait
 from splitbrain.checkers.sessions.definition import GUARANTEES, Rules
 from splitbrain.checkers.sessions.paths import RETURNED, Hop, find_earlier_read, find_path
 from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, ImpossibleRead, ReadTrace
-from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.history.op import process_name
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 INTEGRITY: Final = "read-integrity"
 """The guarantee that an impossible read violates. All session guarantees presuppose it."""

@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 
-from splitbrain.checkers.graphs import walk_topologically
+from splitbrain.checkers.core.graphs import walk_topologically
 from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.checkers.sessions.saturation import Saturation
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.json_values import Token, to_token
+from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK

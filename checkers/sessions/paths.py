@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from splitbrain.checkers.graphs import find_shortest_path
+from splitbrain.checkers.core.graphs import find_shortest_path
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
 from splitbrain.checkers.sessions.trace import ReadTrace
 

@@ -20,7 +20,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.graphs import find_shortest_path, walk_topologically
+from splitbrain.checkers.core.graphs import find_shortest_path, walk_topologically
 from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.harness.base.deadline import checkpoint
 

@@ -29,15 +29,15 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.sequential import verify_sequential
-from splitbrain.checkers.json_values import Token
-from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
+from splitbrain.checkers.core.json_values import Token
+from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
+from splitbrain.checkers.core.wording import format_key, format_plain
 from splitbrain.checkers.sessions.guesses import guess_by_known_edges, guess_order
 from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.checkers.sessions.saturation import MoveEdge, Saturation
-from splitbrain.checkers.wording import format_key, format_plain
 from splitbrain.harness.base.deadline import overtime
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 STATES_BYTES_MAX: Final = 1 << 29
 STATE_BYTES: Final = 100

@@ -27,15 +27,15 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.checkers.json_values import Token, to_token
-from splitbrain.checkers.protocol import CheckerInfo
+from splitbrain.checkers.core.json_values import Token, to_token
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.wording import format_key, format_plain, format_version
 from splitbrain.checkers.sessions.definition import GUARANTEES, MR, MW, REAL_TIME, RYW, WFR, build_part_verdict
 from splitbrain.checkers.sessions.explain import IMPOSSIBLE, INTEGRITY, WRITE_ORDER
 from splitbrain.checkers.sessions.kinds import KINDS
-from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op, Version, process_name
-from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict, answers_by_guarantee
+from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict, answers_by_guarantee
 
 ANOMALIES_MAX: Final = 100
 VERSIONS_MAX: Final = 64

@@ -21,13 +21,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from splitbrain.checkers.json_values import Token, to_token
-from splitbrain.checkers.protocol import CheckerInfo
+from splitbrain.checkers.core.json_values import Token, to_token
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.wording import format_key, format_plain
 from splitbrain.checkers.sessions.definition import RYW
-from splitbrain.checkers.wording import format_key, format_plain
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op, process_name
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 REMEMBERED_MAX: Final = 10_000
 ANOMALIES_MAX: Final = 100

@@ -22,14 +22,14 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.token import verify_token
-from splitbrain.checkers.json_values import to_token
-from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.wording import format_key, format_plain, format_version
+from splitbrain.checkers.core.json_values import to_token
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.wording import format_key, format_plain, format_version
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import Op, Version
 from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 ANOMALIES_MAX: Final = 100
 

@@ -33,7 +33,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.json_values import Token, to_token
+from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, NEVER, OK, Operations
 

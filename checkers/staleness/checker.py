@@ -34,13 +34,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.certificates.staleness import verify_staleness
-from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
+from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
+from splitbrain.checkers.core.wording import format_key, format_plain, format_version
 from splitbrain.checkers.staleness.samples import Samples, collect_samples
 from splitbrain.checkers.staleness.zones import FOREVER, KeyZones
-from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 ANOMALIES_MAX: Final = 100
 PARTS_MAX: Final = 50

@@ -15,20 +15,20 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.coverage import STATUSES, Activity
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.untimed import weaken_verdict
+from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.checkers.datatypes.counter_stream import StreamingCounter
+from splitbrain.checkers.health.coverage import STATUSES, Activity
 from splitbrain.checkers.judge import build_stream_result
 from splitbrain.checkers.linearizability.register_stream import StreamingRegister
-from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions.stream import StreamingSessions
 from splitbrain.checkers.streaming.protocol import StreamingChecker
-from splitbrain.checkers.untimed import weaken_verdict
-from splitbrain.checkers.verdict_facts import with_facts
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.history.streaming import EventStream, StreamError
-from splitbrain.harness.history.verdict import Answer, Verdict, withdraw_answer
+from splitbrain.harness.verdicts.result import Counts, Result
+from splitbrain.harness.verdicts.verdict import Answer, Verdict, withdraw_answer
 
 ERRORS_MAX: Final = 1000
 """How many different errors are counted."""

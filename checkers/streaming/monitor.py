@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from splitbrain.checkers.streaming.protocol import StreamingChecker
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 
 class StreamMonitor:

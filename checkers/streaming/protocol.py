@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from splitbrain.checkers.protocol import CheckerInfo
+from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 
 class StreamingChecker(Protocol):

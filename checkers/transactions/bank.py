@@ -22,13 +22,13 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.invariants import verify_bank
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
+from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.datatypes.calls import Call, iterate_calls
-from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.verdict_builders import build_verdict, record_anomaly
-from splitbrain.checkers.wording import format_value
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 ACCOUNTS_SHOWN_MAX: Final = 10
 KINDS: Final = (

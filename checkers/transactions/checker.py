@@ -28,7 +28,7 @@ from typing import Any, Final
 import numpy as np
 
 from splitbrain.checkers.certificates.transactions import verify_transactions
-from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, CheckerInfo
+from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
 from splitbrain.checkers.transactions.column_reader import LongHistory
 from splitbrain.checkers.transactions.committed import build_committed_graph
 from splitbrain.checkers.transactions.cycles import Cycle
@@ -48,7 +48,8 @@ from splitbrain.harness.base.deadline import TimeIsUp, deadline_after, overtime
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.levels import (
+from splitbrain.harness.history.operations import OK
+from splitbrain.harness.verdicts.guarantees import (
     CAUSAL,
     COMMITTED,
     LEVELS,
@@ -66,8 +67,7 @@ from splitbrain.harness.history.levels import (
     list_broken_levels,
     select_weakest,
 )
-from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict
 
 TRANSACTIONS: Final = "transactions"
 """The guarantee that transactions keep the level that was asked for."""

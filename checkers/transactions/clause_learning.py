@@ -242,7 +242,7 @@ class ClauseSearch:
     def _find_cycle(self, closing: int) -> list[int] | None:
         """If the arc of a variable would close a cycle, return the clause that forbids this cycle.
 
-        This is not `checkers.graphs.find_shortest_path`: any path will do, and the steps have to be counted.
+        This is not `checkers.core.graphs.find_shortest_path`: any path will do, and the steps have to be counted.
         """
         goal, start = self._arcs[closing]  # a cycle leads from the arc's target back to its source
         reached_by = {start: (start, KNOWN)}  # node → the node before it, and the variable of the arc between them

@@ -22,7 +22,7 @@ from splitbrain.checkers.transactions.inference import ImpossibleError
 from splitbrain.checkers.transactions.possible_writers import RegisterProblem
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history.levels import REAL_TIME, SESSION
+from splitbrain.harness.verdicts.guarantees import REAL_TIME, SESSION
 
 
 def build_committed_graph(facts: Facts, edges: Edges) -> DependencyGraph:

@@ -23,8 +23,8 @@ from splitbrain.checkers.transactions.graph_arrays import (
 )
 from splitbrain.checkers.transactions.table import Ints, Mask, TransactionTable
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
-from splitbrain.harness.history.levels import REAL_TIME, SESSION, Level
 from splitbrain.harness.history.operations import NEVER
+from splitbrain.harness.verdicts.guarantees import REAL_TIME, SESSION, Level
 
 COMPONENTS_MAX: Final = 100
 """Cycles are reported for at most this many strongly connected components."""

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.graphs import walk_components
+from splitbrain.checkers.core.graphs import walk_components
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.harness.history.operations import NEVER
 

@@ -19,7 +19,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions.committed import order_commits
 from splitbrain.checkers.transactions.conditions import OpenConditionsError, UnsolvableError
 from splitbrain.checkers.transactions.facts import Facts
@@ -40,7 +40,7 @@ from splitbrain.checkers.transactions.precedence import (
 )
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.checkers.transactions.visibility import VisibilitySearch
-from splitbrain.harness.history.levels import (
+from splitbrain.harness.verdicts.guarantees import (
     ATOMIC,
     CAUSAL,
     COMMITTED,

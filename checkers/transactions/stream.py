@@ -24,16 +24,16 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.by_key import EventSubset
-from splitbrain.checkers.json_values import to_token
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.by_key import EventSubset
+from splitbrain.checkers.core.json_values import to_token
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.checkers.transactions.table import SINGLE_STEPS
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.levels import REAL_TIME
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.scans import SCANS, WRITES
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.guarantees import REAL_TIME
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 WINDOW: Final = 1_200
 EVERY: Final = 200

@@ -20,7 +20,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.json_values import to_token
+from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.transactions.scans import expand_scans
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import OK

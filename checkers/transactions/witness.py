@@ -27,7 +27,7 @@ from splitbrain.checkers.transactions.possible_writers import RegisterProblem, T
 from splitbrain.checkers.transactions.registers import find_order
 from splitbrain.checkers.transactions.table import Ints, Mask
 from splitbrain.harness.base.deadline import TimeIsUp
-from splitbrain.harness.history.levels import COMMITTED, MONOTONIC, REAL_TIME, SESSION, UNCOMMITTED, Level
+from splitbrain.harness.verdicts.guarantees import COMMITTED, MONOTONIC, REAL_TIME, SESSION, UNCOMMITTED, Level
 
 FIRST_WINDOW: Final = 60
 """In a longer history, shrinking starts from a window of this many transactions around the blamed ones."""

@@ -25,7 +25,7 @@ from splitbrain.checkers.transactions.wording import (
     name_transactions,
 )
 from splitbrain.harness.base.words import join_words
-from splitbrain.harness.history.levels import (
+from splitbrain.harness.verdicts.guarantees import (
     ATOMIC,
     CAUSAL,
     COMMITTED,
@@ -37,7 +37,7 @@ from splitbrain.harness.history.levels import (
     SNAPSHOT,
     Level,
 )
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 DESCRIBED_MAX: Final = 100
 """A larger witness, as is left when time runs out, is only counted in the sentence."""

@@ -14,16 +14,16 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.checkers.core.wording import add_retry_caveat
 from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import FORCED, RT, RW, SO, WR, WW, WW_UNLESS_LOST
 from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.scans import get_initial
 from splitbrain.checkers.transactions.solver import NoOrderProof, WriterPair
 from splitbrain.checkers.transactions.table import APPEND, READ
-from splitbrain.checkers.wording import add_retry_caveat
-from splitbrain.harness.history.levels import ATOMIC, CAUSAL, MONOTONIC, Level
 from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.guarantees import ATOMIC, CAUSAL, MONOTONIC, Level
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 SHOWN_MAX: Final = 12
 """Elements of a list that a sentence shows."""

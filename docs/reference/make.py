@@ -12,20 +12,20 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final
 
-from splitbrain.checkers.kinds import COMMON_KINDS
+from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness import cli
 from splitbrain.harness.base import registry
 from splitbrain.harness.cli import demo, matrix, run_options, runs, scenario
 from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.faults.catalogue import general_faults, usable_faults
-from splitbrain.harness.history.verdict import AnomalyKind
 from splitbrain.harness.interfaces.arguments import add_options
 from splitbrain.harness.interfaces.environment_kind import all_environments
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.runs import suites
+from splitbrain.harness.judging import suites
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import select
+from splitbrain.harness.verdicts.verdict import AnomalyKind
 
 HERE: Final = Path(__file__).parent
 NOTICE: Final = "<!-- `make reference` writes this page from the code. Change the code, not the page. -->"

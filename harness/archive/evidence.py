@@ -23,7 +23,7 @@ from splitbrain.harness.archive.record import SCENARIO, Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.words import name_some
-from splitbrain.harness.history.verdict import FAILED
+from splitbrain.harness.verdicts.verdict import FAILED
 
 NAMED_MAX: Final = 10
 MEANINGS: Final = {1: "found a violation or a surprise", 2: "left something undecided", 255: "had runs that failed"}

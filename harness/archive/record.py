@@ -13,8 +13,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from splitbrain.harness.history.verdict import Outcome
 from splitbrain.harness.plan import Setting
+from splitbrain.harness.verdicts.verdict import Outcome
 
 NO_FAULT: Final = "none"
 SCENARIO: Final = "scenario"

@@ -38,8 +38,8 @@ from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.base.passwords import hide
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.files import HISTORY, PACKED, pack
-from splitbrain.harness.history.result import Result
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.verdicts.result import Result
 
 T = TypeVar("T")
 MISSING_LOG: Final = "missing.txt"

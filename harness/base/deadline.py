@@ -8,7 +8,7 @@
 
 The limit belongs to the current thread or task, so it need not be passed down. Nothing is interrupted: code between two
 checkpoints, such as an import, always finishes. Code without checkpoints runs in a process that can be killed; see
-`checkers.separate_process`.
+`checkers.core.separate_process`.
 
 Source: the cancel scopes and checkpoints of Trio.
 """

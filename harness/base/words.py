@@ -1,8 +1,20 @@
-"""Puts lists of names into sentences."""
+"""Puts numbers and lists of names into sentences."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+
+
+def format_number(number: int) -> str:
+    """Format a number with separators: 48,211."""
+    return f"{number:,}"
+
+
+def format_count(number: int, noun: str, plural: str = "") -> str:
+    """Format a `number` with its `noun`: "1 fault", "2 faults". Pass `plural` if it is irregular."""
+    if number != 1:
+        noun = plural or f"{noun}s"
+    return f"{format_number(number)} {noun}"
 
 
 def join_words(words: Sequence[str], conjunction: str = "and") -> str:

@@ -11,13 +11,13 @@ from splitbrain.harness.archive.record import DECIDED, Record, RecordedAnomaly, 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
-from splitbrain.harness.history.verdict import FAILED, Outcome, are_enough_decided
 from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.runs.records import configuration_of, variant_of
+from splitbrain.harness.publishing.records import configuration_of, variant_of
+from splitbrain.harness.verdicts.verdict import FAILED, Outcome, are_enough_decided
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.matrix.table import MatrixTable
-    from splitbrain.reports.hunt import HuntReport
+    from splitbrain.harness.promises.table import MatrixTable
+    from splitbrain.harness.verdicts.hunt import HuntReport
     from splitbrain.reports.terminal.bugs import BugRow, BugsReport, CorrectRow
 
 PRACTICE_STORE = "leader-follower"

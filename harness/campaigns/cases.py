@@ -17,17 +17,17 @@ from typing import ClassVar, Final, Generic, TypeVar
 from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import StoreError, UsageError
-from splitbrain.harness.history.verdict import Outcome
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.publishing.keep import keep
+from splitbrain.harness.publishing.pages import current_versions
 from splitbrain.harness.runs.execute import Detail, execute, judge_remains
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
-from splitbrain.harness.runs.keep import keep
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.pages import current_versions
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.repeat_command import repeat_command_of
 from splitbrain.harness.runs.resolve import Test, find_system, resolve
+from splitbrain.harness.verdicts.verdict import Outcome
 
 Facts = TypeVar("Facts")
 STUCK_S: Final = 20.0

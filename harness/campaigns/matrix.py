@@ -19,9 +19,13 @@ from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.faults.catalogue import system_faults, usable_faults
-from splitbrain.harness.history.verdict import FAILED, Verdict, answers_by_guarantee, flatten_verdicts
 from splitbrain.harness.interfaces.environment_kind import Environment, find_environment
-from splitbrain.harness.interfaces.matrix import (
+from splitbrain.harness.interfaces.options import prefix_clashing
+from splitbrain.harness.interfaces.protocols import Simulated, Tunable
+from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.judging.suites import judged_guarantees
+from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.promises import (
     Cell,
     CheckedStatement,
     MatrixRow,
@@ -33,16 +37,12 @@ from splitbrain.harness.interfaces.matrix import (
     choose_cells,
     list_named_cells,
 )
-from splitbrain.harness.interfaces.matrix.figures import measure
-from splitbrain.harness.interfaces.options import prefix_clashing
-from splitbrain.harness.interfaces.protocols import Simulated, Tunable
-from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.promises.figures import measure
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.promises import classify_anomalies
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve, select
-from splitbrain.harness.runs.suites import judged_guarantees
+from splitbrain.harness.verdicts.verdict import FAILED, Verdict, answers_by_guarantee, flatten_verdicts
 
 ROWS: Final = ("all", "named", "pairs")
 SIMULATED_RUNS: Final = 4

@@ -21,7 +21,7 @@ from splitbrain.harness.base import shutdown
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.campaigns.tally import SURPRISE_CODE, pick_most_urgent
 from splitbrain.harness.interfaces.arguments import add_store
-from splitbrain.harness.runs import overview, records
+from splitbrain.harness.publishing import overview, records
 
 if TYPE_CHECKING:
     from splitbrain.reports.night import NightSummary

@@ -34,7 +34,7 @@ from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import FAILED_CODE, INCONCLUSIVE_CODE, SURPRISE_CODE
 from splitbrain.harness.plan import Plan, read_plan
 from splitbrain.harness.products.choices import draw_choices
-from splitbrain.harness.runs import records
+from splitbrain.harness.publishing import records
 
 SEEDS_A_NIGHT: Final = 1000
 """The seeds of two nights are this far apart."""

@@ -25,14 +25,14 @@ from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.statistics import compute_upper_bound
 from splitbrain.harness.campaigns.tally import CampaignResult
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import FAILED, flatten_verdicts
 from splitbrain.harness.interfaces.system import PlantedBug
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields, merge_fields
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve, select
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import FAILED, flatten_verdicts
 from splitbrain.reports.terminal.bugs import BugRow, BugsReport, BugWitness, CorrectRow, render_bugs_markdown
 
 CHECK_BUDGET_S: Final = 20.0

@@ -22,21 +22,21 @@ import msgspec
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageError
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import Campaign, run_campaign
 from splitbrain.harness.campaigns.tally import RunTally
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import read_plan
+from splitbrain.harness.publishing.keep import begin_run, keep, write_reports
+from splitbrain.harness.publishing.stories import build_run_story, list_finished
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.keep import begin_run, keep, write_reports
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.runs.scenario.language import read_stored_scenario
-from splitbrain.harness.runs.stories import build_run_story, list_finished
 from splitbrain.harness.shrink.candidates import WantedAnomalies, choose_anomalies, find_wanted
 from splitbrain.harness.shrink.experiments import SINGLES_MAX, Experiments, TrialCount, TrialOutcome, describe_control
 from splitbrain.harness.shrink.regression import name_test, render_test
@@ -51,10 +51,10 @@ from splitbrain.harness.shrink.suspects import (
     find_suspects,
     guess_excerpts,
 )
+from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults
 from splitbrain.reports.summary import list_findings
-from splitbrain.reports.text import format_count
 
 REAL_LIMIT_S: Final = 300.0
 SIMULATED_LIMIT_S: Final = 60.0

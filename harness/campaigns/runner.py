@@ -34,10 +34,10 @@ from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.storing import index_run, store_run
 from splitbrain.harness.campaigns.tally import CampaignResult, RunTally
-from splitbrain.harness.history.verdict import FAILED
-from splitbrain.harness.runs import overview
-from splitbrain.harness.runs.progress import StatusLine
-from splitbrain.harness.runs.records import add_to_index
+from splitbrain.harness.publishing import overview
+from splitbrain.harness.publishing.progress import StatusLine
+from splitbrain.harness.publishing.records import add_to_index
+from splitbrain.harness.verdicts.verdict import FAILED
 
 ATTEMPTS: Final = 3
 """How often a case is tried whose worker dies. A case that hangs is tried once."""

@@ -27,11 +27,11 @@ from splitbrain.harness.base.child_process import ChildProcess
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.worker import HardLimit
-from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.interfaces.environment_kind import CleanupRequest, environment_traits
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness import set_order
 from splitbrain.harness.runs.execute import scratch_folder
+from splitbrain.harness.verdicts.verdict import FAILED
 
 START_LIMIT: Final = HardLimit("start", 120.0)
 """For importing and resolving, until the first phase begins."""

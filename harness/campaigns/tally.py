@@ -10,10 +10,10 @@ from splitbrain.harness.archive.receipts import write_exit_code
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import SplitbrainError, StoreError
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
 from splitbrain.harness.campaigns.statistics import describe_rate
-from splitbrain.harness.history.verdict import FAILED, INTERRUPTED_CODE, are_enough_decided
-from splitbrain.reports.text import format_count
+from splitbrain.harness.verdicts.verdict import FAILED, INTERRUPTED_CODE, are_enough_decided
 
 AS_EXPECTED_CODE: Final = 0
 SURPRISE_CODE: Final = 1

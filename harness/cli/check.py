@@ -16,11 +16,11 @@ from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.history.reader import follow_latest
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import suites
-from splitbrain.harness.runs.checking import check
-from splitbrain.harness.runs.checking.options import CheckOptions
-from splitbrain.harness.runs.checking.result import make_inconclusive, validate_page
-from splitbrain.harness.runs.progress import show_progress
+from splitbrain.harness.judging import suites
+from splitbrain.harness.judging.checking import check
+from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.harness.judging.result import make_inconclusive, validate_page
+from splitbrain.harness.publishing.progress import show_progress
 
 
 def build_parser() -> Parser:

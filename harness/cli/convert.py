@@ -59,7 +59,7 @@ def _read(source: Path) -> History:
     """Read a history. For a run folder of Jepsen, the test's settings go into the header."""
     from splitbrain.harness.history.foreign.jepsen_folder import read_folder
     from splitbrain.harness.history.reader import find_run_folder, read_history
-    from splitbrain.harness.runs.foreign_runs import apply_folder
+    from splitbrain.harness.judging.foreign_runs import apply_folder
 
     path = find_run_folder(source)
     if path is None:

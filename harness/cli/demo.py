@@ -10,9 +10,9 @@ from typing import Final
 
 from splitbrain.harness.archive.store import default_store, latest_run, open_run
 from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.history.verdict import EXIT_CODES, Outcome
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.verdicts.verdict import EXIT_CODES, Outcome
 
 COMMANDS: Final = {
     "anomalies": "reproduce published anomalies, on Docker",

@@ -20,12 +20,12 @@ from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.history.verdict import EXIT_CODES, FAILED
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs.progress import StatusLine
-from splitbrain.harness.runs.records import read_story
+from splitbrain.harness.publishing.progress import StatusLine
+from splitbrain.harness.publishing.records import read_story
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, select
+from splitbrain.harness.verdicts.verdict import EXIT_CODES, FAILED
 from splitbrain.reports.terminal.hunt import format_summary, wrap
 from splitbrain.reports.terminal.report import print_verdict
 

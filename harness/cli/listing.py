@@ -86,7 +86,7 @@ def _supports(system: str, workload: str) -> bool:
 
 
 def _describe_role_and_cost(checker: str) -> str:
-    from splitbrain.harness.runs.suites import describe_checker
+    from splitbrain.harness.judging.suites import describe_checker
 
     row = describe_checker(checker)
     return "; ".join(f"{fact}: {row[fact]}" for fact in ("role", "cost", "source") if row[fact])

@@ -20,8 +20,8 @@ from splitbrain.harness.campaigns.tally import pick_most_urgent
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import all_environments
-from splitbrain.harness.interfaces.matrix import MatrixTable
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.promises import MatrixTable
 from splitbrain.harness.runs.resolve import require_available, resolve
 
 

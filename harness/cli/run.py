@@ -22,7 +22,7 @@ from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.resolve import Test, enter_namespace, require_available, resolve, select
 
 if TYPE_CHECKING:
-    from splitbrain.harness.runs.keep import KeptRun
+    from splitbrain.harness.publishing.keep import KeptRun
 
 
 def build_parser() -> Parser:
@@ -121,7 +121,7 @@ def _require_writable(store: Path) -> None:
 def _run_once(test: Test, store: Path, args: argparse.Namespace) -> int:
     from splitbrain.harness.archive.marks import find_marks
     from splitbrain.harness.cli.result_output import print_result
-    from splitbrain.harness.runs import overview
+    from splitbrain.harness.publishing import overview
 
     kept = _run_and_keep(test, store, quiet=args.json, twice=args.twice)
     print_result(kept.run, kept.result, kept.story, as_json=args.json)
@@ -136,11 +136,11 @@ def _run_and_keep(test: Test, store: Path, *, quiet: bool, twice: bool) -> KeptR
     from dataclasses import replace
 
     from splitbrain.harness.base import shutdown
+    from splitbrain.harness.publishing.keep import begin_run, keep
+    from splitbrain.harness.publishing.terminal import observe_in_terminal
     from splitbrain.harness.runs.determinism import run_again
     from splitbrain.harness.runs.execute import execute
     from splitbrain.harness.runs.finished import RunInterrupted
-    from splitbrain.harness.runs.keep import begin_run, keep
-    from splitbrain.harness.runs.terminal import observe_in_terminal
 
     folder = begin_run(test, store)
     with observe_in_terminal(test, folder, quiet=quiet) as observers:

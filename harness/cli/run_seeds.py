@@ -18,8 +18,8 @@ from splitbrain.harness.campaigns.seeds import SeedsCampaign
 from splitbrain.harness.campaigns.statistics import compute_interval, compute_upper_bound
 from splitbrain.harness.interfaces.arguments import print_json
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import overview
-from splitbrain.harness.runs.records import read_story
+from splitbrain.harness.publishing import overview
+from splitbrain.harness.publishing.records import read_story
 
 
 def run_seeds(plan: Plan, runs: int, args: argparse.Namespace) -> int:

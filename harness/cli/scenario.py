@@ -15,13 +15,13 @@ from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.scenarios import ScenarioCase, ScenariosCampaign
 from splitbrain.harness.campaigns.tally import pick_most_urgent
-from splitbrain.harness.history.verdict import EXIT_CODES
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.resolve import enter_namespace, require_available
 from splitbrain.harness.runs.scenario.language import read_scenario
 from splitbrain.harness.runs.scenario_runs import ScenarioResult, resolve_scenario
+from splitbrain.harness.verdicts.verdict import EXIT_CODES
 
 
 def build_parser() -> Parser:

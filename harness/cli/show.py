@@ -19,13 +19,13 @@ from splitbrain.harness.cli.runs.listing import print_runs
 from splitbrain.harness.cli.stored_runs import find_latest, find_run, read_hunt
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import keep, overview, stories
-from splitbrain.harness.runs.checking.options import CheckOptions
-from splitbrain.harness.runs.checking.result import validate_page
-from splitbrain.harness.runs.progress import show_progress
+from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.harness.judging.result import validate_page
+from splitbrain.harness.publishing import keep, overview, stories
+from splitbrain.harness.publishing.progress import show_progress
 
 if TYPE_CHECKING:
-    from splitbrain.reports.hunt import HuntReport
+    from splitbrain.harness.verdicts.hunt import HuntReport
     from splitbrain.reports.viewer.app import Viewer
     from splitbrain.reports.viewer.loaded import LoadedRun
 
@@ -102,7 +102,7 @@ def _show_history(file: Path, form: str | None, *, web: bool) -> None:
     if form not in (None, "files"):
         raise UsageError(f"{file} is a history file. Use `splitbrain check` to print its verdict.")
     page = Path(f"{file.stem}.html")
-    from splitbrain.harness.runs.checking.whole_history import check_for_page
+    from splitbrain.harness.judging.whole_history import check_for_page
 
     validate_page(page, file)
     with show_progress("reading the history") as step:

@@ -9,7 +9,7 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run, find_runs, latest_run
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.reports.hunt import HuntReport
+from splitbrain.harness.verdicts.hunt import HuntReport
 
 REPORT: Final = "hunt.json"
 

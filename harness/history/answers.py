@@ -1,8 +1,8 @@
 """Catches answers that do not fit their request: `[]` for a transaction, other keys than were asked, a wrong shape.
 
 Such an answer says nothing about the system, and a checker could take it for a success. So it is recorded as `info`,
-because it is unknown what the operation did, with an error that says what is wrong. `checkers.evidence` reports it as
-an error of the client.
+because it is unknown what the operation did, with an error that says what is wrong. `checkers.health.evidence` reports
+it as an error of the client.
 
     check = AnswerCheck(Header(1, "counter"))
     check.sanitize(read, read.ok("nonsense"))   info, "malformed-answer: the value of a read that succeeded must be ..."

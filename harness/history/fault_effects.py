@@ -4,7 +4,7 @@
   the fault was certainly in force refutes the fault's evidence.
 - A server that has exited is "stopped" after a kill, too. Such a kill hit nothing.
 
-`checkers/evidence.py` decides what that means for the run.
+`checkers/health/evidence.py` decides what that means for the run.
 
 Limits: operations that do not name the node that answered refute nothing, and a fault of one program cannot be
 refuted.

@@ -1,6 +1,7 @@
 """What the harness saw of the servers during a run, as stored in `servers.json`.
 
-The file is evidence, as the history is. `checkers/exits.py` finds violations in it, and `checkers/evidence.py` gaps.
+The file is evidence, as the history is. `checkers/health/exits.py` finds violations in it, and
+`checkers/health/evidence.py` gaps.
 """
 
 from __future__ import annotations

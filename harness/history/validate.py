@@ -127,7 +127,7 @@ def check_header(header: Header) -> None:
             f"the initial state of a {header.model} must be {initial.text}, not {quote_value(header.initial)}"
         )
     if header.level not in ("", (), "none"):
-        from splitbrain.harness.history.levels import describe_unknown, level_of
+        from splitbrain.harness.verdicts.guarantees import describe_unknown, level_of
 
         if level_of(header.level) is None:
             name = header.level if isinstance(header.level, str) else header.level[0]

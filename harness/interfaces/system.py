@@ -45,7 +45,7 @@ from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.plan import Fields
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.matrix import Promises
+    from splitbrain.harness.promises import Promises
 
 STATUS_S: Final = 1.0
 """How long a node may take to report its status."""
@@ -118,7 +118,7 @@ class System:
         crash_log: Regular expression of log lines that mean a crash, besides the reports of common runtimes.
         healthy_log: Regular expression of log lines that look like a crash but are harmless.
         normal_exits: Exit statuses with which a server may end by itself. The harness starts it again. Any other exit
-            is a violation (`checkers/exits.py`).
+            is a violation (`checkers/health/exits.py`).
         uses_libc_clock: Whether all its programs ask the C library for the time, which those in Go do not. If not,
             clock faults are impossible with libfaketime. Each run checks this as well, once the servers run.
         only_leader_answers: Whether clients are served by the leader alone. If not, a run with faults in which only one

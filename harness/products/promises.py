@@ -15,10 +15,10 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.history.levels import STRICT, level_of
-from splitbrain.harness.interfaces.matrix.anomalies import can_explain, is_forbidden
-from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, NamedRow, Promise, Statement
 from splitbrain.harness.plan import Setting
+from splitbrain.harness.promises.anomalies import can_explain, is_forbidden
+from splitbrain.harness.promises.promise import Configuration, Faults, NamedRow, Promise, Statement
+from splitbrain.harness.verdicts.guarantees import STRICT, level_of
 
 GUARANTEES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads", "transactions")
 FAULTS: Final = ("", "partition", "kill", "pause", "partition+kill+pause")
@@ -67,7 +67,7 @@ def stale_reads(**options: Collection[Setting]) -> Break:
 
 
 class PromiseTable:
-    """Implements `harness.interfaces.matrix.Promises`.
+    """Implements `harness.promises.Promises`.
 
     Args:
         dimensions: The options that matter, each with its values, safest first.

@@ -9,10 +9,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from splitbrain.harness.environments.simulation.compare import compare
-from splitbrain.harness.history.verdict import FAILED
+from splitbrain.harness.judging.judge import Failure, with_failure
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.judge import Failure, with_failure
+from splitbrain.harness.verdicts.verdict import FAILED
 
 
 def run_again(first: FinishedRun) -> FinishedRun:

@@ -21,7 +21,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords, shutdown, system_files
 from splitbrain.harness.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError
@@ -30,12 +30,12 @@ from splitbrain.harness.environments.simulation.environment import SimEnvironmen
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.judging.judge import Failure, read_and_judge, result_of_failure
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.harness.runs.controller import Controller, UnreachableClockError
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
-from splitbrain.harness.runs.judge import Failure, read_and_judge, result_of_failure
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly, limit_processor_time
 from splitbrain.harness.runs.promises import judges_sessions

@@ -7,18 +7,18 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.base import output
-from splitbrain.harness.history.verdict import Anomaly, Outcome, Verdict, flatten_verdicts
 from splitbrain.harness.runs.scenario.play import Playback
+from splitbrain.harness.verdicts.verdict import Anomaly, Outcome, Verdict, flatten_verdicts
 
 if TYPE_CHECKING:
     from splitbrain.harness.archive.store import Run
     from splitbrain.harness.environments.simulation.recording import Recording
     from splitbrain.harness.history import History
-    from splitbrain.harness.history.result import Result
     from splitbrain.harness.plan import Plan
     from splitbrain.harness.plan.script import FileOperation
     from splitbrain.harness.randomness.moments import Memory
     from splitbrain.harness.runs.resolve import Test
+    from splitbrain.harness.verdicts.result import Result
 
 
 @dataclass(frozen=True, repr=False)

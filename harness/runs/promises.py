@@ -13,19 +13,19 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, suggest_name
-from splitbrain.harness.history.levels import LEVELS, STRICT, describe_unknown, level_of
-from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.interfaces.options import unprefix_options
+from splitbrain.harness.judging import suites
 from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.runs import suites
+from splitbrain.harness.promises.promise import Promises
+from splitbrain.harness.verdicts.guarantees import LEVELS, STRICT, describe_unknown, level_of
 from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, list_implied_levels
 from splitbrain.reports.promised import EVENTUAL, OF_LINEARIZABLE_OBJECTS, RunPromises, find_declared, list_implied
 
 if TYPE_CHECKING:
-    from splitbrain.checkers.protocol import Checker
-    from splitbrain.harness.history.result import Result
+    from splitbrain.checkers.core.protocol import Checker
     from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.products.promises import PromiseTable
+    from splitbrain.harness.verdicts.result import Result
     from splitbrain.workloads.protocol import Workload
 
 OF_OBJECTS: Final = ("causal", *(level.name for level in OBJECTS))

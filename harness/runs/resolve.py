@@ -39,6 +39,7 @@ from splitbrain.harness.interfaces.protocols import (
 )
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.interfaces.upgrades import UPGRADE_TO
+from splitbrain.harness.judging import suites
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
 from splitbrain.harness.plan.plan import Fields, build_plan
@@ -46,14 +47,14 @@ from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
-from splitbrain.harness.runs import promises, suites
+from splitbrain.harness.runs import promises
 from splitbrain.harness.runs.default_faults import NEEDED, drop_unasked_kills, names_faults, with_default_faults
 from splitbrain.harness.runs.scenario.language import Scenario, read_stored_scenario
 from splitbrain.harness.runs.scenario.play import find_scenario_needs
 from splitbrain.harness.runs.upgrade import check_upgrade
 
 if TYPE_CHECKING:
-    from splitbrain.checkers.protocol import Checker
+    from splitbrain.checkers.core.protocol import Checker
     from splitbrain.workloads.protocol import Workload
 
 Base = TypeVar("Base")

@@ -18,8 +18,6 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import PlanError, SplitbrainError
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import FAILED, Outcome, Verdict, flatten_verdicts
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.harness.runs.scenario.language import (
@@ -31,6 +29,8 @@ from splitbrain.harness.runs.scenario.language import (
     find_client_names,
 )
 from splitbrain.harness.runs.scenario.play import FAULT_KINDS
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import FAILED, Outcome, Verdict, flatten_verdicts
 
 PLAYED: Final = "played.json"
 """The file in the directory of a scenario's run that says whether it went as written."""

@@ -176,7 +176,7 @@ class ServerWatch:
 
     def _find_unexcused_nodes(self, events: Sequence[Op], answers: FinalAnswers) -> list[str]:
         """Return the nodes that served no final read, although nothing excuses that."""
-        from splitbrain.checkers.exits import may_stay_down
+        from splitbrain.checkers.health.exits import may_stay_down
 
         suspects = find_lapsed(events, answers) if answers.serving else list(answers.refusals)
         if not suspects:

@@ -7,8 +7,8 @@
 Like an operator, it waits for each node to answer before it replaces the next. It does not wait for a partition to
 heal. While a node is being replaced, no fault begins or ends, because that would spoil the fault's evidence.
 
-The history records every step (`history/upgrades.py`). `checkers/evidence.py` requires that all nodes were confirmed,
-and `checkers/exits.py` reports a new version that does not start as a violation.
+The history records every step (`history/upgrades.py`). `checkers/health/evidence.py` requires that all nodes were
+confirmed, and `checkers/health/exits.py` reports a new version that does not start as a violation.
 
 Limits: steps that follow an upgrade, such as raising a feature version, are not taken.
 """

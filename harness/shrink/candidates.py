@@ -18,8 +18,6 @@ from typing import Any, Self
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import PlanError, UsageError, suggest_name
 from splitbrain.harness.base.workers import open_pool
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.moments import format_memory
 from splitbrain.harness.runs.execute import execute, scratch_folder
@@ -27,6 +25,8 @@ from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import Anomaly
 from splitbrain.reports.story.kinds import find_kind
 from splitbrain.reports.summary import list_findings
 

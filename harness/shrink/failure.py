@@ -18,9 +18,9 @@ from msgspec.structs import replace
 
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import THERE, PlannedFault, PlannedOp
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 
 @dataclass(frozen=True)

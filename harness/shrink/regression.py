@@ -9,9 +9,9 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.harness.base.output import escape_line
-from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.resolve import select
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 TEST_TEMPLATE: Final = '''"""{sentence}
 

@@ -14,12 +14,12 @@ from splitbrain.harness.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.history.files import digest_of, read_content
 from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.publishing.keep import without_certificates
+from splitbrain.harness.publishing.stories import list_finished
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.keep import without_certificates
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.runs.scenario.language import read_stored_scenario
-from splitbrain.harness.runs.stories import list_finished
 
 DIGEST_CHARACTERS = 32
 

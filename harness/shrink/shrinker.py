@@ -26,7 +26,7 @@ import msgspec
 
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import SplitbrainError, UsageError
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
@@ -47,7 +47,7 @@ from splitbrain.harness.shrink.search import (
     reseed,
 )
 from splitbrain.harness.shrink.window_passes import generate_guesses
-from splitbrain.reports.text import format_count
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 DETERMINISM_RUNS: Final = 3
 """How often a plan is run, with equal results, before it is shrunk."""

@@ -235,9 +235,9 @@ def _format_replay_command(item: pytest.Item) -> str:
 
 def _shrink(finished: FinishedRun) -> list[str]:
     """Shrink a failing run. Returns the lines for the report, with a listing of the smallest run that still fails."""
+    from splitbrain.harness.publishing.stories import list_finished
     from splitbrain.harness.runs.execute import execute, scratch_folder
     from splitbrain.harness.runs.processor_limit import discard_quietly
-    from splitbrain.harness.runs.stories import list_finished
     from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
     from splitbrain.harness.shrink.shrinker import shrink_run
 

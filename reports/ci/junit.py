@@ -22,8 +22,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final, Protocol
 from xml.etree import ElementTree
 
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import FAILED, Anomaly, Verdict
+from splitbrain.harness.base.words import format_number
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import FAILED, Anomaly, Verdict
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.story import Story
 from splitbrain.reports.summary import (
@@ -42,7 +43,6 @@ from splitbrain.reports.text import (
     TEXT_LIMIT,
     TITLE_LIMIT,
     format_name,
-    format_number,
     sanitize,
 )
 

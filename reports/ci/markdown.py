@@ -12,8 +12,9 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history.circumstances import PHASES
-from splitbrain.harness.history.result import FaultEvidence, Result
+from splitbrain.harness.verdicts.result import FaultEvidence, Result
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.structure import AnomalyGroup
 from splitbrain.reports.summary import (
@@ -38,15 +39,7 @@ from splitbrain.reports.terminal.coverage import (
     summarize_coverage,
 )
 from splitbrain.reports.terminal.report import format_story
-from splitbrain.reports.text import (
-    LABEL_LIMIT,
-    SENTENCE_LIMIT,
-    format_count,
-    format_duration,
-    format_json,
-    format_name,
-    sanitize,
-)
+from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, format_duration, format_json, format_name, sanitize
 
 _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50

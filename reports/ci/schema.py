@@ -15,8 +15,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import EXIT_CODES, INTERRUPTED_CODE
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE
 from splitbrain.reports.story import Story
 
 ADDRESS = "https://json-schema.org/draft/2020-12/schema"

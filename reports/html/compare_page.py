@@ -9,12 +9,13 @@ from urllib.parse import quote
 
 from markupsafe import Markup
 
+from splitbrain.harness.base.words import format_count
 from splitbrain.reports.comparison import Comparison, Figure, Side
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, format_share, group
 from splitbrain.reports.story.structure import NodeRow, RoleSpan
 from splitbrain.reports.summary import GLYPHS, format_outcome
-from splitbrain.reports.text import NOTE_LIMIT, format_count, sanitize
+from splitbrain.reports.text import NOTE_LIMIT, sanitize
 
 ROW_PX: Final = 26
 LABEL_SHARE_MIN: Final = 0.09

@@ -12,8 +12,8 @@ from typing import Any, Final, NamedTuple
 from markupsafe import Markup
 
 from splitbrain.harness.history import Operations
-from splitbrain.harness.history.result import FaultEvidence
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.result import FaultEvidence
+from splitbrain.harness.verdicts.verdict import Anomaly
 from splitbrain.reports.html.svg import element, group, join_classes
 from splitbrain.reports.levels import IMPLIED, LatticeLevel, LevelState
 from splitbrain.reports.rows import CertifiedDependency, find_rows, list_dependencies

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
+from splitbrain.harness.verdicts.hunt import Finding, HuntReport, name_anomalies
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import render_page
-from splitbrain.reports.hunt import Finding, HuntReport, name_anomalies
 from splitbrain.reports.story import Story
 
 TAGS: Final = {

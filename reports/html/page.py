@@ -15,10 +15,11 @@ from typing import Any, Final
 from markupsafe import Markup, escape
 
 from splitbrain.harness.base.system_files import short_name
+from splitbrain.harness.base.words import format_count, format_number
 from splitbrain.harness.history import History
-from splitbrain.harness.history.result import FaultEvidence, Gap, Result
-from splitbrain.harness.history.verdict import Anomaly, Outcome, Verdict
 from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.verdicts.result import FaultEvidence, Gap, Result
+from splitbrain.harness.verdicts.verdict import Anomaly, Outcome, Verdict
 from splitbrain.reports.html.clocks import plot_clocks
 from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, draw_levels
 from splitbrain.reports.html.messages import NetworkMessage
@@ -52,11 +53,9 @@ from splitbrain.reports.text import (
     TEXT_LIMIT,
     TITLE_LIMIT,
     WORD_LIMIT,
-    format_count,
     format_duration,
     format_moment,
     format_name,
-    format_number,
     sanitize,
 )
 

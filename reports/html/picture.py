@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from markupsafe import Markup
 
+from splitbrain.harness.base.words import format_number
 from splitbrain.reports.html.svg import element, format_share, group, join_classes
 from splitbrain.reports.story.picture import (
     CLIENTS_MAX,
@@ -27,7 +28,7 @@ from splitbrain.reports.story.picture import (
     is_timed,
 )
 from splitbrain.reports.story.structure import LogMark, Moment, NodeFault, NodeRow, Story, StoryOperation
-from splitbrain.reports.text import format_number, format_pause
+from splitbrain.reports.text import format_pause
 
 HEAD_ROW_PX: Final = 30
 NODE_ROW_PX: Final = 36

@@ -11,7 +11,8 @@ from typing import Any, Final
 
 import jinja2
 
-from splitbrain.reports.text import format_count, format_json, format_number
+from splitbrain.harness.base.words import format_count, format_number
+from splitbrain.reports.text import format_json
 
 HERE: Final = Path(__file__).parent
 

@@ -14,7 +14,7 @@ import msgspec
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.result import FaultEvidence, Result
+from splitbrain.harness.verdicts.result import FaultEvidence, Result
 from splitbrain.reports.html.messages import NetworkMessage, pack_messages
 from splitbrain.reports.html.operations import pack_operations
 from splitbrain.reports.html.orders import find_orders, pack_orders

@@ -19,12 +19,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.harness.base.words import format_number
 from splitbrain.harness.history import History
-from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.upgrades import find_upgrades
-from splitbrain.harness.history.verdict import Verdict
-from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
+from splitbrain.harness.promises.promise import Promises
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import Verdict
 from splitbrain.reports.story.calls import ClientCall, label_call
 from splitbrain.reports.story.examples import AnomalyExample, choose_example, find_missed_writes
 from splitbrain.reports.story.faults import backdate_fault_ends, find_injections_ns
@@ -50,7 +51,7 @@ from splitbrain.reports.story.structure import (
 from splitbrain.reports.story.why import explain_anomaly
 from splitbrain.reports.strength import list_untested
 from splitbrain.reports.summary import list_findings, summarize_verdict
-from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, format_number, sanitize
+from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
 
 NODES_MAX: Final = 1000
 """A stored plan is not trusted. If it claims more nodes than this, its count is ignored."""

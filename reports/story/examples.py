@@ -24,7 +24,7 @@ import numpy as np
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import NEVER, Interner
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly
 from splitbrain.reports.rows import find_rows, list_dependencies
 from splitbrain.reports.story.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.text import SENTENCE_LIMIT, format_name, format_pause, sanitize

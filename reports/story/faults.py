@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.result import FaultEvidence
+from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, sanitize
 
 

@@ -17,8 +17,8 @@ import msgspec
 
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.operations import Interner
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story.calls import ClientCall, read_call
 from splitbrain.reports.story.kinds import find_kind, with_count

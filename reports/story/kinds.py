@@ -11,9 +11,10 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness.history.verdict import AnomalyKind, Verdict, flatten_verdicts
+from splitbrain.harness.base.words import format_number
+from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict, flatten_verdicts
 from splitbrain.reports.story.structure import AnomalyGroup
-from splitbrain.reports.text import NAME_LIMIT, TITLE_LIMIT, format_number, sanitize
+from splitbrain.reports.text import NAME_LIMIT, TITLE_LIMIT, sanitize
 
 # The story finds these in the history itself, where they explain a checker's anomalies more simply.
 LOST_APPEND: Final = AnomalyKind(

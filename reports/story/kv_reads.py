@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import Any
 
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, AnomalyKind
+from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind
 from splitbrain.reports.story.calls import ClientCall, format_call_value
 from splitbrain.reports.story.examples import AnomalyExample, describe_delay, read_calls_by_key
 from splitbrain.reports.story.kinds import MISSED_PUT, NEVER_PUT, REFUSED_PUT, UNDELETED

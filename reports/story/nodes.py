@@ -16,8 +16,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.harness.history.fault_families import CRASHING, PAUSING
-from splitbrain.harness.history.result import FaultEvidence
 from splitbrain.harness.history.upgrades import UPGRADE, NodeUpgrade
+from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.story.faults import find_sides
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.structure import LogMark, NodeFault, NodeRow, RoleSpan, State, VersionSpan

@@ -7,12 +7,13 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
-from splitbrain.harness.history.result import FaultEvidence
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.result import FaultEvidence
+from splitbrain.harness.verdicts.verdict import Anomaly
 from splitbrain.reports.story.calls import ClientCall, read_call
 from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample, sort_calls
-from splitbrain.reports.text import SENTENCE_LIMIT, format_count, sanitize
+from splitbrain.reports.text import SENTENCE_LIMIT, sanitize
 
 
 def find_slow_recoveries(

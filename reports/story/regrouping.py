@@ -12,8 +12,8 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from splitbrain.harness.history import History
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import AnomalyKind
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import AnomalyKind
 from splitbrain.reports.levels import TRANSACTIONS
 from splitbrain.reports.story.examples import AnomalyExample
 from splitbrain.reports.story.groups import OPS_MAX, with_parts

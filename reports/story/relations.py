@@ -32,7 +32,7 @@ from functools import cached_property
 from typing import Final
 
 from splitbrain.harness.history.fault_families import CRASHING, PAUSING
-from splitbrain.harness.history.result import FaultEvidence
+from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.story.calls import ClientCall
 from splitbrain.reports.story.examples import AnomalyExample
 from splitbrain.reports.story.logs import LogEvent

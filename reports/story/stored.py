@@ -13,10 +13,10 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
+from splitbrain.harness.promises.promise import Promises
+from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.story.build import StorySources
 from splitbrain.reports.story.logs import (
     COMMON_EVENTS,

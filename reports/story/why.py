@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from splitbrain.harness.history.levels import level_of
-from splitbrain.harness.interfaces.matrix.promise import Promises
-from splitbrain.harness.interfaces.matrix.unpromised import find_promising_option, format_option
 from splitbrain.harness.plan import Setting
+from splitbrain.harness.promises.promise import Promises
+from splitbrain.harness.promises.unpromised import find_promising_option, format_option
+from splitbrain.harness.verdicts.guarantees import level_of
 from splitbrain.reports.levels import TRANSACTIONS
 from splitbrain.reports.promised import find_declared
 from splitbrain.reports.story.structure import Why

@@ -16,8 +16,9 @@ from math import inf
 
 import msgspec
 
+from splitbrain.harness.base.words import format_count, format_number
 from splitbrain.reports.intervals import format_upper_bound, median_interval
-from splitbrain.reports.text import NOTE_LIMIT, format_count, format_number, sanitize
+from splitbrain.reports.text import NOTE_LIMIT, sanitize
 
 
 class BugWitness(msgspec.Struct, frozen=True):

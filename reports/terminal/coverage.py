@@ -13,9 +13,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
+from splitbrain.harness.base.words import format_number
 from splitbrain.harness.history.circumstances import PHASES
-from splitbrain.harness.history.result import FaultEvidence, FaultHits, Result
-from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, format_number, sanitize
+from splitbrain.harness.verdicts.result import FaultEvidence, FaultHits, Result
+from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, sanitize
 
 KINDS_MAX: Final = 40
 FIGURES: Final = ("first success", "recovery", "longest outage", "dip")

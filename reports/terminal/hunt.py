@@ -8,10 +8,11 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from splitbrain.reports.hunt import Finding, HuntReport, name_anomalies
+from splitbrain.harness.base.words import format_count
+from splitbrain.harness.verdicts.hunt import Finding, HuntReport, name_anomalies
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.terminal.report import WIDEST
-from splitbrain.reports.text import format_count, sanitize
+from splitbrain.reports.text import sanitize
 
 NARROWEST: Final = 40
 LABEL_WIDTH: Final = 10

@@ -29,6 +29,7 @@ from rich.text import Text
 
 from splitbrain.harness.base import output
 from splitbrain.harness.base.system_files import short_name
+from splitbrain.harness.base.words import format_count, format_number
 from splitbrain.harness.history.op import NEMESIS, Op, process_name
 from splitbrain.harness.history.upgrades import UPGRADE
 from splitbrain.harness.plan import Plan
@@ -40,9 +41,7 @@ from splitbrain.reports.text import (
     TEXT_LIMIT,
     TITLE_LIMIT,
     WORD_LIMIT,
-    format_count,
     format_duration,
-    format_number,
     sanitize,
 )
 

@@ -19,10 +19,11 @@ from rich.console import Console
 from rich.table import Table as Grid
 from rich.text import Text
 
-from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
+from splitbrain.harness.base.words import format_count
+from splitbrain.harness.promises.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.terminal.report import format_run_path
-from splitbrain.reports.text import NOTE_LIMIT, SENTENCE_LIMIT, TEXT_LIMIT, TITLE_LIMIT, format_count, sanitize
+from splitbrain.reports.text import NOTE_LIMIT, SENTENCE_LIMIT, TEXT_LIMIT, TITLE_LIMIT, sanitize
 
 STYLES: Final[dict[State, str]] = {
     "held": "green",

@@ -25,11 +25,11 @@ from rich.console import Console
 from rich.text import Text
 
 from splitbrain.harness.archive.store import Run, default_store
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import Verdict, flatten_verdicts
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.fail_over import find_fail_over
 from splitbrain.harness.interfaces.upgrades import parse_version
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import Verdict, flatten_verdicts
 from splitbrain.reports.levels import find_weakest_broken
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.nodes import describe_versions

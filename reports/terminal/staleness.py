@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.verdicts.verdict import Verdict
 from splitbrain.reports.text import sanitize
 
 LINES_MAX: Final = 12

@@ -19,13 +19,14 @@ from textual.binding import BindingType
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import URGENT, Triage
 from splitbrain.harness.base.errors import SplitbrainError
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history.operations import OK
 from splitbrain.reports.comparison import Comparison
 from splitbrain.reports.html.page import FILTERS
 from splitbrain.reports.story.picture import draw_story
 from splitbrain.reports.summary import GLYPHS, format_outcome, list_facts
 from splitbrain.reports.terminal.comparison import format_comparison
-from splitbrain.reports.text import PARAGRAPH_LIMIT, format_count, format_name, sanitize
+from splitbrain.reports.text import PARAGRAPH_LIMIT, format_name, sanitize
 from splitbrain.reports.viewer import tabs
 from splitbrain.reports.viewer.frame import WIDE, Sheet, TabScreen, bind, format_keys
 from splitbrain.reports.viewer.loaded import LoadedRun

@@ -17,7 +17,8 @@ from textual.widgets import Static
 
 from splitbrain.harness.base import output
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.reports.text import PARAGRAPH_LIMIT, format_number, sanitize
+from splitbrain.harness.base.words import format_number
+from splitbrain.reports.text import PARAGRAPH_LIMIT, sanitize
 from splitbrain.reports.viewer.tabs import Tab, format_details
 
 WIDE: Final = 112

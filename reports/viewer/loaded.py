@@ -10,7 +10,7 @@ import numpy as np
 
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import pair
-from splitbrain.harness.history.result import Result
+from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.html.operations import encode_errors, format_values, measure_times
 from splitbrain.reports.html.timeline_data import MarkedAnomaly, list_examples
 from splitbrain.reports.rows import find_rows

@@ -23,10 +23,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from splitbrain.harness.interfaces.matrix.anomalies import can_explain
-from splitbrain.harness.interfaces.matrix.promise import Configuration as Options
-from splitbrain.harness.interfaces.matrix.promise import Faults, NamedRow, Promise, Statement
 from splitbrain.harness.plan import Setting
+from splitbrain.harness.promises.anomalies import can_explain
+from splitbrain.harness.promises.promise import Configuration as Options
+from splitbrain.harness.promises.promise import Faults, NamedRow, Promise, Statement
 
 from .configuration import Configuration
 from .statements import SCENARIOS, STATEMENTS
@@ -102,7 +102,7 @@ def _list_dangers(options: Options, faults: Faults, guarantee: str) -> Iterator[
 
 
 class StorePromises:
-    """Implements `harness.interfaces.matrix.Promises`."""
+    """Implements `harness.promises.Promises`."""
 
     dimensions = DIMENSIONS
     workloads = WORKLOADS

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from splitbrain.harness.interfaces.matrix.figures import Figures
-from splitbrain.harness.interfaces.matrix.promise import NamedRow, Statement
 from splitbrain.harness.plan import Setting
+from splitbrain.harness.promises.figures import Figures
+from splitbrain.harness.promises.promise import NamedRow, Statement
 
 Judge = Callable[[Mapping[str, Figures]], tuple[bool, str]]
 """Takes the figures of each row by its name. Returns whether they show the statement, and the evidence in words."""

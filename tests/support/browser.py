@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import keep
+from splitbrain.harness.publishing import keep
 from tests.support.made_runs import (
     SECOND,
     Anomaly,

@@ -1,13 +1,13 @@
 """A checker whose verifier does what a test wants."""
 
 from splitbrain.checkers.certificates import GaveUpError
-from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.result import Counts, Result
-from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.harness.runs import judge
+from splitbrain.harness.judging import judge
+from splitbrain.harness.verdicts.result import Counts, Result
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 EMPTY_HISTORY = History(Header(), ())
 

@@ -2,7 +2,7 @@
 
 from typing import ClassVar
 
-from splitbrain.harness.interfaces.matrix import Figures, NamedRow, Promise, Statement
+from splitbrain.harness.promises import Figures, NamedRow, Promise, Statement
 
 NOTHING = Figures(
     runs=1,

@@ -11,16 +11,16 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.checkers.availability import Availability
+from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.checkers.health.availability import Availability
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.checkers.verdict_facts import with_facts
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.result import Counts, FaultEvidence, Result
-from splitbrain.harness.history.verdict import Anomaly, Answer, Outcome, Verdict
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.verdicts.result import Counts, FaultEvidence, Result
+from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Outcome, Verdict
 
 MS = 1_000_000
 SECOND = 1_000_000_000

@@ -28,9 +28,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.evidence import SUCCESSES_MIN
+from splitbrain.checkers.health.evidence import SUCCESSES_MIN
 from splitbrain.harness.base.errors import InfrastructureError, UsageError
-from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import DISK_EVENTS, SEND, SENT, THERE, PlannedFault, Trigger
@@ -39,6 +38,7 @@ from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.edits import unit_s, with_faults
+from splitbrain.harness.verdicts.verdict import FAILED
 
 CRASH_KINDS: Final = ("kill", "power")
 CUT: Final = "partition"

@@ -24,6 +24,7 @@ from splitbrain.harness.archive.record import DECIDED, Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.system_files import short_name
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.batch_records import make_hunt_record
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import count_cores
@@ -33,13 +34,12 @@ from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE, CampaignResult, RunTally
-from splitbrain.harness.history.verdict import FAILED, are_enough_decided
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
+from splitbrain.harness.publishing.records import read_story
 from splitbrain.harness.runs.promises import uses_data_folder
-from splitbrain.harness.runs.records import read_story
-from splitbrain.reports.hunt import Column, Finding, HuntCell, HuntProblem, HuntReport, HuntRow
-from splitbrain.reports.text import format_count
+from splitbrain.harness.verdicts.hunt import Column, Finding, HuntCell, HuntProblem, HuntReport, HuntRow
+from splitbrain.harness.verdicts.verdict import FAILED, are_enough_decided
 
 DEFAULT_LIMIT_S: Final = 300.0
 REAL_JOBS: Final = 2

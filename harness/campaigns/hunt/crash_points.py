@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final, Literal
 
 from splitbrain.harness.plan.script import THERE, FileOperation, PlannedFault, Trigger
-from splitbrain.reports.hunt import Column
+from splitbrain.harness.verdicts.hunt import Column
 
 KNOWN_MAX: Final = 200
 """The most crash points to remember. A server that gives each file a random name has no end of them."""

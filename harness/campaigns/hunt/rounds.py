@@ -13,14 +13,14 @@ from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.op import INTERRUPTED, Op
 from splitbrain.harness.history.profile import Profile, learn_profile
-from splitbrain.harness.history.verdict import FAILED, Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation, PlannedFault
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.promises import classify_anomalies
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
-from splitbrain.reports.hunt import Column
+from splitbrain.harness.verdicts.hunt import Column
+from splitbrain.harness.verdicts.verdict import FAILED, Anomaly
 
 PROBLEMS_MAX: Final = 10
 """For how many different reasons a hunt keeps a round that proves nothing."""

@@ -43,7 +43,7 @@ from splitbrain.harness.runs.default_faults import FIRST_EPISODES, KINDS, drop_u
 from splitbrain.harness.runs.promises import find_judged, find_promised, may_kill_all
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import Test, resolve, select
-from splitbrain.reports.hunt import Column
+from splitbrain.harness.verdicts.hunt import Column
 from splitbrain.workloads.protocol import Streamed
 
 WORKLOADS: Final = {

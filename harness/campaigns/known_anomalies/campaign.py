@@ -14,9 +14,9 @@ from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
 from splitbrain.harness.campaigns.known_anomalies.results import AnomalyResults, Trial, write_trials
 from splitbrain.harness.campaigns.runner import Campaign
-from splitbrain.harness.history.verdict import FAILED, flatten_verdicts
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.records import read_story
+from splitbrain.harness.publishing.records import read_story
+from splitbrain.harness.verdicts.verdict import FAILED, flatten_verdicts
 
 
 @dataclass(frozen=True, kw_only=True)

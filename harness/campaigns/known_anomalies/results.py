@@ -15,7 +15,7 @@ import msgspec
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.campaigns.known_anomalies.entries import KnownAnomaly
-from splitbrain.harness.history.verdict import Outcome
+from splitbrain.harness.verdicts.verdict import Outcome
 
 FOLDER: Final = "known-anomalies"
 ATTEMPTS: Final = 3

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import pages, records, stories
+from splitbrain.harness.publishing import pages, records, stories
 
 if TYPE_CHECKING:
     from splitbrain.reports.comparison import Side

@@ -9,7 +9,7 @@ from pathlib import Path
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.store import default_store
 from splitbrain.harness.interfaces.arguments import Parser, add_known, add_store
-from splitbrain.harness.runs import overview, records
+from splitbrain.harness.publishing import overview, records
 
 
 def build_parser() -> Parser:

@@ -17,7 +17,7 @@ from splitbrain.harness.archive.marks import KNOWN
 from splitbrain.harness.archive.store import Run, default_store, open_run
 from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError, UsageError
 from splitbrain.harness.interfaces.arguments import Parser, add_known, add_store
-from splitbrain.harness.runs import overview
+from splitbrain.harness.publishing import overview
 
 HOST: Final = "127.0.0.1"
 BODY_MAX: Final = 10_000

@@ -17,7 +17,7 @@ import msgspec
 
 from splitbrain.harness.history.files import open_history
 from splitbrain.harness.history.foreign.edn import EdnError, read_edn
-from splitbrain.harness.history.levels import NEXT_WEAKER, level_of
+from splitbrain.harness.verdicts.guarantees import NEXT_WEAKER, level_of
 
 LOG: Final = "jepsen.log"
 RESULTS: Final = "results.edn"

@@ -7,13 +7,13 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
-from splitbrain.checkers.evidence import NEEDS, RecordedRun
+from splitbrain.checkers.health.evidence import NEEDS, RecordedRun
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS
 from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.judging.judge import find_log_checkers, judge, read_servers
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.judge import find_log_checkers, judge, read_servers
 from splitbrain.harness.runs.promises import find_untested_promises
 from splitbrain.harness.runs.resolve import resolve
 

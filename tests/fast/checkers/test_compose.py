@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass, field
 
-from splitbrain.checkers.compose import check_all
-from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.compose import check_all
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.verdicts.verdict import Verdict
 
 HISTORY = History(Header(), ())
 

@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
-from splitbrain.checkers.durability import Durability
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.durability.checker import Durability
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS, READS_CUT
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 

@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.eventual import counters
 from splitbrain.checkers.eventual.checker import Eventual
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from tests.support.comparisons.eventual import MODELS, compare_eventual

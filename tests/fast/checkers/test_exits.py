@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from splitbrain.checkers.exits import check_servers
+from splitbrain.checkers.health.exits import check_servers
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.servers import NOT_LISTENING, ServerExit, Servers
+from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.judge import judge
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 

@@ -10,15 +10,15 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain import Anomaly, AnomalyKind, Budget, CheckerInfo, Verdict
+from splitbrain.checkers.core.untimed import adapt_to_event_order
 from splitbrain.checkers.judge import judge_history
-from splitbrain.checkers.untimed import adapt_to_event_order
 from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import flatten_verdicts
-from splitbrain.harness.runs import judge, suites
+from splitbrain.harness.judging import judge, suites
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import flatten_verdicts
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.levels import find_level_states

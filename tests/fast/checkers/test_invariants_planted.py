@@ -3,13 +3,13 @@
 import msgspec
 import pytest
 
-from splitbrain.checkers.availability import Availability, measure_faults
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes import SetFull, TotalQueue
 from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
-from splitbrain.checkers.log_pattern import LogPattern, is_line_in_log
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.health.availability import Availability, measure_faults
+from splitbrain.checkers.health.log_pattern import LogPattern, is_line_in_log
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments
 from splitbrain.checkers.transactions.long_fork import LongFork

@@ -5,18 +5,18 @@ from dataclasses import dataclass
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.checkers.advisory import Extra
+from splitbrain.checkers.core.advisory import Extra
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.datatypes import SetFull
 from splitbrain.checkers.judge import build_failed_result, count_outcomes, judge_history, judge_run
-from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.servers import Servers
-from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, Trigger
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 
 @dataclass

@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
-from splitbrain.checkers import verdict_builders
-from splitbrain.checkers.compose import check_here
+from splitbrain.checkers.core import verdict_builders
+from splitbrain.checkers.core.compose import check_here
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.datatypes import AppendOnly
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.grow_only import GrowOnlyObject
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.recheck import verify
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.sessions import checker as sessions
 from splitbrain.checkers.transactions import Transactions, dependency_graph

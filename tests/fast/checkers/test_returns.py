@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.checkers.evidence import RecordedRun, weigh_claims
-from splitbrain.checkers.exits import check_servers
+from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
+from splitbrain.checkers.health.exits import check_servers
 from splitbrain.harness.history.final_answers import find_final_answers, find_lapsed
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS, NOT_WELL
 from splitbrain.harness.history.servers import parse_servers

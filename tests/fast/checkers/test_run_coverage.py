@@ -2,9 +2,9 @@
 
 import pytest
 
-from splitbrain.checkers.coverage import Coverage
-from splitbrain.checkers.evidence import RecordedRun, weigh_claims
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.health.coverage import Coverage
+from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL
 from splitbrain.harness.history.servers import Servers
 from splitbrain.harness.plan import Plan

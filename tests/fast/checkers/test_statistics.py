@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.statistics import Statistics
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.health.statistics import Statistics
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from tests.support.made_histories import MS, Story

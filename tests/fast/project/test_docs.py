@@ -9,8 +9,8 @@ import pytest
 
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import EXIT_CODES
-from splitbrain.harness.runs.suites import list_models
+from splitbrain.harness.judging.suites import list_models
+from splitbrain.harness.verdicts.verdict import EXIT_CODES
 from tests.support import ROOT, documents
 from tests.support.documented_commands import (
     PROJECT,

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.checkers.kinds import COMMON_KINDS
-from splitbrain.harness.history.result import Counts, FaultEvidence, Result
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.checkers.core.kinds import COMMON_KINDS
+from splitbrain.harness.verdicts.result import Counts, FaultEvidence, Result
+from splitbrain.harness.verdicts.verdict import Verdict
 from splitbrain.reports.comparison import Side, compare
 from splitbrain.reports.html.compare_page import render_comparison
 from splitbrain.reports.story import Story

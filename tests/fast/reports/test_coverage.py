@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from splitbrain.harness.history.circumstances import list_circumstances
-from splitbrain.harness.history.result import Claim, Counts, FaultEvidence, FaultHits, Gap, Result
+from splitbrain.harness.verdicts.result import Claim, Counts, FaultEvidence, FaultHits, Gap, Result
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.html import Content, render_html

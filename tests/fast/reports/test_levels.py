@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from splitbrain import Budget, Header, History, Op
-from splitbrain.checkers.compose import run_checker
+from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.history.levels import BY_NAME
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.verdicts.guarantees import BY_NAME
+from splitbrain.harness.verdicts.verdict import Verdict
 from splitbrain.reports.html.drawings import draw_levels
 from splitbrain.reports.levels import (
     ISOLATION,

@@ -7,8 +7,8 @@ from html.parser import HTMLParser
 import pytest
 from rich.console import Console
 
-from splitbrain.harness.interfaces.matrix import Cell, CheckedStatement, MatrixTable, Promise, RunReport, build_row
-from splitbrain.harness.interfaces.matrix.table import STATE_WORDS
+from splitbrain.harness.promises import Cell, CheckedStatement, MatrixTable, Promise, RunReport, build_row
+from splitbrain.harness.promises.table import STATE_WORDS
 from splitbrain.reports.html.matrix_page import render_matrix_page
 from splitbrain.reports.terminal.matrix import print_table
 

@@ -9,16 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from splitbrain.harness.base.output import UNSAFE_CHARACTERS
-from splitbrain.reports.text import (
-    format_count,
-    format_duration,
-    format_json,
-    format_moment,
-    format_name,
-    format_number,
-    format_value,
-    sanitize,
-)
+from splitbrain.harness.base.words import format_count, format_number
+from splitbrain.reports.text import format_duration, format_json, format_moment, format_name, format_value, sanitize
 
 ANY_TEXT = st.text(st.characters(exclude_categories=()), max_size=60)
 JSON = st.recursive(

@@ -5,9 +5,9 @@ import pytest
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.campaigns.matrix import TableOptions, build_row_plan
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.interfaces.matrix import Cell
+from splitbrain.harness.judging.suites import judged_guarantees
+from splitbrain.harness.promises import Cell
 from splitbrain.harness.runs.resolve import Test, fill_in_options, select
-from splitbrain.harness.runs.suites import judged_guarantees
 from splitbrain.reports.story.why import explain_promise
 
 

@@ -9,9 +9,9 @@ import pytest
 
 from splitbrain import checkers
 from splitbrain.harness.base import registry
-from splitbrain.harness.interfaces.matrix import describe_unpromised
-from splitbrain.harness.interfaces.matrix.anomalies import CONFLICTING_UPDATES, CORRUPT, NEED_A_LOSS
 from splitbrain.harness.products import Break, PromiseTable, stale_reads
+from splitbrain.harness.promises import describe_unpromised
+from splitbrain.harness.promises.anomalies import CONFLICTING_UPDATES, CORRUPT, NEED_A_LOSS
 from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND
 from splitbrain.reports.story.why import MISSING_AT_THE_END
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD

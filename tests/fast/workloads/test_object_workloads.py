@@ -5,15 +5,15 @@ from collections import Counter
 import msgspec
 import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.generator import BUSY, clients, limit
 from splitbrain.harness.generator.context import ThreadContext
 from splitbrain.harness.generator.simulate import simulate
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.judging.suites import suite_of
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.runs.suites import suite_of
 from splitbrain.workloads.append import WORKLOAD as APPEND
 from splitbrain.workloads.counter import WORKLOAD as COUNTER
 from splitbrain.workloads.lock import WORKLOAD as LOCK

@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import (
     Causal,
     CausalConvergent,

@@ -7,10 +7,10 @@ from concurrent.futures import Executor
 
 import pytest
 
-from splitbrain.checkers.by_key import check_by_key
-from splitbrain.checkers.compose import check_all, run_checker
+from splitbrain.checkers.core.by_key import check_by_key
+from splitbrain.checkers.core.compose import check_all, run_checker
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import MonotonicReads, ReadYourWrites
 from tests.support.made_histories import Story
 

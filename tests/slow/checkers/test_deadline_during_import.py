@@ -8,7 +8,7 @@ import sys
 from contextlib import suppress
 
 from splitbrain import Budget, Header, History, Op
-from splitbrain.checkers.compose import run_checker
+from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.base import deadline
 

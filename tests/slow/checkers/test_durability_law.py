@@ -3,7 +3,7 @@
 Small histories are checked in bundles: each has its own key and processes within one larger history.
 """
 
-from splitbrain.checkers.durability import Durability
+from splitbrain.checkers.durability.checker import Durability
 from tests.support.comparisons.durability import (
     BUNDLE,
     bundles_with_final_reads,

@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes.final_set import FinalSet
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from tests.support.comparisons.invariants import compare_invariant

@@ -11,15 +11,15 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.datatypes import SetFull
 from splitbrain.checkers.datatypes.counter import CounterBounds
-from splitbrain.checkers.protocol import Budget, Checker
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.verdicts.verdict import Verdict
 from tests.support.oracle.rechecked import verify
 
 pytestmark = pytest.mark.corpus

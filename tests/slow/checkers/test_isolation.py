@@ -12,17 +12,17 @@ import numpy as np
 import pytest
 
 from splitbrain import Model
-from splitbrain.checkers import separate_process
-from splitbrain.checkers.compose import check_all, run_checker
+from splitbrain.checkers.core import separate_process
+from splitbrain.checkers.core.compose import check_all, run_checker
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.recheck import TOO_LONG, recheck
+from splitbrain.checkers.core.separate_process import check_isolated
+from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.recheck import TOO_LONG, recheck
-from splitbrain.checkers.separate_process import check_isolated
-from splitbrain.checkers.verdict_facts import with_facts
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 HISTORY = History(Header(model="register"), (Op(index=0, process=0, type="invoke", f="read"),))
 WITHOUT_LINUX = """

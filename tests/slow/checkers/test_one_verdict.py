@@ -10,17 +10,17 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.checkers import by_key
+from splitbrain.checkers.core import by_key
 from splitbrain.checkers.transactions import column_reader
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.cli import check as command
 from splitbrain.harness.history import History, columnar, reader
 from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.runs.checking.loading import load_history
-from splitbrain.harness.runs.checking.options import CheckOptions
-from splitbrain.harness.runs.checking.streaming import try_streaming
-from splitbrain.harness.runs.checking.whole_history import judge_once
+from splitbrain.harness.judging.loading import load_history
+from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.harness.judging.streaming import try_streaming
+from splitbrain.harness.judging.whole_history import judge_once
+from splitbrain.harness.verdicts.result import Result
 from tests.support.oracle.spoiled_files import File, spoiled
 from tests.support.torture import some_and_many
 

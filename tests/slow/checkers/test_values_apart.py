@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.checkers.json_values import frozen, thawed, to_token
+from splitbrain.checkers.core.json_values import frozen, thawed, to_token
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op, encode_canonical
 from splitbrain.harness.randomness.streams import Random

@@ -26,8 +26,8 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
     [
         ("harness/history/op.py", "splitbrain.harness.cli", "Imports go down"),
         ("reports/text.py", "splitbrain.workloads.register", "Imports go down"),
-        ("checkers/compose.py", "splitbrain.harness.faults", "Checkers know histories"),
-        ("system_under_test/etcd.py", "splitbrain.checkers.compose", "A system under test"),
+        ("checkers/core/compose.py", "splitbrain.harness.faults", "Checkers know histories"),
+        ("system_under_test/etcd.py", "splitbrain.checkers.core.compose", "A system under test"),
         ("reports/text.py", "splitbrain.checkers.sessions", "Reports show verdicts"),
         ("checkers/certificates/sessions.py", "splitbrain.checkers.sessions.arrange", "A verifier"),
         ("checkers/certificates/sessions.py", "numpy", "A verifier"),

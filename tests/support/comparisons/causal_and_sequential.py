@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
 from splitbrain.harness.history import Header, History
 from tests.support.oracle import guarantees as oracle

@@ -3,9 +3,9 @@
 from contextlib import suppress
 
 from splitbrain.checkers.certificates import GaveUpError
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.delivery.kafka import LogConsistency
 from splitbrain.checkers.delivery.watch import WatchConsistency
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from tests.support.oracle import broker, store
 from tests.support.oracle.made_delivery import Log, Store

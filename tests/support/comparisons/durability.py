@@ -5,11 +5,11 @@ from random import Random
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.durability import Durability
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.durability.checker import Durability
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.verdicts.verdict import Verdict
 from tests.support.oracle import durability as oracle
 from tests.support.oracle.rechecked import verify
 

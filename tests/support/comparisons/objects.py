@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from tests.support.oracle.made_objects import CASES, Maker

@@ -4,7 +4,7 @@ from collections import Counter
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.history import Header, History
 from tests.support.comparisons.transactions import require_both_answers

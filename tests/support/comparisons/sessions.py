@@ -3,7 +3,7 @@
 from collections import Counter
 from random import Random
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Definition, Sessions
 from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.harness.history import Header, History

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.staleness.samples import collect_samples

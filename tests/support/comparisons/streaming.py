@@ -4,9 +4,9 @@ from collections import Counter
 
 import msgspec
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes import LinearizableCounter
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.checkers.streaming import StreamingCounter, StreamingRegister, StreamingSessions

@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 from typing import Any
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes import FencedLock
 from splitbrain.checkers.datatypes.checker import FastPathChecker
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from tests.support.oracle import made_structures as made
 from tests.support.oracle import structures as oracle

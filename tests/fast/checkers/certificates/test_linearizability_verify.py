@@ -7,12 +7,12 @@ from typing import Any
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.randomness.streams import Random
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.registers import interleaved, random_events, random_shape
 

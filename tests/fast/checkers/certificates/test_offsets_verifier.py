@@ -2,9 +2,9 @@
 
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.delivery import offsets
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.recheck import verify
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 

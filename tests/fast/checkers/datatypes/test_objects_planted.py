@@ -9,12 +9,12 @@ from typing import NamedTuple
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull, TotalQueue
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
 
 

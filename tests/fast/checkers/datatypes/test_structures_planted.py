@@ -9,10 +9,10 @@ from random import Random
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.wording import APPLIED_TWICE
 from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.wording import APPLIED_TWICE
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from tests.support.oracle.rechecked import verify

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.by_register import decide_register, find_small_witness
 from splitbrain.checkers.linearizability.depth_first import Dead, _DepthFirst, search_depth_first
@@ -17,7 +18,6 @@ from splitbrain.checkers.linearizability.stale import find_first_stale, find_pos
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.visits import Visits
 from splitbrain.checkers.linearizability.zones import decide
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random

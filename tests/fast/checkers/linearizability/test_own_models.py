@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE, model
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import (
     Causal,
     CausalConvergent,
@@ -15,7 +15,7 @@ from splitbrain.checkers.sessions import (
     Sessions,
     WritesFollowReads,
 )
-from splitbrain.harness.history.verdict import flatten_verdicts
+from splitbrain.harness.verdicts.verdict import flatten_verdicts
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 

@@ -4,9 +4,9 @@ from random import Random
 
 import msgspec
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Token
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 

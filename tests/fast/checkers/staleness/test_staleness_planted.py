@@ -3,9 +3,9 @@
 import msgspec
 import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 

@@ -7,7 +7,7 @@ from itertools import count
 import msgspec
 import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.streaming import StreamingCounter, StreamingRegister, StreamingSessions, StreamMonitor
 from splitbrain.checkers.streaming.files import check_stream
 from splitbrain.harness.base.errors import HistoryError
@@ -80,7 +80,7 @@ def test_a_violation_is_found_in_a_streamed_file(tmp_path, model, capsys):
 
 def test_a_large_session_history_is_streamed_without_being_asked(tmp_path, monkeypatch, capsys):
     path = write_story(tmp_path / "history.jsonl", make_stale_read())
-    monkeypatch.setattr("splitbrain.harness.runs.checking.streaming.STREAM_THRESHOLD_BYTES", 10)
+    monkeypatch.setattr("splitbrain.harness.judging.streaming.STREAM_THRESHOLD_BYTES", 10)
     assert main(["check", str(path), "--json"]) == 1
     assert "forgotten" in capsys.readouterr().out  # only a streaming checker forgets
     assert main(["check", str(write_story(tmp_path / "other.jsonl", make_stale_read("register"))), "--json"]) == 1

@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.recheck import verify
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.transactions.durability import DurableAppends
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op

@@ -7,14 +7,14 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.checkers.transactions import Transactions, clingo_search, conditions, registers, stream
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.table import tabulate_history
-from splitbrain.checkers.verdict_facts import with_facts
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.levels import BY_NAME, LEVELS
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.verdicts.guarantees import BY_NAME, LEVELS
 from splitbrain.reports.story.examples import choose_example
 from splitbrain.reports.story.kinds import find_kind
 from splitbrain.reports.story.links import name_transactions

@@ -5,7 +5,7 @@ import json
 import numpy as np
 import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.checkers.transactions.table import tabulate_history

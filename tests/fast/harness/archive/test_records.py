@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.harness.archive.record import RunConfiguration
 from splitbrain.harness.plan import Plan, Thresholds
-from splitbrain.harness.runs.records import configuration_of, is_promised, versions_of
+from splitbrain.harness.publishing.records import configuration_of, is_promised, versions_of
 from splitbrain.reports.story.logs import read_origin
 
 

@@ -6,9 +6,9 @@ import pytest
 
 from splitbrain.harness.archive.store import Run, create_run, open_run
 from splitbrain.harness.base.errors import StoreError, UsageError
-from splitbrain.harness.history.result import Counts, Result
-from splitbrain.harness.history.verdict import Verdict
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.verdicts.result import Counts, Result
+from splitbrain.harness.verdicts.verdict import Verdict
 
 RESULT = Result("valid", "Held.", "t", Counts(1, 1, 0, 0), (Verdict("x", "valid"),))
 

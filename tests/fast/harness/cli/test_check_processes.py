@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from splitbrain.checkers import by_key, separate_process
-from splitbrain.checkers.compose import check_here
+from splitbrain.checkers.core import by_key, separate_process
+from splitbrain.checkers.core.compose import check_here
 from splitbrain.harness.cli import main
 
 

@@ -11,8 +11,8 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.listing import GROUPS
 from splitbrain.harness.history.validate import MODELS
+from splitbrain.harness.judging import suites
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import suites
 
 GOOD = """{"splitbrain":1,"model":"register"}
 {"index":0,"time":0,"process":0,"type":"invoke","f":"write","value":1}

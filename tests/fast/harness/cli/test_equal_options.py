@@ -11,9 +11,9 @@ import pytest
 from splitbrain.harness.base import registry
 from splitbrain.harness.campaigns import matrix
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.interfaces.matrix import Cell
 from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.products import Option
+from splitbrain.harness.promises import Cell
 from splitbrain.harness.runs import resolve
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.system_under_test.etcd import Etcd

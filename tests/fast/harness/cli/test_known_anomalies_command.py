@@ -18,9 +18,9 @@ from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.known_anomalies import entries
 from splitbrain.harness.campaigns.known_anomalies.campaign import AnomalyCase
 from splitbrain.harness.cli import known_anomalies
-from splitbrain.harness.history.result import Counts, Result
-from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.verdicts.result import Counts, Result
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 from tests.support.campaigns import make_cases_here
 from tests.support.made_entries import write_entry
 

@@ -14,7 +14,7 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import HistoryError, StoreError
 from splitbrain.harness.cli import main
 from splitbrain.harness.history import reader
-from splitbrain.harness.runs import overview
+from splitbrain.harness.publishing import overview
 
 BUGGY = "run --nodes 3 --time-limit 0.5 --quiet-period 0.1 --nemesis none --keys 1 --seed 1 --read follower"
 REFUSED_CAS = """{"process":0,"type":"invoke","f":"write","value":5}

@@ -5,13 +5,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.streaming.files import check_stream
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.runs import stories
+from splitbrain.harness.publishing import stories
 from tests.support.fake_verifiers import EMPTY_HISTORY, FakeChecker, confirms, endless, gives_up, recheck, verdict_of
 
 # ── the re-check ─────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -54,7 +54,7 @@ def test_the_command_rechecks_as_much_as_it_is_asked_to(tmp_path, monkeypatch, c
 
 
 def test_a_history_is_not_streamed_if_all_of_it_is_to_be_rechecked(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr("splitbrain.harness.runs.checking.streaming.STREAM_THRESHOLD_BYTES", 0)
+    monkeypatch.setattr("splitbrain.harness.judging.streaming.STREAM_THRESHOLD_BYTES", 0)
     monkeypatch.setattr("splitbrain.checkers.streaming.files.check_stream", lambda *_: pytest.fail("it was streamed"))
     path = tmp_path / "history.jsonl"
     path.write_text('{"process":0,"f":"read"}\n{"process":0,"type":"ok","f":"read","value":7}\n')
@@ -70,9 +70,7 @@ def test_a_history_is_not_streamed_if_all_of_it_is_to_be_rechecked(tmp_path, mon
 def test_a_file_that_takes_too_long_to_read_is_inconclusive(tmp_path, monkeypatch, capsys):
     path = tmp_path / "history.jsonl"
     path.write_text("")
-    monkeypatch.setattr(
-        "splitbrain.harness.runs.checking.whole_history.load_history", lambda path, given: endless(path)
-    )
+    monkeypatch.setattr("splitbrain.harness.judging.whole_history.load_history", lambda path, given: endless(path))
     assert main(["check", str(path), "--model", "register", "--budget", "0.1"]) == 2
     assert "takes longer than the budget of 0.1 s" in capsys.readouterr().err
 

@@ -10,9 +10,10 @@ import pytest
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
+from splitbrain.harness.judging import checking, suites
+from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import checking, pages, suites
-from splitbrain.harness.runs.checking.options import CheckOptions
+from splitbrain.harness.publishing import pages
 from splitbrain.reports.levels import find_level_states
 
 FILE = "history.jsonl"

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes import TotalQueue
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.drains import expand_drains

@@ -6,10 +6,10 @@ from itertools import chain, pairwise, permutations
 
 import pytest
 
-from splitbrain.checkers import equal_times
+from splitbrain.checkers.core import equal_times
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.judge import judge_history
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.cli import main
 from splitbrain.harness.history import reader
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.checkers.evidence import RecordedRun, weigh_claims
+from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.op import NEMESIS, Op

@@ -9,7 +9,7 @@ from splitbrain.harness.campaigns.options import WHOLE
 from splitbrain.harness.campaigns.seeds import SeedsCampaign
 from splitbrain.harness.products.choices import find_choices, reopen, with_commands
 from splitbrain.harness.products.own_server import fill_in
-from splitbrain.harness.runs.records import configuration_of
+from splitbrain.harness.publishing.records import configuration_of
 from splitbrain.harness.runs.resolve import resolve
 
 SERVER = """CONF='{"every":{choose:20,5000}}' db {port} --retry={choose:20,5000}"""

@@ -12,9 +12,10 @@ import pytest
 from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.runs import judge, stories
+from splitbrain.harness.judging import judge
+from splitbrain.harness.publishing import stories
+from splitbrain.harness.publishing.records import is_promised
 from splitbrain.harness.runs.promises import classify_anomalies, find_promised, find_untested_promises, may_kill_all
-from splitbrain.harness.runs.records import is_promised
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
 

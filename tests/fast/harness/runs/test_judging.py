@@ -4,14 +4,15 @@ import json
 
 import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import MISSING_LOG, create_run
 from splitbrain.harness.base import registry
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.judging import judge
+from splitbrain.harness.judging.judge import Failure
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import judge, keep, stories
-from splitbrain.harness.runs.judge import Failure
+from splitbrain.harness.publishing import keep, stories
 from splitbrain.harness.runs.resolve import resolve, resolve_stored
 
 EMPTY = History(Header(), ())

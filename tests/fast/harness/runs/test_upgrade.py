@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.checkers.evidence import RecordedRun, weigh_claims
-from splitbrain.checkers.exits import check_servers
+from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
+from splitbrain.checkers.health.exits import check_servers
 from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.op import NEMESIS, STOPPED

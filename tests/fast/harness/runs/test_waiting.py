@@ -4,7 +4,7 @@ import asyncio
 import os
 import signal
 
-from splitbrain.harness.runs.terminal import dumping_open_operations
+from splitbrain.harness.publishing.terminal import dumping_open_operations
 
 
 async def reading(gate: asyncio.Event) -> None:

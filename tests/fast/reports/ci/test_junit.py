@@ -7,7 +7,7 @@ from xml.etree.ElementTree import Element
 
 import pytest
 
-from splitbrain.harness.history.verdict import Outcome
+from splitbrain.harness.verdicts.verdict import Outcome
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.story import StorySources, build_story
 from tests.support.made_runs import Anomaly, History, Result, Verdict, result_of, stale_anomaly, stale_history

@@ -16,11 +16,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.checkers.protocol import CheckerInfo
-from splitbrain.checkers.verdict_facts import with_facts
-from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import EXIT_CODES
-from splitbrain.harness.runs import keep
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.harness.publishing import keep
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import EXIT_CODES
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.html.page import SCRIPTS
 from splitbrain.reports.html.shell import bundle_scripts

@@ -10,12 +10,12 @@ from typing import Any, NamedTuple
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.judge import judge_history
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.harness.history.result import FaultEvidence
-from splitbrain.harness.runs.suites import suite_of
+from splitbrain.harness.judging.suites import suite_of
+from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.story.logs import COMMON_EVENTS, LogEvent, Origin, find_seen_leaders, read_events
 from splitbrain.reports.story.structure import LogLine

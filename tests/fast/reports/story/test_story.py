@@ -11,16 +11,16 @@ from typing import Any
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.judge import judge_history
-from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
 from splitbrain.harness.faults.catalogue import summarize_own_faults
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.result import FaultEvidence, Result
+from splitbrain.harness.judging.suites import suite_of
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
-from splitbrain.harness.runs.suites import suite_of
+from splitbrain.harness.verdicts.result import FaultEvidence, Result
 from splitbrain.reports.story import Story, StorySources, build_story
 from splitbrain.reports.story.calls import read_call
 from splitbrain.reports.story.groups import group_anomalies, with_counterexample

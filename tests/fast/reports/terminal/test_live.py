@@ -15,7 +15,7 @@ from rich.console import Console
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.upgrades import make_upgrade_event
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.terminal import following_logs
+from splitbrain.harness.publishing.terminal import following_logs
 from splitbrain.reports.terminal.console import EscapingConsole
 from splitbrain.reports.terminal.live import PHASES, LivePanel
 from tests.support.made_runs import MS, SECOND, Op, busy_history

@@ -12,9 +12,9 @@ import pytest
 from rich.cells import cell_len
 from rich.console import Console
 
-from splitbrain.checkers.protocol import CheckerInfo
-from splitbrain.checkers.verdict_facts import with_facts
-from splitbrain.harness.history.verdict import Outcome
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.harness.verdicts.verdict import Outcome
 from splitbrain.reports.story import Story, StorySources, build_story
 from splitbrain.reports.story.picture import draw_story
 from splitbrain.reports.story.structure import LogLine, Moment, NodeRow, PassedCheck, RoleSpan, StoryOperation

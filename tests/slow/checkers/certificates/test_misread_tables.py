@@ -13,10 +13,10 @@ import msgspec
 import numpy as np
 import pytest
 
-from splitbrain.checkers.compose import run_checker
+from splitbrain.checkers.core.compose import run_checker
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions import Transactions

@@ -4,7 +4,8 @@ from random import Random
 
 import pytest
 
-from splitbrain.checkers.availability import Availability
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.recheck import recheck
 from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull, TotalQueue
 from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.datatypes.counter import CounterBounds
@@ -12,9 +13,8 @@ from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
 from splitbrain.checkers.eventual.checker import Eventual
-from splitbrain.checkers.log_pattern import LogPattern
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.recheck import recheck
+from splitbrain.checkers.health.availability import Availability
+from splitbrain.checkers.health.log_pattern import LogPattern
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments
 from splitbrain.checkers.transactions.long_fork import LongFork

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.verdicts.verdict import Verdict
 from tests.support.oracle.rechecked import verify
 
 pytestmark = pytest.mark.corpus

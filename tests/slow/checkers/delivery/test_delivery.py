@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.checkers.certificates import GaveUpError
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.history import Header, History
 from tests.support.comparisons.delivery import MODELS, compare_with_search
 from tests.support.oracle.rechecked import verify

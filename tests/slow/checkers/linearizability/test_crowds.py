@@ -6,16 +6,16 @@ import msgspec
 import pytest
 
 import splitbrain.checkers.linearizability.checker as checker
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.recheck import recheck
 from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.depth_first import Dead, search_depth_first
 from splitbrain.checkers.linearizability.frontier import search_frontier
 from splitbrain.checkers.linearizability.objects import build_objects
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.recheck import recheck
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.randomness.streams import Random
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, crowded_history, is_linearizable
 from tests.support.register_cases import run_to_end

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.register import MODELS
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history.reader import read_history
 
 pytestmark = pytest.mark.corpus

@@ -9,13 +9,13 @@ from typing import Any
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import Verdict
 from splitbrain.harness.randomness.streams import Random
+from splitbrain.harness.verdicts.verdict import Verdict
 from tests.support.oracle.sequential import OBJECTS, as_keys, random_history
 
 SEEDS = range(70_000, 70_150)

@@ -5,7 +5,7 @@ from collections import Counter
 import msgspec
 import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Sequential
 from splitbrain.checkers.sessions.guesses import guess_by_known_edges, guess_by_time
 from splitbrain.checkers.sessions.moves import NOTHING, Moves

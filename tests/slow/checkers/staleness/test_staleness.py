@@ -6,7 +6,7 @@ from random import Random
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.staleness.missed import FinishedWrites, ReadsToJudge, count_missed
 from splitbrain.checkers.staleness.samples import collect_samples

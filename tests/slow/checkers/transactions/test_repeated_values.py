@@ -8,7 +8,7 @@ import pytest
 from splitbrain.checkers.certificates.repeated_values import WitnessOrders
 from splitbrain.checkers.certificates.transaction_facts import TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LEVELS
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions, checker, stream, witness
 from splitbrain.checkers.transactions.stream import EVERY, WINDOW, StreamingTransactions
 from splitbrain.harness.history import Header, History

@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 import numpy as np
 import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions, checker
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op

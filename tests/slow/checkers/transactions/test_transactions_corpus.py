@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.history import History
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.verdicts.verdict import Verdict
 from tests.support.oracle.rechecked import verify
 
 pytestmark = pytest.mark.corpus

@@ -5,7 +5,7 @@ from random import Random
 
 import msgspec
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.harness.history import Header

@@ -24,9 +24,9 @@ from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.generator.steering import Steering
 from splitbrain.harness.products import own_server
+from splitbrain.harness.publishing.terminal import handling_keys
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.runs.terminal import handling_keys
 from tests.support.campaigns import Listed, is_running, make_cases_here, make_here
 
 PATIENCE_S = 120

@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.cli import main
-from splitbrain.harness.interfaces.matrix import Promise
+from splitbrain.harness.promises import Promise
 from splitbrain.system_under_test.leader_follower.promises import StorePromises
 from tests.support.campaigns import make_cases_here, make_here
 

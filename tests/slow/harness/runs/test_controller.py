@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.judge import judge_run
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.history.op import FINAL_READS, NOT_WELL
@@ -16,9 +16,9 @@ from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.judging.judge import read_servers
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.controller import Controller
-from splitbrain.harness.runs.judge import read_servers
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.workloads.register import WORKLOAD
 from tests.support import idle_time

@@ -8,8 +8,8 @@ import pytest
 
 from splitbrain.harness.base import commands
 from splitbrain.harness.cli import main
-from splitbrain.harness.runs.keep import write_reports
-from splitbrain.harness.runs.pages import current_versions
+from splitbrain.harness.publishing.keep import write_reports
+from splitbrain.harness.publishing.pages import current_versions
 from tests.support import ROOT
 from tests.support.made_runs import result_of, stale_anomaly, stale_history, write_run
 

@@ -13,8 +13,8 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.cli import main
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.publishing.keep import write_result
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.keep import write_result
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, BugSetting

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from splitbrain.harness.runs import keep
+from splitbrain.harness.publishing import keep
 from tests.support.browser import LANES_Y, page_of
 from tests.support.made_runs import (
     MS,

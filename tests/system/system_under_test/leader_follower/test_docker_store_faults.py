@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
 from splitbrain.harness import cli
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.faults.catalogue import general_faults

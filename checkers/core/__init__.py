@@ -1,0 +1,1 @@
+"""What all checkers share: their protocol, their budget, their wording, and the code that runs them."""

@@ -1,0 +1,32 @@
+"""Wraps an advisory checker: if it answers "unknown", the outcome of the run is unaffected.
+
+    Extra(linearizable_queue())        total-queue decides whether a run is valid; the order is checked where possible
+
+A violation that it finds counts like any other.
+
+    >>> from splitbrain.checkers.sessions import Token
+    >>> Extra(Token()).info.role
+    'advisory'
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
+from splitbrain.harness.history import History
+from splitbrain.harness.verdicts.verdict import Verdict
+
+
+@dataclass(frozen=True)
+class Extra:
+    """An advisory checker, whose "unknown" does not make a run inconclusive."""
+
+    checker: Checker
+
+    @property
+    def info(self) -> CheckerInfo:
+        return replace(self.checker.info, role="advisory")
+
+    def check(self, history: History, budget: Budget) -> Verdict:
+        return self.checker.check(history, budget)

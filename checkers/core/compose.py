@@ -1,0 +1,78 @@
+"""Runs several checkers on one history within one budget.
+
+A checker that raises an exception has a bug. Its verdict is "unknown" with the error as the reason, so it neither hides
+a violation that another checker found nor passes as valid.
+
+A checker that polls its budget runs in this process. Any other runs in a separate one, which can be killed.
+
+    >>> from splitbrain.harness.history import Header, History
+    >>> check_all(History(Header(), ()), (), Budget(1.0))
+    []
+
+Limits: a slow checker leaves less time for those after it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from splitbrain.checkers.core.protocol import CHECKERS_END, Budget, Checker
+from splitbrain.checkers.core.proven_anomalies import collecting_proven
+from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts, with_proven
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
+from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.validate import MODELS
+from splitbrain.harness.verdicts.verdict import Verdict
+
+
+def check_all(history: History, checkers: Sequence[Checker], budget: Budget) -> list[Verdict]:
+    """Run all checkers within one budget, and return their verdicts in the same order."""
+    # Checkers that may never end run last. Otherwise the others might have no time left to find a violation.
+    may_not_end = [not ends_by_itself(checker, history.header) for checker in checkers]
+    run_order = sorted(range(len(checkers)), key=lambda index: may_not_end[index])
+    verdicts: dict[int, Verdict] = {}
+    for number, index in enumerate(run_order, 1):
+        name = checkers[index].info.name
+        if budget.on_checker is not None:
+            budget.on_checker(name)
+        budget.report(f"{name} ({number} of {len(checkers)} checkers)")
+        verdicts[index] = run_checker(history, checkers[index], budget)
+    return [verdicts[index] for index in range(len(checkers))]
+
+
+def run_checker(history: History, checker: Checker, budget: Budget) -> Verdict:
+    """Run one checker. The verdict is "unknown" if it raises, or runs for CHECKERS_END times its budget."""
+    if ends_by_itself(checker, history.header):
+        return check_here(history, checker, budget)
+    from splitbrain.checkers.core.separate_process import check_isolated
+
+    return check_isolated(history, checker, budget)
+
+
+def ends_by_itself(checker: Checker, header: Header) -> bool:
+    """Whether all code that a checker runs on a history with this header polls the budget."""
+    if not checker.info.polls_budget:
+        return False
+    model = header.model
+    if not model or model in MODELS or not checker.info.judged:
+        return True
+    # The checker may call the model that the header names, and a plug-in's model cannot poll.
+    return model not in registry.names("models")
+
+
+def check_here(history: History, checker: Checker, budget: Budget) -> Verdict:
+    """Run a checker in this process, and complete its verdict."""
+    info = checker.info
+    with collecting_proven() as anomalies:
+        try:
+            with deadline_after(budget.limit_s(CHECKERS_END)):
+                return with_facts(checker.check(history, budget), info)
+        except TimeIsUp:
+            reason = f"it was still running long after its budget of {budget.seconds:g} s, and was stopped."
+            return with_proven(build_unknown_verdict(info, reason), info, anomalies)
+        except HistoryError as error:  # what it found in a history that it cannot understand proves nothing
+            return build_failure_verdict(info, error)
+        except Exception as error:
+            return with_proven(build_failure_verdict(info, error), info, anomalies)

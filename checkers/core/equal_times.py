@@ -1,0 +1,85 @@
+"""Judges a history with ties (`harness/history/ties.py`), whose header says `"order": "time"`.
+
+It is valid if one possible order is, and a violation only if every possible order is one. With few orders, each is
+tried. With many, a violation must remain when all tied operations overlap. That only takes constraints away, so it
+proves the violation for every order. It does not work for models in which a process holds something, such as a stream
+or a lock. What is left is inconclusive.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from msgspec.structs import replace
+
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.harness.history import History
+from splitbrain.harness.history.ties import Ties
+from splitbrain.harness.history.validate import MODELS
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import Verdict, withdraw_answer
+
+ORDERS_MAX: Final = 200
+EVENTS_MAX: Final = 400_000
+"""Every order is tried if there are at most ORDERS_MAX, with at most this many events in all."""
+_MODELS_WITH_STATEFUL_PROCESSES: Final = ("fenced-lock", "kafka", "lock", "watch")
+_ADVICE: Final = "The times are too coarse. Give each event an index."
+_LOOSENED: Final = "Operations that end and begin at the same time were taken to overlap. A name like p0+1 means p0."
+
+
+def judge_with_ties(history: History, judge: Callable[[History], Result], budget: Budget) -> tuple[History, Result]:
+    """Judge a history, with or without ties.
+
+    Args:
+        judge: Judges the events in the order in which it gets them.
+
+    Returns:
+        The order of the events that the result refers to, and the result.
+    """
+    result = judge(history)
+    if history.header.order != "time" or result.outcome not in ("violation", "inconclusive"):
+        return history, result
+    ties = Ties(history)
+    orders_max = min(ORDERS_MAX, EVENTS_MAX // max(1, len(history.events)))
+    can_try_all = not ties.has_more_orders_than(orders_max)
+    model = history.header.model
+    if not can_try_all and model in MODELS and model not in _MODELS_WITH_STATEFUL_PROCESSES:
+        loosened = ties.loosen()
+        loosened_result = judge(loosened)
+        if loosened_result.outcome == "violation":
+            return loosened, replace(loosened_result, notes=(*loosened_result.notes, _LOOSENED))
+
+    # Look for a valid order. If there are too many to try them all, the reverse order is the best guess.
+    other_orders = ties.list_orders() if can_try_all else [ties.reverse()]
+    is_proven = can_try_all
+    for other in other_orders:
+        if budget.spent():
+            return history, _withdraw(result)
+        other_result = judge(other)
+        if other_result.outcome == "valid":
+            return other, other_result
+        if other_result.outcome != "violation":
+            is_proven = False
+    if is_proven:
+        return history, result
+    return history, _withdraw(result)
+
+
+def _withdraw(result: Result) -> Result:
+    """Turn a violation into an inconclusive result."""
+    if result.outcome != "violation":
+        return result
+    reason = (
+        f"Operations end and begin at the same time. One order of them is wrong, but another may be right. {_ADVICE}"
+    )
+    verdicts = tuple(_withdraw_verdict(verdict) for verdict in result.verdicts)
+    headline = "The order of simultaneous events leaves the verdict open."
+    return replace(result, outcome="inconclusive", headline=headline, reason=reason, verdicts=verdicts)
+
+
+def _withdraw_verdict(verdict: Verdict) -> Verdict:
+    if verdict.answer != "invalid":
+        return verdict
+    unknown = withdraw_answer(verdict, "another order of simultaneous events may be valid.")
+    return replace(unknown, summary=_ADVICE, anomalies=(), counts={}, certificate={}, parts=(), kinds=())

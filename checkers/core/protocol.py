@@ -1,0 +1,136 @@
+"""Defines what a checker is: a function from a history to a verdict, within a budget."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import KW_ONLY, dataclass, field
+from typing import Final, Protocol, get_args
+
+from splitbrain.harness.base import deadline
+from splitbrain.harness.history import History
+from splitbrain.harness.verdicts.verdict import AnomalyKind, Role, Verdict
+
+SEARCH_ENDS: Final = 1.1
+CHECKERS_END: Final = 1.2
+RECHECK_ENDS: Final = 1.4
+"""Hard limits, as multiples of the budget: for a search, for a whole checker, and for the re-check of certificates.
+
+At a hard limit, the next `deadline.checkpoint` raises, or the checker's process is killed. See `Budget.limit_s`.
+"""
+LEAST_S: Final = 0.25
+"""The minimum time for work that starts late, such as the statistics of a run."""
+REGISTER_MODELS: Final = ("cas-register", "register", "session")
+"""The models whose operations are read, write and cas."""
+
+
+@dataclass(frozen=True)
+class Budget:
+    """How long a checker may take. The checker polls `spent`, and answers "unknown" with a reason once it is true.
+
+    The process of a checker that does not poll is killed after CHECKERS_END times the budget.
+
+    Attributes:
+        seconds: Wall time from `started_ns`.
+        now_ns: The clock; tests pass their own.
+        mebibytes: Additional memory that the process may use; 0 means no limit. `separate_process.py` enforces
+            it, so a checker need not.
+        listener: Called with the progress of a checker, such as "3 of 40 keys decided".
+        on_checker: Called with the name of each checker when it begins.
+    """
+
+    seconds: float = 120.0
+    now_ns: Callable[[], int] = field(default_factory=lambda: deadline.now_ns)
+    started_ns: int = field(default=-1)
+    mebibytes: int = 0
+    listener: Callable[[str], None] | None = None
+    on_checker: Callable[[str], None] | None = None
+
+    def __post_init__(self) -> None:
+        if self.started_ns < 0:
+            object.__setattr__(self, "started_ns", self.now_ns())
+
+    def spent(self) -> bool:
+        """Whether the time is used up."""
+        return self.now_ns() - self.started_ns > self.seconds * 1e9
+
+    def left_s(self) -> float:
+        """The remaining seconds, at least 0."""
+        return max(0.0, self.seconds - self._measure_elapsed_s())
+
+    def limit_s(self, times: float) -> float:
+        """The remaining seconds until a hard limit of `times` the budget.
+
+        The grace period is computed as if the budget were two seconds longer, so that even a tiny budget leaves time to
+        report why nothing was decided.
+        """
+        end_s = times * self.seconds + 2 * (times - 1)
+        return max(LEAST_S, end_s - self._measure_elapsed_s())
+
+    def _measure_elapsed_s(self) -> float:
+        return (self.now_ns() - self.started_ns) / 1e9
+
+    def report(self, progress: str) -> None:
+        """Report progress. This is cheap and may be called often."""
+        if self.listener is not None:
+            self.listener(progress)
+
+
+@dataclass(frozen=True)
+class CheckerInfo:
+    """What the harness needs to know about a checker. Only the name is required.
+
+    Attributes:
+        name: Must be unique. It pairs a verdict with its verifier, and names the file of its certificate.
+        role: What its answer means for the outcome; see `harness.verdicts.verdict.Role`.
+        guarantees: What holds if it answers "valid", the most general one first, named as systems name their promises.
+            None means one guarantee with the checker's name, or none if the checker only measures.
+        title: What it judges, for the sentence "... held."; "" for the names of the guarantees.
+        kinds: How reports speak of its anomalies. Those in `checkers.core.kinds` need not be listed.
+        needs_real_time: Whether it relies on the order of events of different sessions. If a history has no such
+            order, its violations become "unknown".
+        polls_budget: Whether it always ends soon after `Budget.spent` becomes true. If not, it runs in a separate
+            process, which is killed when the time is up.
+        per_key: Whether it judges each key by itself, and reports at most one anomaly for each.
+        models: The models of histories that it understands; () for all.
+        unsupported: Functions of these models that it cannot judge.
+        cost: Its running time, for `splitbrain list checkers`. n is the number of operations, s that of sessions, and k
+            the largest number of concurrent operations. "search" is exponential in k at worst.
+        source: Where its algorithm comes from.
+    """
+
+    name: str
+    _: KW_ONLY
+    role: Role = "guarantee"
+    guarantees: tuple[str, ...] | None = None
+    title: str = ""
+    kinds: tuple[AnomalyKind, ...] = ()
+    needs_real_time: bool = True
+    polls_budget: bool = False
+    per_key: bool = False
+    models: tuple[str, ...] = ()
+    unsupported: tuple[str, ...] = ()
+    cost: str = ""
+    source: str = ""
+
+    def __post_init__(self) -> None:
+        if self.role not in get_args(Role):
+            raise ValueError(f"the role of a checker is one of {', '.join(get_args(Role))}, not {self.role!r}")
+        if self.guarantees is None:
+            guarantees = (self.name,) if self.role in ("guarantee", "advisory") else ()
+            object.__setattr__(self, "guarantees", guarantees)
+
+    @property
+    def judged(self) -> tuple[str, ...]:
+        """The guarantees, with the default filled in."""
+        return self.guarantees or ()
+
+
+class Checker(Protocol):
+    """A pure function of a history."""
+
+    @property
+    def info(self) -> CheckerInfo:
+        """Its name, and what else the harness needs to know."""
+
+    def check(self, history: History, budget: Budget) -> Verdict:
+        """Judge a history. The caller turns an exception into an "unknown" verdict."""

@@ -1,0 +1,161 @@
+"""Runs the verifier of a checker for as long as there is time.
+
+    recheck(history, verdict, checker, 3.0)         what was refuted, and how much was not re-checked
+    verify(history, verdict, checker)               sentences about what was refuted; [] if everything is confirmed
+
+Only a refuted certificate reveals a bug in the checker. If a verifier gives up, fails or runs out of time, the verdict
+stays as it is.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final, NamedTuple, Protocol, runtime_checkable
+
+from splitbrain.checkers.certificates import Checks, GaveUpError
+from splitbrain.checkers.core.compose import ends_by_itself
+from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, Checker
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
+from splitbrain.harness.history import History
+from splitbrain.harness.verdicts.verdict import Verdict
+
+EVENTS_PER_S: Final = 250_000
+"""How fast verifiers read events. A history that cannot be read in time is skipped, to save time and memory."""
+TOO_LONG: Final = "that takes longer than there is time"
+
+
+@runtime_checkable
+class Verifiable(Protocol):
+    """A checker that has a verifier."""
+
+    def verify(self, history: History, verdict: Verdict, /) -> Checks:
+        """List the checks that confirm the certificates of a verdict."""
+
+
+@runtime_checkable
+class CheckerWrapper(Protocol):
+    """A checker that runs another one in a special way, such as `Isolated`."""
+
+    @property
+    def checker(self) -> Checker:
+        """The checker that does the work."""
+
+
+class Rechecked(NamedTuple):
+    """The result of a re-check.
+
+    Attributes:
+        problem: What is wrong with the certificate; "" if nothing is known to be.
+        missing: How much was re-checked, and why not more: "re-checked 12 of 40 keys"; "" if everything was.
+    """
+
+    problem: str = ""
+    missing: str = ""
+
+
+def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds: float) -> Rechecked:
+    """Verify the certificates of a verdict, key by key, until the time is over.
+
+    Args:
+        checker: Its method `verify` is the verifier. Without one, nothing is re-checked.
+    """
+    if checker is None or verifier_of(checker) is None:
+        return skip_recheck(verdict, checker, f"{verdict.checker} has no verifier")
+    if verdict.answer == "unknown":
+        return Rechecked()
+    if seconds <= 0 or len(history.events) > seconds * EVENTS_PER_S:
+        return Rechecked(missing=f"not re-checked: {TOO_LONG}")
+    run = partial(_recheck_here, history, verdict, checker)
+    if ends_by_itself(_unwrap(checker), history.header):
+        return run(Budget(seconds))
+    from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
+
+    try:
+        return call_isolated(run, Budget(seconds), SEARCH_ENDS)
+    except TimeIsUp:
+        return Rechecked(missing=f"not re-checked: {TOO_LONG}")
+    except ProcessError as error:
+        return Rechecked(missing=f"not re-checked: {error}")
+
+
+def _recheck_here(history: History, verdict: Verdict, checker: Checker | None, budget: Budget) -> Rechecked:
+    checks: Checks = []
+    results: list[str] = []  # for each finished check, its problem or ""
+    obstacles: list[str] = []  # why other checks did not finish
+    try:
+        with deadline_after(budget.left_s()):
+            checks = _collect_checks(history, verdict, checker)
+            for check in checks:
+                checkpoint()
+                try:
+                    results.append(_run_check(check))
+                except GaveUpError as error:
+                    obstacles.append(str(error))
+    except TimeIsUp:
+        obstacles.append(TOO_LONG)
+    except Exception as error:
+        obstacles.append(f"the verifier failed with {type(error).__name__}: {error}")
+
+    problems = [problem for problem in results if problem]
+    if problems:
+        return Rechecked(problem=problems[0])
+    if not obstacles:
+        return Rechecked()
+    if not results:
+        return Rechecked(missing=f"not re-checked: {obstacles[0]}")
+    unit = "anomalies" if verdict.answer == "invalid" else "keys"
+    return Rechecked(missing=f"re-checked {len(results)} of {len(checks)} {unit}")
+
+
+def skip_recheck(verdict: Verdict, checker: Checker | None, reason: str) -> Rechecked:
+    """Say that a verdict is not re-checked for this reason, unless it has nothing to re-check."""
+    if verifier_of(checker) is not None:
+        has_something_to_check = verdict.answer != "unknown"
+    else:
+        has_proof = bool(verdict.certificate) and not verdict.measures  # a checker that only measures proves nothing
+        has_something_to_check = has_proof or any(anomaly.certificate for anomaly in verdict.anomalies)
+    if has_something_to_check:
+        return Rechecked(missing=f"not re-checked: {reason}")
+    return Rechecked()
+
+
+def verify(history: History, verdict: Verdict, checker: Checker | None) -> list[str]:
+    """Re-check all certificates of a verdict, however long it takes. Returns what is wrong with them.
+
+    Raises:
+        GaveUpError: The verifier cannot finish.
+    """
+    results = [_run_check(check) for check in _collect_checks(history, verdict, checker)]
+    return [problem for problem in results if problem]
+
+
+def _run_check(check: Callable[[], str]) -> str:
+    try:
+        return check()
+    except (KeyError, IndexError, TypeError, ValueError) as error:
+        return f"the certificate cannot be read: {type(error).__name__}: {error}."
+
+
+def _collect_checks(history: History, verdict: Verdict, checker: Checker | None) -> Checks:
+    """List the checks for a verdict and its parts. A part without evidence follows from another, and is skipped."""
+    verifier = verifier_of(checker)
+    if verdict.answer == "unknown" or verifier is None:
+        return []
+    parts = [part for part in verdict.parts if part.anomalies or part.certificate]
+    if verdict.answer == "invalid" and not any(part.anomalies for part in (verdict, *parts)):
+        return [lambda: "it shows no anomaly."]
+    return [check for part in (*parts, verdict) for check in verifier(history, part)]
+
+
+def verifier_of(checker: Checker | None) -> Callable[[History, Verdict], Checks] | None:
+    """The method `verify` of a checker, or of the one that it wraps; None if it has none."""
+    if checker is None:
+        return None
+    inner = _unwrap(checker)
+    return inner.verify if isinstance(inner, Verifiable) else None
+
+
+def _unwrap(checker: Checker) -> Checker:
+    """Unwrap a checker until one has a verifier, or wraps no other."""
+    while isinstance(checker, CheckerWrapper) and not isinstance(checker, Verifiable):
+        checker = checker.checker
+    return checker

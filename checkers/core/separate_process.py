@@ -1,0 +1,315 @@
+"""Runs a checker or a verifier in another process, and kills that process if it exceeds its time or memory.
+
+    check_isolated(history, MyChecker(), Budget(60.0, mebibytes=4096))
+
+This is the hard limit for code that does not poll its budget, such as a plug-in's checker or model, and for `--memory`.
+After a kill, the verdict is "unknown", with the last progress that the checker reported.
+
+The process serves one call after another until it is killed or its parent ends, so that thousands of small runs start
+only one. A call consists of these messages:
+
+    parent → child    (import path, working directory, files of the parent's modules, pickled function)
+    child → parent    ("loaded", None)
+    parent → child    (seconds of the budget, seconds already spent, mebibytes)
+    child → parent    any number of ("progress", text), then ("result", value) or ("error", text)
+
+Limits: the checker and the history are copied, so what the checker changes in them is lost. Only Linux refuses the
+allocation that exceeds the memory. Elsewhere the excess is noticed afterwards, so it may be large.
+"""
+
+from __future__ import annotations
+
+import atexit
+import importlib.util
+import os
+import pickle
+import resource
+import signal
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import dataclass, replace
+from functools import partial
+from importlib.machinery import ModuleSpec
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import cloudpickle
+
+from splitbrain.checkers.core.protocol import CHECKERS_END, SEARCH_ENDS, Budget, Checker, CheckerInfo
+from splitbrain.checkers.core.proven_anomalies import collecting_proven
+from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts, with_proven
+from splitbrain.harness.base import clock, output
+from splitbrain.harness.base.child_process import ChildProcess
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
+from splitbrain.harness.base.memory import gc_paused
+from splitbrain.harness.history import History
+from splitbrain.harness.verdicts.verdict import Verdict
+
+START_S: Final = 30.0
+"""The process may take this long to start and to import the checker, however little is left of the budget."""
+WATCH_S: Final = 0.01
+_STATUS: Final = Path("/proc/self/status")
+
+T = TypeVar("T")
+
+
+class ProcessError(Exception):
+    """The other process gave no result. The message says why, as a clause."""
+
+
+@dataclass(frozen=True)
+class Isolated:
+    """Runs `checker` in a separate process even if it polls its budget, so that its memory can be limited."""
+
+    checker: Checker
+
+    @property
+    def info(self) -> CheckerInfo:
+        return replace(self.checker.info, polls_budget=False)
+
+    def check(self, history: History, budget: Budget) -> Verdict:
+        return self.checker.check(history, budget)
+
+
+def check_isolated(history: History, checker: Checker, budget: Budget) -> Verdict:
+    """Run a checker in the other process. Errors become an "unknown" verdict."""
+    progress = "nothing was decided"
+
+    def report(text: str) -> None:
+        nonlocal progress
+        progress = text
+        budget.report(text)
+
+    try:
+        return call_isolated(partial(_check_in_child, history, checker), replace(budget, listener=report), CHECKERS_END)
+    except TimeIsUp:
+        why = f"it did not end within its budget of {budget.seconds:g} s and was ended"
+    except ProcessError as error:
+        why = str(error)
+    return build_unknown_verdict(checker.info, f"{why}; {progress}.")
+
+
+def _check_in_child(history: History, checker: Checker, budget: Budget) -> Verdict:
+    info = checker.info
+    with collecting_proven() as anomalies:
+        try:
+            with deadline_after(budget.limit_s(SEARCH_ENDS)):  # before the process is killed
+                return with_facts(checker.check(history, budget), info)
+        except MemoryError:
+            if not anomalies:
+                raise
+            return with_proven(build_unknown_verdict(info, "it ran out of memory."), info, anomalies)
+        except TimeIsUp:
+            reason = f"its budget of {budget.seconds:g} s was spent."
+            return with_proven(build_unknown_verdict(info, reason), info, anomalies)
+        except Exception as error:
+            return build_failure_verdict(info, error)
+
+
+def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float) -> T:
+    """Call a function in the other process, with what is left of the budget.
+
+    Args:
+        times: The hard limit, as in `Budget.limit_s`.
+
+    Raises:
+        TimeIsUp: The process was killed at the hard limit.
+        ProcessError: The function cannot be copied, needs too much memory, or ends the process.
+    """
+    try:
+        task = cloudpickle.dumps(function)
+    except Exception as error:
+        raise ProcessError(
+            f"it cannot be copied to another process ({error}): let it poll its budget, and set polls_budget"
+        ) from error
+    process = _take_process()
+    try:
+        result: T = process.call(task, budget, times)
+    except BaseException:
+        process.kill()
+        raise
+    if budget.mebibytes and not _can_refuse_allocations():
+        process.kill()  # its peak would be added to the limit of the next call
+    else:
+        _idle.append(process)
+    return result
+
+
+class _CheckerProcess(ChildProcess):
+    """A process that runs `serve`."""
+
+    def __init__(self) -> None:
+        super().__init__(f"{__name__}:serve")
+
+    def call(self, task: bytes, budget: Budget, times: float) -> Any:
+        """Send a task, and relay its progress until it has a result."""
+        try:
+            self.connection.send((sys.path, Path.cwd(), _list_source_files(), task))
+            start_limit = Budget(seconds=max(START_S, budget.limit_s(times)), now_ns=clock.monotonic_ns)
+            self._receive(start_limit)  # "loaded"
+
+            spent_s = budget.seconds - budget.left_s()
+            self.connection.send((budget.seconds, spent_s, budget.mebibytes))
+            limit = Budget(seconds=budget.limit_s(times), now_ns=clock.monotonic_ns)
+            while True:
+                kind, content = self._receive(limit)
+                if kind == "result":
+                    return content
+                budget.report(content)
+        except (EOFError, ConnectionError):
+            self.kill()
+            raise ProcessError(
+                f"its process ended with status {self.process.returncode} before it had a verdict"
+            ) from None
+
+    def _receive(self, limit: Budget) -> tuple[str, Any]:
+        # `poll` refuses a very long time, and a budget may be infinite.
+        while not limit.spent():
+            if self.connection.poll(min(limit.left_s(), START_S)):
+                kind, content = self.connection.recv()
+                if kind == "error":
+                    raise ProcessError(content)
+                return kind, content
+        raise TimeIsUp
+
+
+_idle: list[_CheckerProcess] = []
+os.register_at_fork(after_in_child=_idle.clear)  # they belong to the parent
+
+
+def _take_process() -> _CheckerProcess:
+    """Take an idle process that is still alive, or else start a new one."""
+    while True:
+        try:
+            process = _idle.pop()
+        except IndexError:
+            return _CheckerProcess()
+        if process.is_alive():
+            return process
+        process.kill()
+
+
+@atexit.register
+def end_idle_processes() -> None:
+    """End the processes that wait for another call."""
+    while _idle:
+        _idle.pop().kill()
+
+
+def _list_source_files() -> dict[str, str]:
+    """Map the name of each imported module to its file."""
+    files = {}
+    for name, module in list(sys.modules.items()):
+        # Not `getattr(module, "__file__")`: a module that imports its names on demand would take that for a use.
+        file = getattr(module, "__dict__", {}).get("__file__")
+        if isinstance(file, str):
+            files[name] = file
+    return files
+
+
+# ── in the other process ─────────────────────────────────────────────────────────────────────────────────────────────
+
+
+class _ParentsModules:
+    """An import finder of last resort, for modules that the parent loaded from a path, such as `./my_store.py`."""
+
+    def __init__(self) -> None:
+        self.files: dict[str, str] = {}
+
+    def find_spec(self, name: str, _path: Sequence[str] | None = None, _target: object = None) -> ModuleSpec | None:
+        """See `importlib.abc.MetaPathFinder`."""
+        if name not in self.files:
+            return None
+        return importlib.util.spec_from_file_location(name, self.files[name])
+
+
+def serve(connection: Connection, _argument: str) -> None:
+    """Run one task after another."""
+    output.guard_streams()
+    modules = _ParentsModules()
+    sys.meta_path.append(modules)
+    while True:
+        try:
+            import_path, folder, module_files, task = connection.recv()
+        except EOFError:
+            return
+        sys.path[:] = import_path
+        modules.files = module_files
+        os.chdir(folder)
+        try:
+            connection.send(_run_task(task, connection))
+        except Exception as error:
+            connection.send(("error", f"it failed in its process with {type(error).__name__}: {error}"))
+
+
+def _run_task(task: bytes, connection: Connection) -> tuple[str, Any]:
+    with gc_paused():
+        function = pickle.loads(task)  # noqa: S301 - from our parent
+    connection.send(("loaded", None))
+    seconds, spent_s, mebibytes = connection.recv()
+    budget = Budget(
+        seconds,
+        started_ns=max(0, clock.monotonic_ns() - int(spent_s * 1e9)),
+        listener=lambda progress: connection.send(("progress", progress)),
+    )
+    try:
+        with _limit_memory(mebibytes):
+            return "result", function(budget)
+    except MemoryError:
+        if mebibytes:
+            return "error", f"it needed more than its {mebibytes:,} MiB"
+        return "error", "it ran out of memory"
+    finally:
+        sys.stdout.flush()  # this process ends by being killed
+
+
+def _limit_memory(mebibytes: int) -> AbstractContextManager[None]:
+    """Raise MemoryError in a block that makes this process grow by more than `mebibytes`; 0 means no limit."""
+    if not mebibytes:
+        return nullcontext()
+    growth_bytes = mebibytes * 1024 * 1024
+    if _can_refuse_allocations():
+        return _refuse_allocations(growth_bytes)
+    return _watch_peak(growth_bytes)
+
+
+def _can_refuse_allocations() -> bool:
+    return sys.platform == "linux" and _STATUS.exists()
+
+
+@contextmanager
+def _refuse_allocations(growth_bytes: int) -> Iterator[None]:
+    [line] = [line for line in _STATUS.read_text().splitlines() if line.startswith("VmData:")]
+    data_bytes = int(line.split()[1]) * 1024  # "VmData:   51234 kB"
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_DATA)
+    resource.setrlimit(resource.RLIMIT_DATA, (data_bytes + growth_bytes, hard_limit))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_DATA, (soft_limit, hard_limit))
+
+
+@contextmanager
+def _watch_peak(growth_bytes: int) -> Iterator[None]:
+    """Look at the peak of resident memory after every WATCH_S of processor time."""
+    start_bytes = _read_peak_bytes()
+
+    def check_peak(_number: int, _frame: object) -> None:
+        nonlocal start_bytes
+        if _read_peak_bytes() > start_bytes + growth_bytes:
+            start_bytes = _read_peak_bytes()  # a peak never falls, and the checker must still report what it has proven
+            raise MemoryError
+
+    signal.signal(signal.SIGPROF, check_peak)
+    signal.setitimer(signal.ITIMER_PROF, WATCH_S, WATCH_S)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+
+
+def _read_peak_bytes() -> int:
+    unit_bytes = 1 if os.uname().sysname == "Darwin" else 1024
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit_bytes

@@ -1,0 +1,57 @@
+"""Runs a checker that needs real time on a history that has none.
+
+A header with "order": "session" says that only the events of each session are in order. If such a history is valid in
+the order of its file, it is valid. Otherwise another order might be, so the answer is "unknown". Checkers that
+need no real time, by their info, run as they are.
+
+    >>> from splitbrain.checkers.linearizability import Linearizability
+    >>> Untimed(Linearizability("queue")).info.name
+    'linearizability'
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import msgspec
+
+from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.verdicts.verdict import Verdict
+
+
+def adapt_to_event_order(checker: Checker, header: Header) -> Checker:
+    """Wrap a checker in `Untimed` if it needs real time and the history has none."""
+    if header.order == "session" and checker.info.needs_real_time:
+        return Untimed(checker)
+    return checker
+
+
+@dataclass(frozen=True)
+class Untimed:
+    """Runs a real-time checker on the order of the file, and turns its violations into "unknown"."""
+
+    checker: Checker
+
+    @property
+    def info(self) -> CheckerInfo:
+        return self.checker.info
+
+    def check(self, history: History, budget: Budget) -> Verdict:
+        return weaken_verdict(self.checker.check(history, budget))
+
+
+def weaken_verdict(verdict: Verdict) -> Verdict:
+    """Weaken a verdict that relies on real time, for a history that has none."""
+    if verdict.answer == "valid":
+        summary = f"{verdict.summary} That is, if events happened in the order of the file."
+        return msgspec.structs.replace(verdict, summary=summary)
+    if verdict.answer == "unknown":
+        return verdict
+    return Verdict(
+        checker=verdict.checker,
+        answer="unknown",
+        summary="Another order of the events might be valid.",
+        counts={**verdict.counts, "anomalies": 0},
+        reason="the header says that events are in order within each session only, and this checker needs real time.",
+    )

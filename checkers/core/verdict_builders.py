@@ -1,0 +1,75 @@
+"""Builds anomalies and verdicts for the checkers of simple invariants, such as unique IDs."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from splitbrain.checkers.core.proven_anomalies import record_proven
+from splitbrain.checkers.datatypes.calls import Call, select_anomalies
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+
+
+def record_anomaly(
+    name: str, rule: str, ops: Iterable[Call | None], culprit: Call, sentence: str, **certificate: Any
+) -> Anomaly:
+    """Build an anomaly from its calls, and record it, so that it counts even if the checker's time runs out.
+
+    Args:
+        rule: The rule for the verifier, such as "set-final:lost". The part before a colon is the guarantee.
+        ops: The calls that show it, apart from the culprit. None is skipped.
+        **certificate: The JSON data that the verifier needs for this rule.
+    """
+    invocations = {call.invoke for call in (*ops, culprit) if call is not None}
+    guarantee, _, _ = rule.partition(":")
+    anomaly = Anomaly(
+        name=name,
+        guarantee=guarantee,
+        sentence=sentence,
+        key=culprit.key,
+        ops=tuple(sorted(invocations)),
+        culprit=culprit.invoke,
+        rule=rule,
+        certificate=certificate,
+    )
+    return record_proven(anomaly)
+
+
+def build_verdict(
+    checker: str,
+    anomalies: Sequence[Anomaly],
+    counts: dict[str, int],
+    summary: str,
+    why_inconclusive: str = "",
+    wrong: str = "",
+    **certificate: Any,
+) -> Verdict:
+    """Build the verdict of a checker: invalid if there are anomalies, else unknown if it could not decide.
+
+    Args:
+        summary: The summary of a valid verdict.
+        why_inconclusive: Why the checker could not decide, or "".
+        wrong: The summary of an invalid verdict; by default, the number of anomalies of each name.
+        **certificate: The certificate of a valid verdict.
+    """
+    counts = {"anomalies": len(anomalies), **counts}
+    if anomalies:
+        return Verdict(
+            checker=checker,
+            answer="invalid",
+            summary=wrong or _count_by_name(anomalies),
+            anomalies=select_anomalies(list(anomalies)),
+            counts=counts,
+        )
+    if why_inconclusive:
+        return Verdict(
+            checker=checker, answer="unknown", summary="Inconclusive.", counts=counts, reason=why_inconclusive
+        )
+    return Verdict(checker=checker, answer="valid", summary=summary, counts=counts, certificate=certificate)
+
+
+def _count_by_name(anomalies: Sequence[Anomaly]) -> str:
+    counts = Counter(anomaly.name for anomaly in anomalies)
+    phrases = [f"{count:,} × {name.replace('-', ' ')}" for name, count in counts.items()]
+    return f"Found: {', '.join(phrases)}."

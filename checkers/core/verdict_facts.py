@@ -1,0 +1,71 @@
+"""Copies a checker's `CheckerInfo` into its verdict, so that the judge and the reports need only the verdict.
+
+It also builds the verdicts of checkers that did not finish.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from splitbrain.checkers.core.kinds import COMMON_KINDS
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict, flatten_verdicts
+
+
+def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
+    """Add to a verdict what the judge and the reports need to know about its checker."""
+    kinds_by_name = {kind.name: kind for kind in (*COMMON_KINDS, *info.kinds, *verdict.kinds)}
+    anomaly_names = dict.fromkeys(anomaly.name for part in flatten_verdicts([verdict]) for anomaly in part.anomalies)
+    return msgspec.structs.replace(
+        verdict,
+        checker=info.name,
+        role=info.role,
+        guarantees=verdict.guarantees or _answer_each_guarantee(verdict, info.judged),
+        title=verdict.title or info.title,
+        per_key=info.per_key,
+        kinds=tuple(kinds_by_name[name] for name in anomaly_names if name in kinds_by_name),
+    )
+
+
+def _answer_each_guarantee(verdict: Verdict, guarantees: Sequence[str]) -> dict[str, Answer]:
+    """If the anomalies name some of the guarantees, nothing is known of the others. Else all share one answer."""
+    named = {anomaly.guarantee for part in flatten_verdicts([verdict]) for anomaly in part.anomalies}
+    if verdict.answer != "invalid" or named.isdisjoint(guarantees):
+        return dict.fromkeys(guarantees, verdict.answer)
+    return {guarantee: "invalid" if guarantee in named else "unknown" for guarantee in guarantees}
+
+
+def build_unknown_verdict(info: CheckerInfo, reason: str) -> Verdict:
+    """Build the verdict of a checker that gave none."""
+    verdict = Verdict(checker=info.name, answer="unknown", summary=f"{info.name} could not be judged.", reason=reason)
+    return with_facts(verdict, info)
+
+
+def with_proven(verdict: Verdict, info: CheckerInfo, anomalies: Sequence[Anomaly]) -> Verdict:
+    """Turn the verdict of a checker that did not finish into a violation, if it had proven anomalies by then."""
+    if not anomalies:
+        return verdict
+    violation = Verdict(
+        checker=info.name,
+        answer="invalid",
+        summary="The checker did not finish, so there may be more anomalies.",
+        anomalies=tuple(anomalies),
+        reason=verdict.reason,
+    )
+    return with_facts(violation, info)
+
+
+def build_failure_verdict(info: CheckerInfo, error: Exception) -> Verdict:
+    """Build the verdict of a checker that raised an error, or whose process failed."""
+    if isinstance(error, RecursionError):
+        return build_unknown_verdict(info, "a value of the history is nested too deeply to be compared.")
+    message = " ".join(str(error).split())
+    if isinstance(error, HistoryError):
+        return build_unknown_verdict(info, message)
+    reason = f"the checker failed with {type(error).__name__}"
+    if message:
+        reason += f": {message}"
+    return build_unknown_verdict(info, f"{reason}.")

@@ -1,0 +1,1 @@
+"""Checks that no acknowledged write is lost for good."""

@@ -1,0 +1,493 @@
+"""Checks durability: no acknowledged write is lost for good. It compares each key's writes with its final reads.
+
+An acknowledged write is lost if every final read of its key returns a value that certainly came before it. Two things
+show which value came first:
+
+    real time     some completed operation had written or read the value before the write was invoked
+    versions      the value has a smaller version, for keys whose versions are consistent and agree with real time
+
+Final reads are those that were invoked after the last fault was lifted and the last write or cas had ended. Our runs
+mark them, after a quiet period. In other histories they must cover every key with an acknowledged write. The end of a
+truncated history does not count. A key without a successful final read is undecided, unless the time for the final
+reads ran out before its turn: then its writes are merely not verified.
+
+    write 17 → ok (1.9)   …   final reads: 12 (1.4), 12 (1.4)      17 is lost
+    write 17 → ok (1.9)   …   final reads: 12 (1.4), 17 (1.9)      17 is there
+    write 17 → ok (1.9)   …   final reads: 23 (2.1), 23 (2.1)      23 overwrote it
+
+If a value was written twice, a write counts as lost only if that holds whichever of the two was read.
+
+A write is verified if a final read returns it. An overwritten write is neither verified nor lost, so the number of lost
+writes is then a lower bound.
+
+A write is missed if a later read returned an older value, nobody saw it after that, and another write covered it. It
+may have been lost, so durability is not shown. But a store with follower reads misses writes all the time and loses
+none. So a read does not count if the history shows that it lagged:
+
+- it also missed a write that was seen later; or
+- its node did not lead, and either the write had been seen before, or some read is known to have lagged: in that way,
+  or by what its node said it had applied.
+
+    write 17 → ok   read on n2: 12   read on n1: 17   write 23 → ok          n2 lagged: 17 was seen later
+    write 17 → ok   read on the leader: 12            write 23 → ok          17 is missed: nobody saw it again
+
+A node leads if it has acknowledged a write, and since that began no other node has acknowledged one, and no fault has
+begun or ended. A read that names no node is taken for one of the leader. But where followers pass writes on, an
+acknowledgement shows no leader. That is assumed if, outside faults, the acknowledging node changed at least ten times,
+and at every fifth write or more.
+
+The check takes O(n log n). `missed_writes` implements the search for missed writes.
+
+Limits: a system that is still catching up after the quiet period looks like one that lost writes.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from splitbrain.checkers.certificates.durability import verify_durability
+from splitbrain.checkers.core.json_values import Token, to_token
+from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
+from splitbrain.checkers.core.wording import format_key, format_plain, format_version
+from splitbrain.checkers.durability.missed_writes import KeyAccess, MissedWrite, MissedWrites, Rank, Sighting
+from splitbrain.harness.base.deadline import with_checkpoints
+from splitbrain.harness.history import History, Operations
+from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.op import FINAL_READS, READS_CUT, Version
+from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
+from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+
+ANOMALIES_MAX: Final = 100
+KEYS_NAMED_MAX: Final = 5
+
+# The values of `KeyAccess.reads`.
+_READ: Final = True
+_WRITE: Final = False
+
+
+class LostWrite(NamedTuple):
+    """A lost write, the kind of evidence ("versions" or "real-time"), and the newest final read."""
+
+    write: KeyAccess
+    by: str
+    final: KeyAccess
+
+
+@dataclass(frozen=True)
+class Durability:
+    """Acknowledged writes survive every fault."""
+
+    info = CheckerInfo(
+        name="durability",
+        polls_budget=True,
+        models=REGISTER_MODELS,
+        cost="O(n log n)",
+        source="acknowledged writes against final reads",
+    )
+    verify = staticmethod(verify_durability)
+
+    def check(self, history: History, budget: Budget) -> Verdict:
+        name = self.info.name
+        accesses_by_key = _parse_accesses(history)
+        if not accesses_by_key:
+            reason = "no operation is a read, a write or a cas."
+            return Verdict(checker=name, answer="unknown", summary="Nothing was written or read.", reason=reason)
+        written_keys = {
+            code: accesses for code, accesses in accesses_by_key.items() if any(map(_is_acknowledged, accesses))
+        }
+        if not written_keys:
+            reason = "no write was acknowledged."
+            return Verdict(checker=name, answer="unknown", summary="Nothing was written.", reason=reason)
+
+        start, why_none = _find_final_reads(history)
+        finder = _LossFinder(history=history, name=name, keys=written_keys, start=start)
+        if why_none:
+            summary = "There is no final read of what was written."
+            return Verdict(checker=name, answer="unknown", summary=summary, counts=finder.count(), reason=why_none)
+        return finder.judge(budget)
+
+
+class _KeyHistory:
+    """The accesses of one key, and the order in which its values were written.
+
+    A value came before a write if its rank is lower. If the key's versions can be trusted, they are the ranks.
+    Otherwise a write has the rank (0, its invocation), and a value (0, the event by which it was certainly written).
+    """
+
+    def __init__(self, accesses: Sequence[KeyAccess], initial: Token) -> None:
+        self.accesses = accesses
+        self.initial = initial
+        self.writes = [access for access in accesses if _is_acknowledged(access)]
+        self.written_by = _find_write_deadlines(accesses, initial)
+        self.is_versioned = _are_versions_consistent(accesses) and _versions_follow_real_time(accesses, self.written_by)
+
+    def rank_write(self, write: KeyAccess) -> Rank:
+        if self.is_versioned:
+            return _get_version(write)
+        return (0, write.invoke)
+
+    def rank_read(self, read: KeyAccess) -> Rank:
+        if self.is_versioned:
+            return _get_version(read)
+        return (0, self.written_by.get(read.token, NEVER))
+
+    def list_sightings(self) -> list[Sighting]:
+        """List what reads returned, and what successful compare-and-sets replaced."""
+        newest_version_of: dict[Token, Version] = {}
+        if self.is_versioned:
+            for access in self.accesses:
+                if access.status == OK:
+                    version = _get_version(access)
+                    newest_version_of[access.token] = max(version, newest_version_of.get(access.token, version))
+        sightings = []
+        for access in self.accesses:
+            if access.reads:
+                sightings.append(Sighting(access, access.token, self.rank_read(access)))
+            for token in access.before:
+                if self.is_versioned:
+                    rank = newest_version_of.get(token, (NEVER, NEVER))
+                else:
+                    rank = (0, self.written_by.get(token, NEVER))
+                sightings.append(Sighting(access, token, rank))
+        return sightings
+
+    def find_verified(self, final_reads: Sequence[KeyAccess]) -> list[KeyAccess]:
+        """Find the acknowledged writes that one of these reads certainly returned."""
+        if self.is_versioned:
+            versions = {read.version for read in final_reads}
+            return [write for write in self.writes if write.version in versions]
+        write_counts = Counter(access.token for access in self.accesses if not access.reads and access.status != FAIL)
+        returned = {read.token for read in final_reads} - {self.initial}
+        return [write for write in self.writes if write.token in returned and write_counts[write.token] == 1]
+
+
+@dataclass
+class _LossFinder:
+    """Judges the keys of one history, whose final reads are invoked from event `start` on.
+
+    Attributes:
+        name: The name of the checker.
+        keys: By code, the accesses of each key that has an acknowledged write.
+        certificate: One entry for each decided key.
+        undecided: The keys without a successful final read, apart from those that the time was too short for.
+        unread: The number of acknowledged writes of all keys without a successful final read.
+    """
+
+    history: History
+    name: str
+    keys: dict[int, list[KeyAccess]]
+    start: int
+    lost: list[LostWrite] = field(default_factory=list)
+    verified: int = 0
+    unread: int = 0
+    undecided: list[Any] = field(default_factory=list)
+    missed: list[MissedWrite] = field(default_factory=list)
+    certificate: list[dict[str, Any]] = field(default_factory=list)
+
+    def judge(self, budget: Budget) -> Verdict:
+        operations = self.history.operations
+        initial = to_token(self.history.header.initial)
+        were_reads_cut_short = any(op.f == READS_CUT for op in self.history.fault_events)
+        keys_tried_at_end = set(operations.key[operations.invoke >= self.start].tolist())
+        search = MissedWrites(self.history, self.start)
+        for done_count, (code, accesses) in enumerate(self.keys.items()):
+            if budget.spent():
+                return self._build_verdict(timeout=f"the time ran out after {done_count} of {len(self.keys)} keys")
+            key = _KeyHistory(accesses, initial)
+            final_reads = [access for access in accesses if access.reads and access.invoke >= self.start]
+            lost: set[int] = set()
+            if final_reads:
+                lost = self._judge_key(operations.keys[code], key, final_reads)
+            else:
+                self.unread += len(key.writes)
+                if code in keys_tried_at_end or not were_reads_cut_short:
+                    self.undecided.append(operations.keys[code])
+            other_writes = [(write, key.rank_write(write)) for write in key.writes if write.invoke not in lost]
+            search.add_key(other_writes, key.list_sightings())
+        self.missed = search.list_missed()
+        return self._build_verdict()
+
+    def count(self) -> dict[str, int]:
+        writes = sum(_is_acknowledged(access) for accesses in self.keys.values() for access in accesses)
+        return {
+            "anomalies": len(self.lost),
+            "keys": len(self.keys),
+            "keys_undecided": len(self.keys) - len(self.certificate),
+            "acknowledged_writes": writes,
+            "verified_writes": self.verified,
+            "lost_writes": len(self.lost),
+            "lost_is_lower_bound": int(self.verified + len(self.lost) < writes),
+            "missed_writes": len(self.missed),
+            "unread_writes": self.unread,
+        }
+
+    def _judge_key(self, name: Any, key: _KeyHistory, final_reads: Sequence[KeyAccess]) -> set[int]:
+        """Count the verified and the lost writes of a key. Returns the invocations of the lost ones."""
+        newest_read = max(final_reads, key=key.rank_read)
+        by = "versions" if key.is_versioned else "real-time"
+        self.certificate.append({"key": name, "by": by, "final": newest_read.invoke})
+        self.verified += len(key.find_verified(final_reads))
+        newest_rank = key.rank_read(newest_read)
+        lost = [write for write in key.writes if key.rank_write(write) > newest_rank]
+        self.lost += [LostWrite(write=write, by=by, final=newest_read) for write in lost]
+        return {write.invoke for write in lost}
+
+    def _build_verdict(self, timeout: str = "") -> Verdict:
+        counts = self.count()
+        if self.lost:
+            return self._report_losses(counts)
+        if self.missed:
+            summary = "Durability is not shown."
+            reason = _describe_missed(self.history.operations, self.missed)
+            return Verdict(checker=self.name, answer="unknown", summary=summary, counts=counts, reason=reason)
+        if timeout or self.undecided or (self.unread and not self.verified):
+            summary = "Not every key could be decided."
+            reason = timeout or self._describe_undecided()
+            reason += f"; keys decided, with nothing lost: {len(self.certificate)} of {counts['keys']}."
+            return Verdict(checker=self.name, answer="unknown", summary=summary, counts=counts, reason=reason)
+        summary = f"No loss found; {self.verified:,} of {counts['acknowledged_writes']:,} writes were verified."
+        if self.unread:
+            summary += f" The time was too short to read back {self.unread:,}."
+        certificate = {"keys": self.certificate}
+        return Verdict(checker=self.name, answer="valid", summary=summary, counts=counts, certificate=certificate)
+
+    def _report_losses(self, counts: dict[str, int]) -> Verdict:
+        verb = "was" if self.verified == 1 else "were"
+        summary = (
+            f"{len(self.lost):,} of {counts['acknowledged_writes']:,} acknowledged writes were lost; "
+            f"{self.verified:,} {verb} verified."
+        )
+        if counts["lost_is_lower_bound"]:
+            summary = f"At least {summary}"
+        losses = sorted(self.lost, key=lambda loss: loss.write.invoke)
+        return Verdict(
+            checker=self.name,
+            answer="invalid",
+            summary=summary,
+            anomalies=tuple(_describe_loss(self.history.operations, loss) for loss in losses[:ANOMALIES_MAX]),
+            counts=counts,
+            certificate={"lost": [loss.write.invoke for loss in losses]},
+        )
+
+    def _describe_undecided(self) -> str:
+        if not self.undecided:
+            return "the time for the final reads ran out before any write was verified"
+        names = ", ".join(map(format_key, self.undecided[:KEYS_NAMED_MAX]))
+        if len(self.undecided) > KEYS_NAMED_MAX:
+            names += f" and {len(self.undecided) - KEYS_NAMED_MAX} more"
+        return f"no final read of {names} succeeded"
+
+
+def _parse_accesses(history: History) -> dict[int, list[KeyAccess]]:
+    """Group reads, writes and compare-and-sets by the code of their key."""
+    operations = history.operations
+    values = list(operations.values)
+    columns = (
+        operations.key,
+        operations.f,
+        operations.status,
+        operations.argument,
+        operations.result,
+        operations.invoke,
+        operations.response,
+        operations.generation,
+        operations.log_index,
+    )
+    rows = zip(*(column.tolist() for column in columns), strict=True)
+    accesses = defaultdict[int, list[KeyAccess]](list)
+    # This loop runs once per operation, so it builds its records by position.
+    for row, fields in enumerate(with_checkpoints(rows)):
+        key, f_code, status, argument_code, result_code, invoke, response, generation, log_index = fields
+        f = operations.fs[f_code]
+        argument = values[argument_code]
+        result = values[result_code]
+        version = (generation, log_index) if generation >= 0 else None
+        if f == "read" and status == OK:
+            accesses[key].append(KeyAccess(row, invoke, response, version, _READ, OK, result, to_token(result)))
+        elif f == "write":
+            token = to_token(argument)
+            accesses[key].append(KeyAccess(row, invoke, response, version, _WRITE, status, argument, token))
+        elif f == "cas" and isinstance(argument, list) and len(argument) == 2:
+            # A failed compare-and-set may return [expected, new, current value]. Then it is also a read.
+            if status == FAIL and isinstance(result, list) and len(result) == 3 and history.returns_state(row):
+                current = result[2]
+                accesses[key].append(KeyAccess(row, invoke, response, version, _READ, OK, current, to_token(current)))
+            expected, new = argument
+            before = (to_token(expected),) if status == OK else ()
+            accesses[key].append(KeyAccess(row, invoke, response, version, _WRITE, status, new, to_token(new), before))
+    return accesses
+
+
+def _find_final_reads(history: History) -> tuple[int, str]:
+    """Return (the event from which on reads are final, ""), or (0, why there are no final reads)."""
+    if history.truncated:
+        return 0, "the history was cut off, so its final reads are not all there."
+    unlifted = [window.id for window in fault_windows(history.fault_events) if window.stop_index is None]
+    if unlifted:
+        return 0, f"the fault {unlifted[0]} was never lifted, so no read is final."
+
+    operations = history.operations
+    read_code = operations.fs.index("read") if "read" in operations.fs else -1
+    may_write = operations.f != read_code
+    write_events = (operations.invoke[may_write], operations.completion[may_write])
+    last_write = max(int(events.max(initial=-1)) for events in write_events)
+    fault_events = [op for op in history.fault_events if op.f != READS_CUT]
+    last_fault_event = max((op.index for op in fault_events), default=-1)
+    start = max(last_write, last_fault_event) + 1
+
+    is_marked = any(op.f == FINAL_READS and op.index + 1 == start for op in fault_events)
+    if is_marked:
+        return start, ""
+    written_keys = set(operations.key[may_write & (operations.status == OK)].tolist())
+    unread_keys = written_keys - set(operations.key[operations.invoke >= start].tolist())
+    if unread_keys:
+        share = f"{len(unread_keys)} of {len(written_keys)}"
+        return 0, f"{share} keys were never read after the last write and the last fault."
+    return start, ""
+
+
+def _is_acknowledged(access: KeyAccess) -> bool:
+    return not access.reads and access.status == OK
+
+
+def _are_versions_consistent(accesses: Sequence[KeyAccess]) -> bool:
+    """Whether the versions of a key can be trusted.
+
+    Every successful access must have one, no version may belong to two values or two writes, and a value that was
+    written once must have only one version.
+    """
+    pairs = {(access.version, access.token) for access in accesses if access.status == OK}
+    versions = {version for version, _ in pairs}
+    writes = [access for access in accesses if not access.reads and access.status != FAIL]
+    written_versions = [write.version for write in writes if write.version is not None]
+    is_shared_by_values = len(versions) < len(pairs)
+    is_shared_by_writes = len(set(written_versions)) < len(written_versions)
+    if None in versions or is_shared_by_values or is_shared_by_writes:
+        return False
+    write_counts = Counter(write.token for write in writes)
+    version_counts = Counter(token for _, token in pairs)
+    return all(count == 1 for token, count in version_counts.items() if write_counts[token] == 1)
+
+
+def _find_write_deadlines(accesses: Sequence[KeyAccess], initial: Token) -> dict[Token, int]:
+    """Find the event by which each value had certainly been written. Values without a known write are left out.
+
+    With one writer, that is the first response of an operation that wrote or read the value. With several, a final read
+    may have returned any of them, so it is the response of the last writer.
+    """
+    writers: dict[Token, list[KeyAccess]] = {}
+    for access in accesses:
+        if not access.reads and access.status != FAIL:
+            writers.setdefault(access.token, []).append(access)
+    written_by = {token: max(write.response for write in writes) for token, writes in writers.items()}
+    written_by.setdefault(initial, -1)
+    for access in accesses:
+        seen_tokens = (access.token,) if access.reads else access.before
+        for token in seen_tokens:
+            candidates = writers.get(token, ())
+            if len(candidates) == 1 and token != initial and candidates[0].invoke < access.response:
+                written_by[token] = min(written_by[token], access.response)
+    return written_by
+
+
+def _versions_follow_real_time(accesses: Sequence[KeyAccess], written_by: dict[Token, int]) -> bool:
+    """Whether versions grow along real time: what had certainly been written before a write was invoked is older."""
+    proofs = deque(sorted(_list_proven_versions(accesses, written_by)))
+    newest = (-1, -1)  # the highest version that was proven before the current write began
+    for invoke, version in sorted(_list_written_versions(accesses)):
+        while proofs and proofs[0][0] < invoke:
+            _, proven_version = proofs.popleft()
+            newest = max(newest, proven_version)
+        if newest >= version:
+            return False
+    return True
+
+
+def _list_proven_versions(accesses: Sequence[KeyAccess], written_by: dict[Token, int]) -> Iterator[tuple[int, Version]]:
+    """Yield (event, version) for versions that had certainly been written by that event.
+
+    A compare-and-set also proves the value that it replaced, if that value had only one version.
+    """
+    versions_of: dict[Token, set[Version]] = {}
+    for access in accesses:
+        if access.status == OK:
+            version = _get_version(access)
+            versions_of.setdefault(access.token, set()).add(version)
+            yield access.response, version
+    for access in accesses:
+        for token in access.before:
+            versions = versions_of.get(token, set())
+            if len(versions) == 1:
+                [version] = versions
+                yield written_by.get(token, NEVER), version
+
+
+def _list_written_versions(accesses: Sequence[KeyAccess]) -> Iterator[tuple[int, Version]]:
+    """Yield (invocation, version) of every write, including indeterminate ones whose version a read returned."""
+    indeterminate_starts: dict[Token, int] = {}
+    acknowledged: set[Version] = set()
+    for access in accesses:
+        if _is_acknowledged(access):
+            acknowledged.add(_get_version(access))
+            yield access.invoke, _get_version(access)
+        elif not access.reads and access.status == INFO:
+            indeterminate_starts.setdefault(access.token, access.invoke)
+    for access in accesses:
+        if access.reads and access.token in indeterminate_starts and access.version not in acknowledged:
+            yield indeterminate_starts[access.token], _get_version(access)
+
+
+def _get_version(access: KeyAccess) -> Version:
+    assert access.version is not None
+    return access.version
+
+
+def _describe_loss(operations: Operations, loss: LostWrite) -> Anomaly:
+    write = loss.write
+    final = loss.final
+    key = operations.keys[operations.key[write.row]]
+    process = operations.names[operations.process[write.row]]
+    time_ns = int(operations.response_ns[write.row])
+    at_time = f" at {time_ns / 1e9:.3f} s" if time_ns >= 0 else ""
+    node = operations.names[operations.node[final.row]]
+    from_node = "" if node is None else f" from {node}"
+    sentence = (
+        f"p{process}'s write of {_format_versioned(write)} to {format_key(key)} was acknowledged{at_time}, then lost. "
+        f"All later reads return older values, at best {_format_versioned(final)}{from_node}."
+    )
+    return Anomaly(
+        name="lost-write",
+        guarantee="durability",
+        sentence=sentence,
+        key=key,
+        ops=(write.invoke, final.invoke),
+        culprit=final.invoke,
+        rule="lost-write",
+        certificate={"write": write.invoke, "final": final.invoke, "by": loss.by},
+    )
+
+
+def _describe_missed(operations: Operations, missed: Sequence[MissedWrite]) -> str:
+    write, read = missed[0]
+    key = operations.keys[operations.key[write.row]]
+    writer = operations.names[operations.process[write.row]]
+    reader = operations.names[operations.process[read.row]]
+    node = operations.names[operations.node[read.row]]
+    at_node = "" if node is None else f" at {node}"
+    subject = "1 acknowledged write was" if len(missed) == 1 else f"{len(missed):,} acknowledged writes were"
+    return (
+        f"{subject} missed, never seen again and then overwritten, which may hide a loss. For example, p{writer} wrote "
+        f"{format_plain(write.value)} to {format_key(key)} (event {write.invoke}), and p{reader} later found an older "
+        f"value{at_node} (event {read.invoke}). Keys that are written only once settle this: --write-once 1."
+    )
+
+
+def _format_versioned(access: KeyAccess) -> str:
+    """Format a value with its version, if it has one: "17 (version 1.9)"."""
+    text = format_plain(access.value)
+    if access.version:
+        text += f" (version {format_version(access.version)})"
+    return text

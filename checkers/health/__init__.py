@@ -1,0 +1,1 @@
+"""Checks the run and its servers, not the data: evidence, coverage, exits, availability, statistics and logs."""

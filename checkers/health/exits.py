@@ -1,0 +1,172 @@
+"""Finds servers that exited unasked, or did not come back.
+
+    n2: the server exited with code 1 at 4.2 s, and never ran again: IndexError: list index out of range
+
+Stopping is the right answer to a disk that fails, to damaged files, to a lack of memory, and to being removed from the
+cluster. Such an exit is only reported, and so is one that the system declares as normal.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.harness.base.words import format_count
+from splitbrain.harness.history.fault_families import PERMANENT_DAMAGE, TEMPORARY_DAMAGE
+from splitbrain.harness.history.faults import FaultWindow
+from splitbrain.harness.history.servers import (
+    NOT_LISTENING,
+    NOT_SERVING,
+    RUNNING,
+    ServerExit,
+    Servers,
+    describe_program,
+)
+from splitbrain.harness.history.upgrades import NodeUpgrade
+from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+
+GRACE_S: Final = 5.0
+"""How long after the lifting a server that ran into temporary damage may take to exit."""
+GUARANTEE: Final = "stability"
+AFTER_UPGRADE: Final = "After the upgrade, "
+ANOMALIES_MAX: Final = 100
+QUOTE_MAX: Final = 270
+"""How many characters to quote from the end of a log. The terminal report would cut off the end of a longer quote."""
+
+EXITED: Final = AnomalyKind(
+    name="server-exit",
+    headline="Servers exited unasked",
+    single="A server exited unasked",
+    one="server exited unasked",
+    many="unasked exits of servers",
+    severity=46,
+)
+NOT_BACK: Final = AnomalyKind(
+    name="server-not-back",
+    headline="Servers did not come back",
+    single="A server did not come back",
+    one="server did not come back",
+    many="servers did not come back",
+    severity=45,
+)
+INFO: Final = CheckerInfo(name="servers", guarantees=(GUARANTEE,), kinds=(EXITED, NOT_BACK))
+
+
+def check_servers(
+    servers: Servers, faults: Sequence[FaultWindow], upgrades: Iterable[NodeUpgrade] = ()
+) -> Verdict | None:
+    """Return a violation for the servers that failed without an excuse, or None if none did."""
+    upgraded_at_s = {upgrade.node: upgrade.stopping_ns / 1e9 for upgrade in upgrades if upgrade.stopping_ns is not None}
+    anomalies = []
+    for server_exit in servers.exits or ():
+        if server_exit.code is None or find_excuse(server_exit, faults):
+            continue
+        sentence = describe_exit(server_exit)
+        if server_exit.started_s > upgraded_at_s.get(server_exit.node, math.inf):
+            sentence = f"{AFTER_UPGRADE}{sentence}"
+        anomalies.append(Anomaly(name=EXITED.name, guarantee=GUARANTEE, sentence=sentence, key=server_exit.node))
+
+    reported_nodes = {anomaly.key for anomaly in anomalies}
+    for node, state in servers.states.items():
+        if node in reported_nodes or may_stay_down(node, faults):
+            continue
+        sentence = _describe_absence(node, state, servers)
+        if not sentence:
+            continue
+        if node in upgraded_at_s:
+            sentence = f"{AFTER_UPGRADE}{sentence}"
+        anomalies.append(Anomaly(name=NOT_BACK.name, guarantee=GUARANTEE, sentence=sentence, key=node))
+
+    if not anomalies:
+        return None
+    nodes = sorted({anomaly.key for anomaly in anomalies})
+    verdict = Verdict(
+        checker=INFO.name,
+        answer="invalid",
+        summary=f"{format_count(len(nodes), 'server')} failed: {', '.join(nodes)}.",
+        anomalies=tuple(anomalies[:ANOMALIES_MAX]),
+        counts={"anomalies": len(anomalies)},
+    )
+    return with_facts(verdict, INFO)
+
+
+def find_excuse(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> str:
+    """Say why a server was right to exit, as in "after disk-full-2 began"; "" if it was not."""
+    for fault in faults:
+        if server_exit.node in fault.nodes and _is_possible_cause(fault, server_exit):
+            return f"after {fault.id} began"
+    if server_exit.has_bad_disk:
+        return "after its disk had failed"
+    return "as the system declares" if server_exit.is_normal else ""
+
+
+def may_stay_down(node: str, faults: Sequence[FaultWindow]) -> bool:
+    """Whether a fault has left this node in a state in which its server need not serve."""
+    for fault in faults:
+        is_in_force = fault.kind in TEMPORARY_DAMAGE and fault.stop_ns is None
+        if node in fault.nodes and (fault.kind in PERMANENT_DAMAGE or is_in_force):
+            return True
+    return False
+
+
+def find_excused_logs(servers: Servers | None, faults: Sequence[FaultWindow]) -> frozenset[str]:
+    """Find the logs that may report an allowed crash: "n1" for all of a node, "n1/manager.log" for one program's."""
+    logs: set[str] = set()
+    for fault in faults:
+        if fault.kind in PERMANENT_DAMAGE | TEMPORARY_DAMAGE:
+            logs.update(fault.nodes)
+    if servers is not None:
+        for server_exit in servers.exits or ():
+            if server_exit.has_bad_disk:
+                logs.add(server_exit.node)
+            elif server_exit.is_normal:
+                logs.add(f"{server_exit.node}/{server_exit.program}.log")
+    return frozenset(logs)
+
+
+def describe_exit(server_exit: ServerExit) -> str:
+    """Describe the exit status, and quote the last lines of the log."""
+    return f"{describe_exit_status(server_exit)} Last lines: {_keep_tail(server_exit.last_lines)}"
+
+
+def describe_exit_status(server_exit: ServerExit) -> str:
+    """Say which program exited, when, and with which status."""
+    status = f"code {server_exit.code}"
+    if server_exit.out_of_memory:
+        status += ", out of memory,"
+    when = f"at {server_exit.noticed_s:.1f} s"
+    if server_exit.started_s > 0:
+        when += f", {server_exit.noticed_s - server_exit.started_s:.1f} s after it was started again"
+    program = describe_program(server_exit.program)
+    return f"{server_exit.node}: {program} exited with {status} {when}."
+
+
+def _is_possible_cause(fault: FaultWindow, server_exit: ServerExit) -> bool:
+    if fault.kind not in PERMANENT_DAMAGE | TEMPORARY_DAMAGE or server_exit.noticed_s < fault.start_ns / 1e9:
+        return False
+    if fault.kind in PERMANENT_DAMAGE or fault.stop_ns is None:
+        return True
+    if server_exit.noticed_s > fault.stop_ns / 1e9 + GRACE_S:
+        return False
+    # A server that is started on a repaired disk has not met the fault. One that joins a cluster again is still in it.
+    return fault.kind == "membership" or server_exit.started_s < fault.lifting_ns / 1e9
+
+
+def _describe_absence(node: str, state: str, servers: Servers) -> str:
+    """Say that a server does not serve at the end, if that is its own doing."""
+    if state in (NOT_LISTENING, NOT_SERVING):
+        symptom = "accepts no connections" if state == NOT_LISTENING else "no longer serves reads"
+        lines = _keep_tail(servers.last_lines.get(node, "unknown"))
+        return f"{node}: the server runs, but {symptom} although every fault is over. Last lines: {lines}"
+    for server_exit in servers.exits or ():
+        was_given_up = server_exit.is_normal and server_exit.back_s is None
+        if server_exit.node == node and state != RUNNING and was_given_up:
+            return f"{node} kept exiting, and was not started again. {describe_exit(server_exit)}"
+    return ""
+
+
+def _keep_tail(lines: str) -> str:
+    return lines if len(lines) <= QUOTE_MAX else f"…{lines[-QUOTE_MAX:]}"

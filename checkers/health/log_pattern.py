@@ -1,0 +1,201 @@
+"""Searches the logs of the nodes for crashes that a server survived, such as a crashed thread or child process.
+
+    nodes/n1/server.log:17: panic: runtime error: index out of range          a node panicked
+
+`exits` finds the servers that did not survive. PATTERN matches whole reports of runtimes, never a single word:
+`panicked: false` is not a crash. It leaves out tracebacks, as many servers log one whenever a peer is away. A system
+can declare more patterns (`interfaces.system`): `crash_log` for other lines that mean a crash, and `healthy_log` for
+lines that do not, whatever they look like.
+
+Logs are not part of a history, so the checker gets the folder to which the run collected them, with one subfolder for
+each node. Without it, the answer is "unknown".
+
+Limits: only the first LINE_BYTES_MAX of each line are read. Links are not followed, and compressed logs are not
+unpacked. The certificate names a file and a line, and the verifier only checks that this line matches.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from splitbrain.checkers.certificates import Checks
+from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.harness.base.words import format_count
+from splitbrain.harness.history import History
+from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
+
+PATTERN: Final = "|".join(
+    (
+        r"\bpanic: runtime error: ",  # Go
+        r"\bhttp: panic serving \S+: ",
+        r"^WARNING: DATA RACE\s*$",
+        r"\bthread '[^']*' (?:\(\d+\) )?panicked at ",  # Rust
+        r"\bAssertion `.*' failed\.",  # C
+        r"\bPANIC:  \S|\bwas terminated by signal (?:6|11)\b",  # PostgreSQL
+        r"==\d+== ?(?:ERROR|WARNING): \w+Sanitizer: ",
+        r"\bSegmentation fault +\(core dumped\)|^Segmentation fault\s*$",  # a shell, about its child
+    )
+)
+"""Matches the reports of a crash that runtimes print. Case is ignored."""
+LINE_BYTES_MAX: Final = 64 * 1024
+SHOWN_MAX: Final = 100
+LINE_SHOWN_MAX: Final = 300
+_LINES_PER_BUDGET_CHECK: Final = 4096
+
+KINDS: Final = (
+    AnomalyKind(
+        name="log-line",
+        headline="A server reported a crash",
+        one="log line reports a crash",
+        many="log lines report a crash",
+        severity=44,
+    ),
+)
+
+
+@dataclass(frozen=True)
+class LogPattern:
+    """Checks that no log line matches the crash pattern.
+
+    Attributes:
+        folder: Has one subfolder for each node; None if no logs were collected.
+        pattern: A case-insensitive regular expression for lines that mean a crash.
+        healthy: A regular expression for exceptions to `pattern`, or "".
+        excused: What is not searched: a node such as "n1" or a log such as "n1/manager.log", whose program was right to
+            stop, or a folder of data such as "n1/rollback".
+    """
+
+    info = CheckerInfo(
+        name="log-pattern",
+        guarantees=(),
+        kinds=KINDS,
+        polls_budget=True,
+        cost="O(bytes)",
+        source="a regular expression over node logs",
+    )
+    folder: Path | None = None
+    pattern: str = PATTERN
+    healthy: str = ""
+    excused: frozenset[str] = frozenset()
+
+    def check(self, history: History, budget: Budget) -> Verdict:
+        try:
+            matcher = _CrashMatcher(self.pattern, self.healthy)
+        except re.error as error:
+            return self._build_unknown(f"{error.pattern!r} is no regular expression: {error}")
+        if self.folder is None:
+            return self._build_unknown("no logs were given")
+        if not self.folder.is_dir():
+            return self._build_unknown(f"there are no node logs at {self.folder}")
+
+        anomalies: list[Anomaly] = []
+        counts = {"files": 0, "lines": 0, "anomalies": 0}
+        problem = ""
+        paths = [path for path in self.folder.rglob("*") if path.is_file() and not path.is_symlink()]
+        for path in sorted(paths):
+            if budget.spent():
+                problem = f"the time ran out after {counts['files']:,} files"
+                break
+            relative = path.relative_to(self.folder)
+            if any(relative.is_relative_to(excused) for excused in self.excused):
+                continue
+            counts["files"] += 1
+            try:
+                problem = self._search_file(path, matcher, counts, anomalies, budget)
+            except OSError as error:
+                problem = f"{path} cannot be read: {error.strerror}"
+            if problem:
+                break
+
+        if anomalies:
+            return Verdict(
+                checker=self.info.name,
+                answer="invalid",
+                summary=f"{counts['anomalies']:,} of {counts['lines']:,} log lines mean a crash.",
+                anomalies=tuple(anomalies),
+                counts=counts,
+            )
+        if problem:
+            return self._build_unknown(problem)
+        lines = format_count(counts["lines"], "log line")
+        files = format_count(counts["files"], "file")
+        summary = f"No sign of a crash in {lines} from {files}."
+        return Verdict(checker=self.info.name, answer="valid", summary=summary, counts=counts)
+
+    def verify(self, _: History, verdict: Verdict) -> Checks:
+        """Look up the lines that the anomalies name once more."""
+        return [partial(_check_line, self.folder or Path(), anomaly) for anomaly in verdict.anomalies]
+
+    def _search_file(
+        self, path: Path, matcher: _CrashMatcher, counts: dict[str, int], anomalies: list[Anomaly], budget: Budget
+    ) -> str:
+        """Add to `counts` and `anomalies`. Returns why the search stopped early, or ""."""
+        assert self.folder is not None
+        relative = path.relative_to(self.folder)
+        for number, line in enumerate(_read_lines(path), 1):
+            counts["lines"] += 1
+            if number % _LINES_PER_BUDGET_CHECK == 0 and budget.spent():
+                return f"the time ran out in {relative}, line {number:,}"
+            if matcher.matches(line):
+                counts["anomalies"] += 1
+                if len(anomalies) < SHOWN_MAX:
+                    anomalies.append(self._describe_line(relative, number, line))
+        return ""
+
+    def _describe_line(self, relative: Path, number: int, line: bytes) -> Anomaly:
+        node = relative.parts[0]
+        text = line.decode("utf-8", "backslashreplace").strip()
+        return Anomaly(
+            name="log-line",
+            guarantee="log-pattern",
+            sentence=f"Node {node} wrote in {relative}, line {number:,}: {text[:LINE_SHOWN_MAX]}",
+            key=node,
+            rule="log-pattern",
+            certificate={"file": str(relative), "line": number, "pattern": self.pattern, "healthy": self.healthy},
+        )
+
+    def _build_unknown(self, reason: str) -> Verdict:
+        summary = "The node logs were not searched."
+        return Verdict(checker=self.info.name, answer="unknown", summary=summary, reason=reason)
+
+
+def is_line_in_log(folder: Path, anomaly: Anomaly) -> bool:
+    """Whether the line that an anomaly names exists and matches the pattern."""
+    path = (folder / anomaly.certificate["file"]).resolve()
+    if not path.is_relative_to(folder.resolve()) or not path.is_file():
+        return False
+    matcher = _CrashMatcher(anomaly.certificate["pattern"], anomaly.certificate["healthy"])
+    for number, line in enumerate(_read_lines(path), 1):
+        if number == anomaly.certificate["line"]:
+            return matcher.matches(line)
+    return False
+
+
+def _check_line(folder: Path, anomaly: Anomaly) -> str:
+    return "" if is_line_in_log(folder, anomaly) else "the line is not in the log."
+
+
+class _CrashMatcher:
+    def __init__(self, pattern: str, healthy: str) -> None:
+        self.crash = re.compile(pattern.encode(), re.IGNORECASE)
+        self.healthy = re.compile(healthy.encode(), re.IGNORECASE) if healthy else None
+
+    def matches(self, line: bytes) -> bool:
+        """Whether a line means a crash."""
+        if not self.crash.search(line):
+            return False
+        return self.healthy is None or not self.healthy.search(line)
+
+
+def _read_lines(path: Path) -> Iterator[bytes]:
+    """Yield the lines of a file, each truncated to LINE_BYTES_MAX."""
+    with path.open("rb") as file:
+        while line := file.readline(LINE_BYTES_MAX):
+            yield line
+            while line and not line.endswith(b"\n"):  # skip the rest of a long line
+                line = file.readline(LINE_BYTES_MAX)

@@ -1,0 +1,94 @@
+"""Chooses the checkers for a history, and applies the options of `splitbrain check` to them.
+
+What only one option needs is imported when that option is given.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Sequence
+
+from splitbrain.checkers.core.compose import ends_by_itself
+from splitbrain.checkers.core.protocol import Checker
+from splitbrain.checkers.core.untimed import adapt_to_event_order
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.infer_model import guess_model
+from splitbrain.harness.history.validate import MODELS
+from splitbrain.harness.judging import suites
+from splitbrain.harness.judging.models import refuse_ignored_options
+from splitbrain.harness.judging.options import CheckOptions, parse_session_definition
+
+
+def choose_checkers(history: History, options: CheckOptions) -> list[Checker]:
+    """Return the checkers that the options name, or else the model's, ready to run.
+
+    Raises:
+        UsageError, PlanError: The history has no model, or the options do not suit it.
+    """
+    header = history.header
+    checkers = _create_checkers(history, options)
+    if options.sessions:
+        checkers = _apply_session_definition(checkers, options.sessions, header.model)
+    checkers = [apply_process_options(checker, options, header) for checker in checkers]
+    return [adapt_to_event_order(checker, header) for checker in checkers]
+
+
+def apply_process_options(checker: Checker, options: CheckOptions, header: Header) -> Checker:
+    """Apply --jobs and --memory to a checker. The limit on memory itself travels in the budget."""
+    if options.jobs > 1 and ends_by_itself(checker, header):
+        from splitbrain.checkers.core.by_key import Divided, Keyed
+
+        if isinstance(checker, Keyed) and checker.divides(header):
+            return Divided(checker, options.jobs)
+    if options.memory:
+        from splitbrain.checkers.core.separate_process import Isolated
+
+        return Isolated(checker)
+    return checker
+
+
+def _create_checkers(history: History, options: CheckOptions) -> list[Checker]:
+    model = history.header.model
+    rows = history.operations
+    functions = {rows.fs[code] for code in rows.function_codes()}
+    if options.checkers:
+        chosen = suites.create_checkers(options.checkers)
+        suites.require_fit(chosen, model, functions)
+        return chosen
+    if not suites.is_model(model):
+        raise UsageError(f"{options.path}: which model? {_describe_missing_model(history, functions)}.")
+    refuse_ignored_options(options, model)
+    return suites.suite_of(history.header, options.level, functions)
+
+
+def _describe_missing_model(history: History, functions: set[str]) -> str:
+    """Say why a history has no model, and which ones the user can choose."""
+    all_models = ", ".join(suites.list_models())
+    if history.header.model:
+        return f"its header says {history.header.model!r}; give --model, one of {all_models}"
+    named_functions = sorted(function for function in functions if function)
+    left_open = f"its operations ({', '.join(named_functions)}) leave it open"
+    guess = guess_model(history.events)
+    if guess.ambiguity:
+        return f"{left_open}, since {guess.ambiguity}; give --model {' or '.join(guess.candidates)}, if that is meant"
+    some_model_fits = any(functions <= operations.keys() for operations in MODELS.values())
+    if some_model_fits:
+        return f"{left_open}; give --model, one of {all_models}"
+    names = ", ".join(sorted(functions))
+    return f"no built-in one has all of its operations ({names}); --list shows what --model can choose"
+
+
+def _apply_session_definition(checkers: Sequence[Checker], words: Sequence[str], model: str) -> list[Checker]:
+    """Give the definition from --sessions to the checkers of session guarantees. There must be one."""
+    from splitbrain.checkers.sessions import Sessions
+
+    if not any(isinstance(checker, Sessions) for checker in checkers):
+        raise UsageError(f"--sessions is about session guarantees, and a {model} has none: add --model session.")
+    definition = parse_session_definition(words)
+    configured = []
+    for checker in checkers:
+        if isinstance(checker, Sessions):
+            checker = dataclasses.replace(checker, definition=definition)
+        configured.append(checker)
+    return configured

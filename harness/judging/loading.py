@@ -1,0 +1,62 @@
+"""Reads a history into memory, in the form that the chosen checkers need."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.files import open_history, size_of
+from splitbrain.harness.history.infer_model import DRAIN
+from splitbrain.harness.history.reader import LONG, read_history
+from splitbrain.harness.judging import suites
+from splitbrain.harness.judging.models import with_usual_level_name
+from splitbrain.harness.judging.options import CheckOptions
+
+LINE_BYTES_MAX: Final = 4 << 20
+"""How much of a line is read to see what kind of history a file holds."""
+
+
+def load_history(path: Path, options: CheckOptions, preferred: Sequence[str] = ()) -> History:
+    """Read a history, and apply the options to its header.
+
+    Args:
+        preferred: The models to choose from if the history's operations fit several.
+    """
+    history = _load_long_transactions(path, options) or read_history(path, options.header_fields(), preferred)
+    history = with_usual_level_name(history.with_relative_times())
+    if DRAIN in history.operations.fs and _wants_dequeues(history.header, options):
+        from splitbrain.harness.history.drains import expand_drains
+
+        return History(history.header, expand_drains(history.events), history.truncated)
+    return history
+
+
+def _load_long_transactions(path: Path, options: CheckOptions) -> History | None:
+    """Read a long file of transactions into columns. Returns None for other files, or if other checkers are chosen."""
+    if not path.is_file() or size_of(path) < LONG or not _begins_with_transactions(path):
+        return None
+    if options.checkers:
+        from splitbrain.checkers.transactions import Transactions
+
+        if not all(isinstance(checker, Transactions) for checker in suites.create_checkers(options.checkers)):
+            return None
+    from splitbrain.checkers.transactions.column_reader import read_transactions
+
+    return read_transactions(path, options.header_fields())
+
+
+def _begins_with_transactions(path: Path) -> bool:
+    """Whether one of the first two lines of a file looks like a transaction."""
+    with open_history(path) as file:
+        lines = [file.readline(LINE_BYTES_MAX) for _ in range(2)]
+    return any(line.startswith(b"{") and b'"txn"' in line for line in lines)
+
+
+def _wants_dequeues(header: Header, options: CheckOptions) -> bool:
+    """Whether a checker needs each drain of a queue as a series of dequeues."""
+    from splitbrain.checkers.datatypes import TotalQueue
+
+    chosen = suites.create_checkers(options.checkers or ())
+    return header.model == suites.TOTAL_QUEUE or any(isinstance(checker, TotalQueue) for checker in chosen)

@@ -1,0 +1,121 @@
+"""The options of `splitbrain check`, and the combinations of them that are refused."""
+
+from __future__ import annotations
+
+import argparse
+import dataclasses
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from splitbrain.harness.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from splitbrain.checkers.core.protocol import Budget
+    from splitbrain.checkers.sessions import Definition
+    from splitbrain.harness.interfaces.protocols import Progress
+
+
+BUDGET_S: Final = 120.0
+
+
+@dataclass(frozen=True)
+class CheckOptions:
+    """What to check, and how: the options of `splitbrain check`.
+
+    Attributes:
+        path: A history file or a run directory.
+        model, initial, fail_cas, nil_reads, level: Replace what the header of the history says; `initial` is JSON.
+        sessions: The definition of session guarantees, as words.
+        checkers: Names of the checkers to use instead of the model's.
+        budget: Seconds; None for BUDGET_S, or for the plan's budget if a run is judged as a whole.
+        memory: MiB for each checker, or for each of its jobs, which then runs in a separate process; 0 for no limit.
+        jobs: How many processes share the work.
+        stream: Whether to judge event by event.
+        verify: How many certificates to verify: quick, all or none. See `judge.verify_certificates`.
+    """
+
+    path: Path
+    model: str | None = None
+    initial: str | None = None
+    fail_cas: str | None = None
+    nil_reads: str | None = None
+    level: str = ""
+    sessions: Sequence[str] = ()
+    checkers: Sequence[str] | None = None
+    budget: float | None = None
+    memory: int = 0
+    jobs: int = 1
+    stream: bool = False
+    verify: str = "quick"
+
+    @classmethod
+    def of(cls, arguments: argparse.Namespace) -> CheckOptions:
+        """Take the options from the parsed command line."""
+        values = {option.name: getattr(arguments, option.name) for option in dataclasses.fields(cls)}
+        return cls(**values)
+
+    def meaning_arguments(self) -> list[str]:
+        """Return the options that can change the verdict, as they are typed: `["--model=register"]`."""
+        arguments = []
+        for name in ("model", "initial", "fail_cas", "nil_reads", "level", "sessions", "checkers"):
+            value = getattr(self, name)
+            if not value:
+                continue
+            flag = "--" + name.replace("_", "-")
+            text = value if isinstance(value, str) else ",".join(value)
+            arguments.append(f"{flag}={text}")
+        return arguments
+
+    def header_fields(self) -> dict[str, Any]:
+        """Return the fields of the history's header that the options replace."""
+        names = ("model", "level", "fail_cas", "nil_reads")
+        fields = {name: getattr(self, name) for name in names if getattr(self, name)}
+        if self.initial is not None:
+            try:
+                fields["initial"] = msgspec.json.decode(self.initial)
+            except msgspec.DecodeError as error:
+                raise UsageError(f"--initial must be JSON, not {self.initial!r}: {error}.") from error
+        return fields
+
+    def new_budget(self, progress: Progress, default_s: float = BUDGET_S) -> Budget:
+        """Return a budget that begins now. It lasts `default_s` unless the options name a time."""
+        from splitbrain.checkers.core.protocol import Budget
+
+        return Budget(self.budget or default_s, mebibytes=self.memory, listener=progress)
+
+
+def refuse_conflicting_options(options: CheckOptions) -> None:
+    """Raise UsageError for mistakes in the options that show before anything is read."""
+    if options.sessions:
+        parse_session_definition(options.sessions)
+    if options.stream and (options.sessions or options.checkers):
+        flag = "--sessions" if options.sessions else "--checkers"
+        raise UsageError(f"--stream always uses the same checkers and definitions: leave out {flag}, or --stream.")
+    if options.stream and options.verify == "all":
+        raise UsageError("--stream does not keep the events that a re-check needs: leave out --verify, or --stream.")
+    if options.stream and (options.memory or options.jobs > 1):
+        flag = "--memory" if options.memory else "--jobs"
+        raise UsageError(f"--stream judges in this process, and starts no other: leave out {flag}, or --stream.")
+
+
+def parse_session_definition(words: Sequence[str]) -> Definition:
+    """Parse the value of --sessions.
+
+    Raises:
+        UsageError: A word is unknown, or two contradict each other.
+    """
+    from splitbrain.checkers.sessions import Definition
+    from splitbrain.checkers.sessions.definition import ORDERS
+
+    orders = [word for word in words if word in ORDERS]
+    unknown_words = set(words) - {*orders, "per-key"}
+    if len(orders) > 1 or unknown_words:
+        wanted = f"one of {', '.join(ORDERS)}, and per-key"
+        raise UsageError(f"--sessions must be {wanted}, not {','.join(words)!r}.")
+    order = orders[0] if orders else "real-time"
+    is_per_key = "per-key" in words
+    return Definition(order, is_per_key)  # type: ignore[arg-type]  # the order is one of ORDERS

@@ -1,0 +1,76 @@
+"""What `splitbrain check` returns, and how it writes that as a page."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.output import escape_unencodable
+from splitbrain.harness.history import History
+from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.harness.publishing import stories
+from splitbrain.harness.verdicts.result import Counts, Result
+
+if TYPE_CHECKING:
+    from splitbrain.reports.story import Story
+
+
+REPORTS_END: Final = 1.6
+"""The time at which to give up writing reports, as a multiple of the budget."""
+
+
+@dataclass(frozen=True)
+class CheckResult:
+    """The result of a check.
+
+    Attributes:
+        result, story: The verdict, and what happened.
+        run: The run directory, if it was judged as a whole.
+        history: None if it was streamed, or is in the run directory.
+        warning: A sentence for the user if a stored violation stands in spite of this check; otherwise "".
+    """
+
+    result: Result
+    story: Story
+    run: Run | None = None
+    history: History | None = None
+    warning: str = ""
+
+    def write_page(self, page: Path, options: CheckOptions) -> None:
+        """Write the HTML page of the check that had these options."""
+        from splitbrain.harness.publishing import pages
+
+        if self.run is not None:
+            _, html = stories.render_run(self.run, self.result)
+            pages.save_page(page, html)
+        else:
+            arguments = [str(options.path), *options.meaning_arguments()]
+            pages.write_history_page(page, arguments, self.result, self.story, self.history)
+
+
+def validate_page(page: Path, history: Path) -> None:
+    """Validate the path of the page before any time is spent on the history.
+
+    Raises:
+        UsageError: The page would replace the history, or its folder does not exist.
+    """
+    if page.exists() and history.exists() and page.samefile(history):
+        raise UsageError(f"{page} is the history itself, which the page would replace: use another name.")
+    if not page.parent.is_dir():
+        raise UsageError(f"{page}: the page cannot be written, since there is no folder {page.parent}.")
+
+
+def make_inconclusive(path: Path, reason: str) -> CheckResult:
+    """Return the inconclusive result for a history that could not be read or streamed."""
+    result = Result(
+        outcome="inconclusive",
+        headline="The history could not be judged.",
+        title=escape_unencodable(path.name),
+        counts=Counts(operations=0, ok=0, fail=0, info=0),
+        verdicts=(),
+        reason=escape_unencodable(reason),
+    )
+    return CheckResult(result=result, story=stories.build_story_without_history(result))

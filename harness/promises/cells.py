@@ -1,0 +1,183 @@
+"""Chooses a small set of (configuration, faults, workload) rows that covers every pair of choices.
+
+There are thousands of combinations, but most bugs need at most two particular choices to show (Kuhn, Wallace and Gallo
+2004). So it is enough to cover:
+
+- every possible pair of values of two dimensions;
+- each such pair again in a row where all promises hold, if there is one, since an expected violation can hide a bug;
+- every reason that the system gives for or against a guarantee.
+
+Rows are chosen greedily, with ties going to the first, so the same promises always give the same table.
+
+    choose_cells(promises, {"register": ("linearizability", "durability")})
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import combinations, product
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from splitbrain.harness.interfaces.arguments import format_setting
+from splitbrain.harness.plan import Setting
+from splitbrain.harness.promises.promise import Configuration, Faults, NamedRow, Promise, Promises, Statement
+
+if TYPE_CHECKING:
+    from splitbrain.harness.interfaces.protocols import Option
+
+
+class Cell(msgspec.Struct, frozen=True, kw_only=True):
+    """The definition of one row of the table.
+
+    Attributes:
+        name: The name of a named row; otherwise "".
+        workload: The name of the workload.
+        configuration: The value of every dimension.
+        faults: The fault kinds, sorted.
+        settings: Fields of the plan that this row overrides.
+        options: Options of the system that this row overrides.
+        promises: What the system promises for each guarantee that the workload checks.
+    """
+
+    name: str = ""
+    workload: str
+    configuration: dict[str, Setting]
+    faults: tuple[str, ...] = ()
+    settings: dict[str, Any] = {}
+    options: dict[str, Setting] = {}
+    promises: dict[str, Promise] = {}
+
+    @property
+    def guarantees(self) -> tuple[str, ...]:
+        """The guarantees that this row checks, in column order."""
+        return tuple(self.promises)
+
+    def describe(self, usual: Mapping[str, Setting]) -> str:
+        """Describe how the configuration differs from the usual one."""
+        words = []
+        for name, value in self.configuration.items():
+            if usual.get(name) != value:
+                words.append(f"{name}={format_setting(value)}")
+        return " ".join(words) or "all as usual"
+
+    def format_faults(self) -> str:
+        """Join the kinds of faults: "kill+partition", or "none"."""
+        return "+".join(self.faults) or "none"
+
+
+@dataclass(frozen=True)
+class NarrowedPromises:
+    """The part of a system's `Promises` (`whole`) that the current environment can test."""
+
+    whole: Promises
+    dimensions: Mapping[str, Sequence[Setting]]
+    faults: Sequence[Faults]
+    workloads: Sequence[str]
+    guarantees: Sequence[str]
+    scenarios: Sequence[NamedRow]
+    statements: Sequence[Statement]
+
+    @classmethod
+    def to(cls, whole: Promises, options: Sequence[Option], kinds: Collection[str]) -> NarrowedPromises:
+        """Drop the option values and faults that aren't available.
+
+        Args:
+            whole: The system's promises.
+            options: The system's options, with their allowed values.
+            kinds: The fault kinds that can be injected.
+        """
+        choices = {option.name: option.choices or (True, False) for option in options}
+        dimensions = {}
+        for name, values in whole.dimensions.items():
+            if name in choices:
+                dimensions[name] = tuple(value for value in values if value in choices[name])
+        return cls(
+            whole=whole,
+            dimensions=dimensions,
+            faults=tuple(faults for faults in whole.faults if faults.issubset(kinds)),
+            workloads=whole.workloads,
+            guarantees=whole.guarantees,
+            scenarios=whole.scenarios,
+            statements=whole.statements,
+        )
+
+    def possible(self, configuration: Configuration) -> bool:
+        return self.whole.possible(configuration)
+
+    def level(self, configuration: Configuration) -> str:
+        return self.whole.level(configuration)
+
+    def promise(self, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
+        return self.whole.promise(configuration, faults, guarantee, anomaly)
+
+
+def choose_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
+    """Choose rows that cover every pair and reason. `judged` lists the guarantees that each workload checks."""
+    cells = list(_list_all_cells(promises, judged))
+    # This is greedy set cover. Each pair or reason is one bit, and a cell's mask has the bits that it covers.
+    bit_numbers: dict[Any, int] = {}
+    masks = [_coverage_mask(cell, bit_numbers) for cell in cells]
+    uncovered = (1 << len(bit_numbers)) - 1
+    chosen: list[int] = []
+    while uncovered:
+        best = max(range(len(cells)), key=lambda index: (masks[index] & uncovered).bit_count())
+        assert masks[best] & uncovered, "every target comes from a cell"
+        chosen.append(best)
+        uncovered &= ~masks[best]
+    return [cells[index] for index in sorted(chosen)]
+
+
+def list_named_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
+    """Return the named rows whose options and faults are available."""
+    known = {name: set(values) for name, values in promises.dimensions.items()}
+    kinds = {kind for faults in promises.faults for kind in faults}
+    cells = []
+    for row in promises.scenarios:
+        has_options = all(value in known.get(name, ()) for name, value in row.configuration.items())
+        if has_options and kinds.issuperset(row.faults):
+            cell = build_cell(promises, judged[row.workload], row.workload, row.configuration, row.faults)
+            cells.append(msgspec.structs.replace(cell, name=row.name, settings=row.settings, options=row.options))
+    return cells
+
+
+def build_cell(
+    promises: Promises,
+    guarantees: Sequence[str],
+    workload: str,
+    configuration: Mapping[str, Setting],
+    faults: Sequence[str],
+) -> Cell:
+    """Build a cell, and look up what is promised for each of the `guarantees` that its workload checks."""
+    kinds = frozenset(faults)
+    return Cell(
+        workload=workload,
+        configuration=dict(configuration),
+        faults=tuple(sorted(kinds)),
+        promises={guarantee: promises.promise(configuration, kinds, guarantee) for guarantee in guarantees},
+    )
+
+
+def _list_all_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> Iterator[Cell]:
+    names = list(promises.dimensions)
+    for values in product(*promises.dimensions.values()):
+        configuration = dict(zip(names, values, strict=True))
+        if not promises.possible(configuration):
+            continue
+        for faults, (workload, guarantees) in product(promises.faults, judged.items()):
+            yield build_cell(promises, guarantees, workload, configuration, sorted(faults))
+
+
+def _coverage_mask(cell: Cell, bit_numbers: dict[Any, int]) -> int:
+    """Return the pairs and reasons that a cell covers as a bit mask. `bit_numbers` assigns a bit to each new one."""
+    choices = [*cell.configuration.items(), ("faults", cell.faults), ("workload", cell.workload)]
+    targets: list[Any] = list(combinations(choices, 2))
+    if all(promise.holds for promise in cell.promises.values()):
+        targets += [("holds", pair) for pair in targets]
+    targets += [(guarantee, promise.reason) for guarantee, promise in cell.promises.items()]
+    mask = 0
+    for target in targets:
+        mask |= 1 << bit_numbers.setdefault(target, len(bit_numbers))
+    return mask

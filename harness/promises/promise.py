@@ -1,0 +1,115 @@
+"""The protocol through which a system declares its promises to `splitbrain run --matrix`.
+
+A promise is a pure function of the configuration, the fault kinds and the guarantee. If it holds, a single violation is
+a bug. If it doesn't, violations are expected.
+
+    promises.promise({"replication": "async", ...}, frozenset({"partition"}), "durability")
+    Promise(holds=False, reason="a replaced leader cuts off what only it has when it follows the next one")
+
+A statement is a claim, such as "asynchronous replication is fastest", that is checked against the figures of a few
+named scenarios.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+import msgspec
+
+from splitbrain.harness.plan import Setting
+from splitbrain.harness.promises.figures import Figures
+
+Configuration = Mapping[str, Setting]
+"""The system's options by name. Options that aren't dimensions keep their defaults."""
+Faults = frozenset[str]
+"""The fault kinds that may occur; empty for a run without faults."""
+
+
+class Promise(msgspec.Struct, frozen=True):
+    """Whether a guarantee holds, and why or why not, in one sentence."""
+
+    holds: bool
+    reason: str
+
+
+class NamedRow(msgspec.Struct, frozen=True, kw_only=True):
+    """A named row of the table, with settings that are tuned to show one behaviour.
+
+    Attributes:
+        name: The name of the row.
+        workload: The name of the workload.
+        configuration: The value of every dimension.
+        faults: The fault kinds.
+        settings: Other fields of the plan, such as `target`, `nodes` or `duration_s`.
+        options: Options of the system that aren't dimensions.
+        docker: Whether the row is also run on containers.
+    """
+
+    name: str
+    workload: str
+    configuration: dict[str, Setting]
+    faults: tuple[str, ...] = ()
+    settings: dict[str, Any] = {}
+    options: dict[str, Setting] = {}
+    docker: bool = False
+
+
+@dataclass(frozen=True)
+class Statement:
+    """A claim about the system that named rows can confirm.
+
+    Attributes:
+        sentence: The claim.
+        scenarios: The names of the rows that it needs.
+        judge: Takes their figures by name. Returns whether they confirm the claim, and a summary of them.
+    """
+
+    sentence: str
+    scenarios: tuple[str, ...]
+    judge: Callable[[Mapping[str, Figures]], tuple[bool, str]]
+
+
+class Promises(Protocol):
+    """Everything that a system promises."""
+
+    @property
+    def dimensions(self) -> Mapping[str, Sequence[Setting]]:
+        """The options that affect promises, each with its values, safest first."""
+
+    @property
+    def workloads(self) -> Sequence[str]:
+        """Names of the workloads whose checkers judge the guarantees."""
+
+    @property
+    def guarantees(self) -> Sequence[str]:
+        """Names of the guarantees. Each is named after the checker that judges it."""
+
+    @property
+    def faults(self) -> Sequence[Faults]:
+        """The combinations of fault kinds to test, starting with the empty one."""
+
+    @property
+    def scenarios(self) -> Sequence[NamedRow]:
+        """The named rows."""
+
+    @property
+    def statements(self) -> Sequence[Statement]:
+        """What the named rows show."""
+
+    def possible(self, configuration: Configuration) -> bool:
+        """Whether this combination of options is valid and meaningful."""
+
+    def level(self, configuration: Configuration) -> str:
+        """The isolation level that the guarantee "transactions" stands for in this configuration."""
+
+    def promise(self, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
+        """Say whether a guarantee is promised, and why.
+
+        Args:
+            configuration: The value of every dimension.
+            faults: The fault kinds that may occur.
+            guarantee: One of `guarantees`. If "transactions" is among them, it may also be an isolation level.
+            anomaly: Asks only whether anomalies of this kind are ruled out (`anomalies.py`); "" asks about all.
+        """

@@ -1,0 +1,191 @@
+"""Keeps a finished run in a store: verdict, certificates, reports, the compressed history, and a line in the index.
+
+    folder = begin_run(test, store)
+    kept = keep(execute(test, folder), store)
+
+With `begin_run`, the run is in the store from its start, even if the harness is killed. If the run was made in a
+scratch folder, `keep` moves it into the store.
+"""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from splitbrain.harness.archive.store import Run, create_run
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
+from splitbrain.harness.base.errors import StoreError
+from splitbrain.harness.publishing.stories import build_run_story, build_story_without_history, render_run
+from splitbrain.harness.runs.repeat_command import repeat_command_of
+from splitbrain.harness.verdicts.result import Result
+
+if TYPE_CHECKING:
+    from splitbrain.harness.archive.record import Record
+    from splitbrain.harness.runs.finished import FinishedRun
+    from splitbrain.harness.runs.resolve import Test
+    from splitbrain.reports.story import Story
+
+
+@dataclass(frozen=True)
+class KeptRun:
+    """A run in a store.
+
+    Attributes:
+        run: Its directory.
+        result: What `verdict.json` holds: the result without certificates.
+        story: The explanation of the result.
+        record: Its entry in the store's index.
+    """
+
+    run: Run
+    result: Result
+    story: Story
+    record: Record
+
+
+def begin_run(test: Test, store: Path) -> Path:
+    """Make the directory of a run in a store, with the plan and the versions of what is tested.
+
+    Raises:
+        StoreError: The directory cannot be made.
+    """
+    from splitbrain.harness.publishing.pages import current_versions
+
+    run = create_run(store, test.plan)
+    run.log("run", repeat=repeat_command_of(test), versions=current_versions(test.system))
+    return run.path
+
+
+def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = True) -> KeptRun:
+    """Write the verdict, reports and record of a run. After a write error, warn and still return the verdict.
+
+    Args:
+        finished: A run in a folder from `begin_run`, or in a scratch folder that still exists.
+        night: The date of the batch that the run belongs to.
+        index: Whether to add the record to the store's index. A campaign does that itself, in one process.
+
+    Raises:
+        StoreError: A run cannot be moved from its scratch folder into the store.
+    """
+    from splitbrain.harness.publishing import records
+
+    run = finished.run
+    is_in_store = run.path.resolve().is_relative_to(store.resolve()) and run.file("plan.json").is_file()
+    if not is_in_store:
+        run = _move_into_store(finished, store)
+    run.log("phase", name="report")
+    _write_verdict_first(run, finished.result)
+    try:
+        _write_for_shrinking(run, finished)
+    except StoreError as error:
+        sys.stderr.write(f"A part of the run was not stored. {error}\n")
+    result, story = write_result(run, finished.result)
+    run.log("end")
+    run.pack_history()
+    record = records.make_record(run, finished.plan, result, story, night=night)
+    if index:
+        records.add_to_index(run, [record])
+    return KeptRun(run=run, result=result, story=story, record=record)
+
+
+def _write_verdict_first(run: Run, result: Result) -> None:
+    """Write the verdict before anything else can fill the disk. If this fails, `write_result` reports it later."""
+    verdict = without_certificates(result).to_json()
+    try:
+        run.write("verdict.json", verdict)
+    except StoreError:
+        run.pack_history()  # makes room, if the compressed copy fits
+        with suppress(StoreError):
+            run.write("verdict.json", verdict)
+
+
+def _move_into_store(finished: FinishedRun, store: Path) -> Run:
+    run = Run(begin_run(finished.test, store))
+    try:
+        for path in finished.run.path.iterdir():
+            if path.name == "log.jsonl":  # `begin_run` has written the first line
+                with run.file(path.name).open("ab") as log:
+                    log.write(path.read_bytes())
+            else:
+                shutil.move(path, run.path / path.name)
+    except OSError as error:
+        raise StoreError(f"{run.path}: the run cannot be moved there: {error.strerror}.") from error
+    return run
+
+
+def _write_for_shrinking(run: Run, finished: FinishedRun) -> None:
+    """Write the exact plan that `shrink` starts from, and the messages that the page of a violation shows."""
+    from splitbrain.harness.publishing.pages import store_messages
+
+    is_violation = finished.result.outcome == "violation"
+    if finished.exact is not None:
+        if finished.test.environment.is_simulated:
+            run.write("exact.json", finished.exact.to_json())
+        elif is_violation:
+            # A real run does not repeat even with the same operations, so only its faults are listed.
+            faults_only = msgspec.structs.replace(finished.exact, operations=None)
+            run.write("exact.json", faults_only.to_json())
+    if finished.recording is not None and is_violation and not finished.result.interrupted:
+        store_messages(run, finished.recording)
+
+
+# ── verdicts and reports of a run directory ──────────────────────────────────────────────────────────────────────────
+
+
+def without_certificates(result: Result) -> Result:
+    """Return the result as `verdict.json` holds it. A certificate can be very long, so each has its own file."""
+    verdicts = tuple(msgspec.structs.replace(verdict, certificate={}) for verdict in result.verdicts)
+    return msgspec.structs.replace(result, verdicts=verdicts)
+
+
+def write_result(run: Run, result: Result, limit_s: float | None = None) -> tuple[Result, Story]:
+    """Write the verdict, certificates and reports of `result` to the directory of `run`.
+
+    If they cannot be written, or the reports take longer than `limit_s`, standard error says so, and the run keeps its
+    verdict.
+
+    Returns:
+        The result without certificates, and its story. If time ran out, the story has no example.
+    """
+    stored_result = without_certificates(result)
+    try:
+        story = _write_files(run, result, stored_result, limit_s)
+    except TimeIsUp:
+        sys.stderr.write(f"No time was left to write the reports; splitbrain show {run.path} --format files does it.\n")
+        story = build_story_without_history(stored_result)
+    return stored_result, story
+
+
+def _write_files(run: Run, result: Result, stored_result: Result, limit_s: float | None) -> Story:
+    """Write the verdict, certificates and reports, and return the story. After a write error, only build the story."""
+    try:
+        verdict_json = stored_result.to_json()
+        if run.read_optional("verdict.json") != verdict_json:
+            run.write("verdict.json", verdict_json)
+        for verdict in result.verdicts:
+            if verdict.certificate:
+                run.write(f"certificates/{verdict.checker}.json", msgspec.json.encode(verdict.certificate))
+        with deadline_after(limit_s):
+            return write_reports(run, stored_result)
+    except StoreError as error:
+        sys.stderr.write(f"Not all of the result was stored. {error}\n")
+        with deadline_after(limit_s):
+            return build_run_story(run, stored_result)
+
+
+def write_reports(run: Run, result: Result) -> Story:
+    """Write story.json, report.html and junit.xml; returns the story."""
+    from splitbrain.harness.runs.scenario_runs import read_played
+    from splitbrain.reports.ci.junit import render_junit
+
+    story, page = render_run(run, result)
+    run.write("story.json", story.to_json())
+    run.write(run.report_path.name, page)
+    run.write("junit.xml", render_junit(result, story, read_played(run)))
+    return story

@@ -1,0 +1,250 @@
+"""Collects what the HTML page of a run or a history shows, and has `reports/html` render it."""
+
+from __future__ import annotations
+
+import platform
+import shlex
+import sys
+from collections.abc import Iterator, Sequence
+from importlib.metadata import version
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import commands
+from splitbrain.harness.base.errors import InfrastructureError, StoreError
+from splitbrain.harness.environments.simulation.recording import Recording
+from splitbrain.harness.history import History
+from splitbrain.harness.history.files import digest_of
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.judging import suites
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import Verdict
+
+if TYPE_CHECKING:
+    from splitbrain.checkers.core.protocol import Checker
+    from splitbrain.reports.html.messages import NetworkMessage
+    from splitbrain.reports.story import Story
+    from splitbrain.reports.story.stored import RunContents
+
+LEVELS_ROWS_MAX: Final = 20_000
+LEVELS_BUDGET_S: Final = 5.0
+"""The time for judging all weaker levels together."""
+
+
+def render_run_page(run: Run, result: Result, story: Story, stored: RunContents) -> bytes:
+    """Render the page of a stored run. `stored` has its history and logs, from `stories.load_stored`."""
+    from splitbrain.reports.html import Content, render_html
+
+    # Logs and messages are shown around the decisive moment of the story.
+    decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None) or 0
+    shrunk = _parse_json_object(run.read_optional("shrunk.json"))
+    wall_ns = None
+    if stored.origin and not _is_simulated(result):
+        wall_ns = stored.origin.wall_ns
+    content = Content(
+        result,
+        story,
+        stored.sources.history,
+        stored.history_error,
+        levels=judge_levels(result, stored.sources.history),
+        logs=stored.read_log_lines(decisive_ns),
+        messages=_read_messages(run, stored, decisive_ns),
+        commands=tuple(_suggest_commands(run, result, is_shrunk=bool(shrunk or story.tried))),
+        versions=tuple(_describe_versions(run)),
+        shrunk=shrunk,
+        wall_ns=wall_ns,
+    )
+    return render_html(content).encode(errors="backslashreplace")
+
+
+def _is_simulated(result: Result) -> bool:
+    return environment_traits(result.plan.get("on")).is_simulated
+
+
+def store_messages(run: Run, recording: Recording) -> None:
+    """Store the messages between the nodes of a simulated run, for its page."""
+    from splitbrain.reports.html.messages import FILE, encode_messages, pair_messages
+
+    run.write(FILE, encode_messages(pair_messages(recording.events)))
+
+
+def _read_messages(run: Run, stored: RunContents, about_ns: int) -> list[NetworkMessage]:
+    """Read the messages around a point in time; [] if the run stored none."""
+    from splitbrain.reports.html.messages import FILE, decode_messages
+
+    content = run.read_optional(FILE)
+    if stored.origin is None or not content:
+        return []
+    return decode_messages(content, stored.origin.clock_ns, about_ns)
+
+
+def write_history_page(
+    page: Path, arguments: Sequence[str], result: Result, story: Story, history: History | None
+) -> None:
+    """Write the page of a history file.
+
+    Args:
+        arguments: What follows `splitbrain check` to get this result again.
+        history: None if it was streamed.
+
+    Raises:
+        StoreError: The page cannot be written.
+    """
+    from splitbrain.reports.html import Content, render_html
+
+    commands = (("Judge it again", f"splitbrain check {shlex.join(arguments)}"),)
+    trouble = "" if history else "The history was judged event by event, so that there is nothing to draw."
+    content = Content(result, story, history, trouble, levels=judge_levels(result, history), commands=commands)
+    save_page(page, render_html(content).encode(errors="backslashreplace"))
+
+
+def save_page(page: Path, content: bytes) -> None:
+    """Write a page to where the user wants it.
+
+    Raises:
+        StoreError: The page cannot be written.
+    """
+    try:
+        page.write_bytes(content)
+    except OSError as error:
+        raise StoreError(f"{page}: the page cannot be written: {error.strerror}.") from error
+
+
+def judge_levels(result: Result, history: History | None) -> list[Verdict]:
+    """Judge the weaker levels of consistency where a stronger one is broken, to show what still holds.
+
+    These verdicts do not count for the outcome. Histories of more than LEVELS_ROWS_MAX operations are not judged.
+    """
+    from splitbrain.checkers.core.compose import check_here
+    from splitbrain.checkers.core.protocol import Budget
+    from splitbrain.reports.levels import find_level_states, find_undecided
+
+    if history is None or result.outcome != "violation" or len(history.operations) > LEVELS_ROWS_MAX:
+        return []
+    budget = Budget(LEVELS_BUDGET_S)
+    checkers = _list_checkers_of_levels()
+    verdicts: list[Verdict] = []
+    while True:
+        # Each verdict may decide other levels too, so look again for one that is still open.
+        states = find_level_states([*result.verdicts, *verdicts])
+        level = next(find_undecided(states), "")
+        checker = checkers.pop(level, None)
+        if checker is None or not suites.can_judge(checker, history.header.model):
+            return verdicts
+        verdict = check_here(history, checker, budget)
+        verdicts.append(verdict)
+        if verdict.answer == "unknown":
+            return verdicts
+
+
+def _list_checkers_of_levels() -> dict[str, Checker]:
+    """Return the checkers of the levels below linearizability, by the guarantee that each judges."""
+    from splitbrain.checkers import sessions
+
+    checkers: list[Checker] = [
+        sessions.Sequential(),
+        sessions.CausalConvergent(),
+        sessions.Pram(),
+        sessions.ReadYourWrites(),
+        sessions.MonotonicReads(),
+        sessions.MonotonicWrites(),
+        sessions.WritesFollowReads(),
+    ]
+    return {checker.info.judged[0]: checker for checker in checkers}
+
+
+def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[tuple[str, str]]:
+    """Yield the suggested next commands as (label, command)."""
+    folder = run.destination or run.path
+    if folder.is_relative_to(Path.cwd()):
+        folder = folder.relative_to(Path.cwd())
+    path = shlex.quote(str(folder))
+    can_shrink = result.outcome == "violation" and not is_shrunk
+    shrink_command = f"splitbrain shrink {path}"
+
+    if result.repeat:
+        yield "The same run", result.repeat
+    if _is_simulated(result):
+        if can_shrink:
+            yield "Reduce it to the operations and faults that matter, and get a test for your suite", shrink_command
+        yield "Repeat it, and check that it is identical", f"splitbrain replay {path}"
+    elif can_shrink:
+        yield "Repeat it, and reduce it to the faults that it needs", shrink_command
+    yield "Judge it again, without running", f"splitbrain check {path}"
+
+
+def current_versions(system: System) -> dict[str, str]:
+    """Return the versions of splitbrain and Python, and the commits of code that runs from a git checkout."""
+    our_version = version("splitbrain")
+    our_commit = _describe_commit(Path(__file__))
+    if our_commit:
+        our_version += f", {our_commit}"
+    versions = {"splitbrain": our_version, "Python": platform.python_version()}
+
+    # The system's file may be in another repository.
+    system_module = sys.modules.get(type(system).__module__)
+    system_file = Path(getattr(system_module, "__file__", None) or __file__)
+    system_commit = _describe_commit(system_file)
+    if system_commit and system_commit != our_commit:
+        versions[system_file.name] = system_commit
+    return versions
+
+
+def _describe_commit(file: Path) -> str:
+    """Return "commit abc123" for a file that git tracks, else ""."""
+    folder = file.parent
+    try:
+        commands.check(["git", "ls-files", "--error-unmatch", file.name], folder=folder)
+        description = commands.check(
+            ["git", "describe", "--always", "--dirty", "--exclude=*", "--abbrev=12"], folder=folder
+        )
+    except InfrastructureError:
+        return ""
+    commit, _, dirty = description.strip().partition("-")
+    if dirty:
+        return f"commit {commit} with changes"
+    return f"commit {commit}"
+
+
+def _describe_versions(run: Run) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) for the versions that the run used, and for its date."""
+    first_entry = run.first_log_entry()
+    if not first_entry:
+        return
+    for name, number in first_entry.get("versions", {}).items():
+        yield str(name), str(number)
+
+    product = run.product()
+    if product:
+        yield "tested", _join_present(product.get("product"), product.get("version"))
+    if "image" in product:
+        yield "image", _join_present(product.get("image"), product.get("digest"))
+    if "upgrade_image" in product:
+        yield "next image", f"{product['upgrade_image']} {product.get('upgrade_digest', '')}"
+    for name in ("fall_back", "upgrade_fall_back"):
+        if name in product:
+            yield "not official", product[name]
+
+    client_failures = run.client_failures()
+    if client_failures:
+        yield "clients", client_failures
+    if run.history_path.is_file():
+        yield "history", digest_of(run.history_path)[:16]
+    began_at = str(first_entry.get("at", ""))[: len("2025-01-31T23:59")]
+    yield "made", began_at.replace("T", " ") + " UTC"
+
+
+def _join_present(*words: str | None) -> str:
+    return " ".join(word for word in words if word)
+
+
+def _parse_json_object(content: bytes) -> dict[str, Any]:
+    """Parse a JSON object; {} for anything else."""
+    try:
+        return dict(msgspec.json.decode(content))
+    except (TypeError, ValueError, msgspec.MsgspecError):
+        return {}

@@ -1,0 +1,297 @@
+"""Builds the record of a run: its entry in the store's index (`harness/archive/`).
+
+A record says what was tested and what was found. Its configuration decides which findings of different runs count as
+the same one, so it leaves out whatever varies between runs of one setup: versions, addresses, seeds and load.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from splitbrain.harness.archive import index
+from splitbrain.harness.archive.record import DECIDED, SCENARIO, Record, RecordedAnomaly, RunConfiguration
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
+from splitbrain.harness.base.system_files import short_name
+from splitbrain.harness.interfaces.options import unprefix_options
+from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE
+from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.products.choices import forget_values
+from splitbrain.harness.runs.promises import is_promised_by
+from splitbrain.harness.runs.resolve import find_system, select
+from splitbrain.harness.runs.scenario_runs import ScenarioResult, read_played
+from splitbrain.harness.verdicts.result import Result
+
+if TYPE_CHECKING:
+    from splitbrain.reports.story import Story
+
+BUG_OPTION: Final = "bug"
+"""The option that plants a bug. It stands for a regression of the code, so it is not part of the configuration."""
+DISTINGUISHING_FIELDS: Final = ("nodes", "target", "partition", "combine", "checkers", "level", "promises")
+"""Fields of a plan that change what can be found. If such plans shared a finding, one would hide the other's."""
+COMPOSE_PROJECT: Final = ("compose_file", "service")
+"""The options of the compose environment that say which system runs there."""
+ADDRESS: Final = re.compile(r"(?<![\w.-])(?:\d{1,3}(?:\.\d{1,3}){3}|localhost)(?::\d+)?(?![\w.-])")
+"""An IPv4 address or localhost, with an optional port."""
+MEASURES: Final = {
+    "ok_share": "ok_share",
+    "unavailable_s": "unavailable_s_max",
+    "p50_ms": "latency_ms_p50",
+    "p99_ms": "latency_ms_p99",
+}
+"""For each field of a record: the name of its measure in the verdict of the checker `statistics`."""
+
+
+def update_record(run: Run, plan: Plan, result: Result, story: Story) -> None:
+    """Rewrite the record in the directory of a run that was judged again. It keeps its night.
+
+    Nothing outside that directory is written, since the run may lie anywhere.
+    """
+    earlier_records = index.read_run(run.path)
+    if not earlier_records:
+        return
+    earlier = earlier_records[-1]
+    record = make_record(run, plan, result, story, night=earlier.night)
+    try:
+        run.write(index.RECORD, record.to_line())
+    except StoreError as error:
+        sys.stderr.write(f"The run's record was not updated. {error}\n")
+        return
+    if record.outcome != earlier.outcome or record.findings != earlier.findings:
+        sys.stderr.write("The verdict has changed. `splitbrain runs index` updates the store's index.\n")
+
+
+def add_to_index(run: Run, records: Sequence[Record]) -> bool:
+    """Add records to the index of a run's store. If the index cannot be written, warn and return False."""
+    store = run.path.parent.parent
+    try:
+        index.add(store, records)
+    except StoreError as error:
+        sys.stderr.write(f"The run was not added to the index. {error}\n")
+        return False
+    return True
+
+
+def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: str = "") -> Record:
+    """Build the record of a judged run. `night` is the date of the batch that it belongs to; "" for none."""
+    first_entry = run.first_log_entry()
+    began_at = str(first_entry.get("at", ""))[: len("2025-01-31T23:59:59")]
+    why_undecided = _explain_undecided(result)
+    record = Record(
+        run=f"{run.path.parent.name}/{run.run_id}",
+        at=f"{began_at}+00:00",
+        configuration=configuration_of(plan),
+        faults=tuple(sorted(plan.nemesis)),
+        variant=variant_of(plan),
+        outcome=result.outcome,
+        headline=story.headline,
+        reason=why_undecided,
+        findings=tuple(_list_findings(plan, result, story)),
+        seed=plan.seed,
+        decided=0 if why_undecided else 1,
+        night=night,
+        page=run.report_path.name if run.report_path.is_file() else "",
+        versions=versions_of(first_entry, run.product()),
+        operations=result.counts.operations,
+        duration_s=round(result.duration_ns / 1e9, 1),
+        **_collect_measures(result),
+    )
+    played = read_played(run)
+    if played is None:
+        return record
+    return _with_scenario_outcome(record, played)
+
+
+def _collect_measures(result: Result) -> dict[str, Any]:
+    """Return the fields of a record that hold availability and latency, if the run has measured them."""
+    measures: dict[str, float] = {}
+    for verdict in result.verdicts:
+        measures.update(verdict.measures)
+    return {field: round(measures[name], 4) for field, name in MEASURES.items() if name in measures}
+
+
+def _explain_undecided(result: Result) -> str:
+    """Say why a run does not count as evidence; "" if it counts.
+
+    A violation can lack coverage too. It stands, but the run then says nothing about other anomalies.
+    """
+    if result.outcome not in DECIDED:
+        return result.reason or result.headline
+    for verdict in result.verdicts:
+        if verdict.role == "coverage" and verdict.answer == "unknown":
+            return verdict.reason or verdict.summary
+    return ""
+
+
+def _with_scenario_outcome(record: Record, played: ScenarioResult) -> Record:
+    """Adapt the record of a scenario: its finding is a surprise, and not an anomaly that the scenario expects."""
+    settings = {**record.configuration.settings, SCENARIO: played.title}
+    configuration = replace(record.configuration, settings=dict(sorted(settings.items())))
+    record = replace(record, configuration=configuration)
+    if played.exit_code == 0:
+        headline = "The scenario went as written"
+        return replace(record, outcome="valid", headline=headline, reason="", findings=(), decided=1)
+    if played.exit_code == 1 and played.surprises:
+        headline = "The scenario did not go as written"
+        surprise = RecordedAnomaly(
+            anomaly="surprise", headline=headline, text="; ".join(played.surprises), promised=True
+        )
+        return replace(record, outcome="violation", headline=headline, reason="", findings=(surprise,), decided=1)
+    if played.verdict == "violation" and played.reason:  # it showed what it expects, but did not reach its end
+        headline = "The run failed"
+        return replace(
+            record, outcome="infrastructure", headline=headline, reason=played.reason, findings=(), decided=0
+        )
+    return record
+
+
+def versions_of(first_log_entry: Mapping[str, Any], product: Mapping[str, str]) -> dict[str, str]:
+    """Return the versions of splitbrain and Python from a run's log, and of the system and its image from `product`."""
+    versions = {}
+    logged = first_log_entry.get("versions")
+    if isinstance(logged, dict):
+        versions = {str(name): str(version) for name, version in logged.items()}
+    if product.get("version"):
+        versions[product.get("product", "system")] = product["version"]
+    image = product.get("digest") or product.get("image")
+    if image:
+        versions["image"] = image
+    return versions
+
+
+def configuration_of(plan: Plan) -> RunConfiguration:
+    """Return what differs from the defaults in a plan, apart from versions, addresses, kinds of faults, seed and load.
+
+    That includes what defines the system under test: its commands, before placeholders and choices are filled in, and
+    its image.
+    """
+    plan = plan.masked()
+    settings = _find_changed_options(plan)
+
+    image = _shorten_image(str(unprefix_options(plan.options, plan.on).get("image", "")))
+    if image not in ("", OFFICIAL, RECIPE) and image != _shorten_image(find_system(plan.system).image):
+        settings["image"] = image
+
+    default_plan = Plan()
+    for name in DISTINGUISHING_FIELDS:
+        value = getattr(plan, name)
+        if value != getattr(default_plan, name):
+            settings[name] = ",".join(sorted(value)) if isinstance(value, tuple) else value
+    for name, bound in msgspec.structs.asdict(plan.thresholds).items():
+        if bound is not None:
+            settings[name] = bound
+    settings.update(plan.world)
+
+    system_name, _, _version = short_name(plan.system).partition("@")
+    # Sort as the index does. Otherwise the configuration's key would change when it is stored.
+    sorted_settings = dict(sorted(settings.items()))
+    return RunConfiguration(system=system_name, workload=plan.workload, on=plan.on, settings=sorted_settings)
+
+
+def _find_changed_options(plan: Plan) -> dict[str, Setting]:
+    """Return the options that differ from their defaults, with addresses and drawn choices made generic."""
+    defaults = _find_default_options(plan)
+    changed: dict[str, Setting] = {}
+    for name, value in plan.options.items():
+        if name == BUG_OPTION or name not in defaults or value == defaults[name]:
+            continue
+        if isinstance(value, str):
+            value = ADDRESS.sub("{address}", forget_values(value))
+        changed[name] = value
+    return changed
+
+
+def variant_of(plan: Plan) -> dict[str, Setting]:
+    """Return what a plan sets beyond its configuration and seed: the version, the load, and the pace of the faults."""
+    plan = plan.masked()
+    defaults = msgspec.structs.asdict(Plan())
+    variant: dict[str, Setting] = {"system": short_name(plan.system)}
+    for name, value in msgspec.structs.asdict(plan).items():
+        is_left_out = name in ("system", "workload", "on", "seed", *DISTINGUISHING_FIELDS)
+        if not is_left_out and isinstance(value, Setting) and value != defaults[name]:
+            variant[name] = value
+    if plan.episodes:
+        variant["episodes"] = ",".join(plan.episodes)
+    image = unprefix_options(plan.options, plan.on).get("image")
+    if image:
+        variant["image"] = image
+    return dict(sorted(variant.items()))
+
+
+def _shorten_image(reference: str) -> str:
+    """Return the name of an image without its tag, its digest and the default registry.
+
+    >>> _shorten_image("docker.io/library/redis:7@sha256:1f"), _shorten_image("registry:5000/team/db:2")
+    ('redis', 'registry:5000/team/db')
+    """
+    name = re.sub(r":[^:/]*$", "", reference.partition("@")[0])
+    return name.removeprefix("docker.io/").removeprefix("library/")
+
+
+def _find_default_options(plan: Plan) -> dict[str, Setting]:
+    """Return the default of each option that is part of a configuration; {} if a plug-in is missing."""
+    try:
+        selection = select(plan)
+    except PlanError:
+        return {}
+    options = [*selection.system_options, *selection.workload.options]
+    options += [option for option in selection.environment_options if option.name in COMPOSE_PROJECT]
+    return {option.name: option.default for option in options}
+
+
+def _list_findings(plan: Plan, result: Result, story: Story) -> list[RecordedAnomaly]:
+    """Return a finding for each kind of anomaly, with whether the system promises that it does not happen."""
+    faults = {fault.kind for fault in result.faults if fault.proven}
+    findings = []
+    for group in story.groups:
+        promised = is_promised(plan, faults, group.name, group.promises)
+        findings.append(
+            RecordedAnomaly(anomaly=group.name, headline=group.headline, text=group.text, promised=promised)
+        )
+    return findings
+
+
+def is_promised(plan: Plan, faults: Collection[str], anomaly: str, broken: Sequence[str]) -> bool | None:
+    """Whether the plan's system promises that an anomaly does not happen; None if it does not say.
+
+    Args:
+        faults: The kinds of faults that happened.
+        anomaly: The anomaly's kind, such as "lost-update".
+        broken: The guarantees that it breaks, the most exact first.
+    """
+    return is_promised_by(find_system(plan.system), plan, faults, anomaly, broken)
+
+
+def add_missing_records(store: Path) -> None:
+    """Give a record to every judged run whose record is damaged or, as in older versions, missing."""
+    if not store.is_dir():
+        return
+    for entry in index.run_folders(store):
+        run = Run(Path(entry.path))
+        if index.read_run(run.path):
+            continue
+        story = read_story(run)
+        if story is None:
+            continue
+        try:
+            record = make_record(run, run.plan(), run.result(), story)
+        except (OSError, UsageError, msgspec.MsgspecError):
+            continue  # it was cut off, or comes from another version
+        run.write(index.RECORD, record.to_line())
+
+
+def read_story(run: Run) -> Story | None:
+    """Read the story that a run's reports were made from; None if it has none, or one of another version."""
+    from splitbrain.reports.story import Story
+
+    try:
+        return msgspec.json.decode(run.file("story.json").read_bytes(), type=Story)
+    except (OSError, UsageError, msgspec.MsgspecError):
+        return None

@@ -1,0 +1,87 @@
+"""Builds the story, the page or the listing of a run.
+
+Reports know nothing of systems and plug-ins. This module looks up what they need, such as a system's log patterns and
+promises, and passes it to them.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
+from splitbrain.harness.history import History
+from splitbrain.harness.interfaces.options import unprefix_options
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.promises import promises_of
+from splitbrain.harness.verdicts.result import Result
+
+if TYPE_CHECKING:
+    from splitbrain.harness.interfaces.system import System
+    from splitbrain.harness.runs.finished import FinishedRun
+    from splitbrain.harness.verdicts.verdict import Anomaly
+    from splitbrain.reports.story import Story
+    from splitbrain.reports.story.stored import RunContents
+
+
+def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
+    """Return the story of a stored run, and its HTML page."""
+    from splitbrain.harness.publishing.pages import render_run_page
+    from splitbrain.reports.story import build_story
+
+    stored = load_stored(run, result)
+    story = build_story(result, stored.sources)
+    return story, render_run_page(run, result, story, stored)
+
+
+def build_run_story(run: Run, result: Result) -> Story:
+    """Build the story of a stored run from its history, its logs and the promises of its system."""
+    from splitbrain.reports.story import build_story
+
+    return build_story(result, load_stored(run, result).sources)
+
+
+def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
+    """List everything that happened in a small run, and then `anomaly`. The run's directory must still exist."""
+    from splitbrain.reports.story.listing import list_run
+
+    stored = load_stored(finished.run, finished.result, finished.test.system)
+    return list_run(finished.result, stored.sources, anomaly)
+
+
+def load_stored(run: Run, result: Result, system: System | None = None) -> RunContents:
+    """Read the history and the logs of a run, with the log patterns and promises of its system."""
+    from splitbrain.harness.faults.catalogue import summarize_own_faults
+    from splitbrain.harness.runs.resolve import find_system
+    from splitbrain.reports.story.stored import read_run_contents
+
+    # The result holds the plan as a plain dict.
+    name = str(result.plan.get("system", ""))
+    system = system or find_system(name)
+    name_without_version = system.name or name.partition("@")[0]
+    options = unprefix_options(result.plan.get("options", {}), name_without_version)
+    plan = Plan(workload=str(result.plan.get("workload", "")), promises=tuple(result.plan.get("promises", ())))
+    promises = promises_of(plan, system)
+    summaries = summarize_own_faults({fault.kind for fault in result.faults})
+    return read_run_contents(run, result, system.events, promises, options, summaries)
+
+
+def build_story_within(limit_s: float | None, result: Result, history: History | None) -> Story:
+    """Build the story of a history that has no run directory. If time runs out, the story has no example.
+
+    Args:
+        limit_s: The time for finding an example; None for no limit.
+        history: None if it was streamed or cannot be read.
+    """
+    from splitbrain.reports.story import StorySources, build_story
+
+    try:
+        with deadline_after(limit_s):
+            return build_story(result, StorySources(history))
+    except TimeIsUp:
+        return build_story(result, StorySources())
+
+
+def build_story_without_history(result: Result) -> Story:
+    """Build a story from the verdicts alone. It has no example."""
+    return build_story_within(None, result, None)

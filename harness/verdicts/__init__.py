@@ -1,0 +1,1 @@
+"""The records of what was decided: a verdict, the result of a run or a hunt, and which guarantee implies which."""

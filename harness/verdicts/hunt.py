@@ -1,0 +1,247 @@
+"""Defines what a hunt found and tried: the content of `hunt.json`, from which its summary and its page are made."""
+
+from __future__ import annotations
+
+import math
+from itertools import groupby
+from typing import Final, Literal
+
+import msgspec
+
+from splitbrain.harness.base.words import format_count, format_number
+from splitbrain.harness.verdicts.verdict import FAILED
+
+MUCH_LEFT: Final = 0.25
+"""If more than this share of the faults has hardly had its turn, the report suggests a longer hunt."""
+REPEATS: Final = 2
+"""A hunt repeats its most productive faults before it has tried the others, which takes about this much longer."""
+
+
+class Finding(msgspec.Struct, frozen=True, kw_only=True):
+    """One kind of anomaly, as the first round with it showed it. One round can give several findings.
+
+    Attributes:
+        anomaly, guarantee, sentence: As in `Anomaly`.
+        headline: What reports call the kind.
+        story_headline: The headline of that round's story; "" in an older report.
+        promised: True if it breaks a declared promise; None if the system does not say.
+        round: The number of that round, from 1.
+        found_s: Seconds from the beginning of the hunt until that round was judged.
+        means: What that round had drawn, in words.
+        rounds: How many rounds showed it.
+        run: The directory of that round.
+        plan: A plan for `splitbrain run`: the reduced one, if there is one.
+        reduced: The directory of the reduced run; "" without one.
+        tried: What the repetitions showed, as sentences.
+    """
+
+    anomaly: str
+    guarantee: str
+    headline: str
+    story_headline: str = ""
+    sentence: str
+    promised: bool | None
+    round: int
+    found_s: float
+    means: str
+    rounds: int = 1
+    run: str
+    plan: str
+    reduced: str = ""
+    tried: tuple[str, ...] = ()
+
+
+class HuntCell(msgspec.Struct, kw_only=True):
+    """Counts the decided rounds in which a row's faults took effect under a column's value, and those with findings."""
+
+    rounds: int = 0
+    findings: int = 0
+
+
+class Column(msgspec.Struct, frozen=True, kw_only=True):
+    """One value of something that rounds draw: the "workload" "counter", or the "snapshot-every" "20"."""
+
+    name: str
+    value: str
+
+    def describe(self) -> str:
+        """Return "snapshot-every 20", or "20 from {choose:20,5000}" for a choice without a name."""
+        if self.name.startswith("{"):
+            return f"{self.value} from {self.name}"
+        return f"{self.name} {self.value}"
+
+
+class HuntRow(msgspec.Struct, frozen=True, kw_only=True):
+    """An episode, a kind of fault, or a crash point.
+
+    Attributes:
+        name: As plans name it.
+        label: As reports show it: "single kill" for the episode "kill"; "" in an older report.
+        summary: What happens, in one sentence; "" if the name says it.
+        drawn: How many of the finished rounds had drawn it.
+        total: The rounds in which it took effect.
+        cells: The same for each column.
+    """
+
+    group: Literal["faults", "crash point"]
+    name: str
+    label: str = ""
+    summary: str = ""
+    drawn: int
+    total: HuntCell
+    cells: tuple[HuntCell, ...]
+
+
+class HuntProblem(msgspec.Struct, frozen=True, kw_only=True):
+    """A number of `rounds` that proved nothing for the same reason.
+
+    Attributes:
+        round: The number of the first of them.
+        run: Its directory; "" if it was not kept.
+    """
+
+    round: int
+    outcome: str
+    reason: str
+    rounds: int = 1
+    run: str = ""
+
+
+class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of a hunt.
+
+    Attributes:
+        title: "etcd on docker".
+        server: The command of the user's own server, without passwords; "" for any other system.
+        outcome: "violation" with a finding; else "harness" if a round failed; else "valid" if half are decided.
+        seed: The seed of the first round; each further round has the next one.
+        seconds: How long the search took, without reducing its findings.
+        ending: Why it ended, as a sentence; "" if it simply reached its limit.
+        ended_at_finding: Whether a finding ended it. What it had not tried yet is then of no interest.
+        rounds, decided: How many rounds ended, and how many of them are evidence.
+        outcomes: The rounds by outcome. A violation of what the system does not promise counts as "not promised".
+        operations, faults: Client operations, and faults that took effect, in all rounds.
+        first_finding_s: The `found_s` of the first finding; None without one.
+        learned: What the hunt found out about the system, as sentences.
+        columns, rows: The grid of what was tried.
+        faults_noun: What the rows of faults are: "episodes" or "kinds of faults"; "" if there is no list to try.
+        blind_spots: The classes of bugs that it could not show, and how to get them, as sentences.
+        problems: Why rounds proved nothing.
+        repeated: How many simulated rounds ran twice, to check that they are deterministic.
+        page: The path of its page.
+    """
+
+    schema: int = 2
+    title: str
+    server: str = ""
+    outcome: Literal["valid", "violation", "untested", "harness"]
+    seed: int
+    seconds: float
+    ending: str = ""
+    ended_at_finding: bool = False
+    rounds: int
+    decided: int
+    outcomes: dict[str, int]
+    operations: int
+    faults: int
+    first_finding_s: float | None
+    findings: tuple[Finding, ...]
+    learned: tuple[str, ...]
+    columns: tuple[Column, ...]
+    rows: tuple[HuntRow, ...]
+    faults_noun: str = ""
+    blind_spots: tuple[str, ...]
+    problems: tuple[HuntProblem, ...]
+    repeated: int
+    page: str
+
+    @property
+    def headline(self) -> str:
+        """The result in a few words."""
+        if self.findings:
+            return self.findings[0].story_headline or self.findings[0].headline
+        if not self.rounds:
+            return "No round ended, so nothing was tested"
+        if self.outcome == "harness":
+            failed = sum(self.outcomes.get(outcome, 0) for outcome in FAILED)
+            rest = f"; nothing found in {format_count(self.decided, 'decided round')}" if self.decided else ""
+            return f"{format_number(failed)} of {format_count(self.rounds, 'round')} failed{rest}"
+        if not self.decided:
+            return "No round reached a verdict"
+        if self.outcome == "untested":
+            return f"Only {self.decided} of {format_count(self.rounds, 'round')} reached a verdict"
+        nothing = f"Nothing found in {format_count(self.decided, 'decided round')}"
+        return f"{nothing}; {self.describe_reach()}" if self.faults_noun else nothing
+
+    @property
+    def fault_rows(self) -> list[HuntRow]:
+        """The rows of episodes or kinds of faults."""
+        return [row for row in self.rows if row.group == "faults"]
+
+    @property
+    def tried(self) -> int:
+        """How many of the `fault_rows` took effect in a decided round."""
+        return sum(row.total.rounds > 0 for row in self.fault_rows)
+
+    def describe_reach(self) -> str:
+        """Say how far it got: "tried 4 of 33 episodes"."""
+        return f"tried {self.tried} of {len(self.fault_rows)} {self.faults_noun}"
+
+    def advise(self) -> str:
+        """Suggest a time limit if nothing was found and much is left; else ""."""
+        rows = self.fault_rows
+        # More time does not help a fault that was drawn again and again, and never took effect.
+        left = [row for row in rows if not row.total.rounds and row.drawn <= 1]
+        if self.outcome != "valid" or not self.faults_noun or len(left) <= MUCH_LEFT * len(rows):
+            return ""
+        needed_s = REPEATS * self.seconds * len(rows) / max(1, self.tried)
+        minutes = max(1, math.ceil(needed_s / 60))
+        return f"That is weak evidence. To try most of the others, give it about --time-limit {minutes}m."
+
+    def group_findings(self) -> list[list[Finding]]:
+        """Group the findings by their round. The findings of one round are usually one bug."""
+        return [list(findings) for _, findings in groupby(self.findings, key=lambda finding: finding.round)]
+
+    def describe_effort(self) -> str:
+        """Say how much was done: "12 rounds in 95 s (1 untested, 11 valid): 24,000 operations, 70 faults"."""
+        outcomes = ", ".join(f"{format_number(count)} {outcome}" for outcome, count in self.outcomes.items())
+        rounds = f"{format_count(self.rounds, 'round')} in {self.seconds:,.0f} s"
+        if not self.rounds:
+            return rounds
+        work = f"{format_count(self.operations, 'operation')}, {format_count(self.faults, 'fault')}"
+        return f"{rounds} ({outcomes}): {work}"
+
+    def describe_gaps(self) -> list[str]:
+        """Say what no decided round tested, and what no round could have shown."""
+        if self.ended_at_finding:
+            return []
+        if not self.decided:  # the headline says that nothing was tested
+            return list(self.blind_spots)
+        undrawn = [row.label or row.name for row in self.fault_rows if not row.drawn]
+        idle = [row.label or row.name for row in self.fault_rows if row.drawn and not row.total.rounds]
+        points = [row for row in self.rows if row.group == "crash point"]
+        missed_points = sum(not row.total.rounds for row in points)
+        untested = []
+        for position, column in enumerate(self.columns):
+            if not any(row.cells[position].rounds for row in self.rows):
+                untested.append(column.describe())
+
+        sentences = []
+        if undrawn:
+            sentences.append(f"Not tried yet: {', '.join(undrawn)}.")
+        if idle:
+            sentences.append(f"Drawn, but never took effect in a decided round: {', '.join(idle)}.")
+        if missed_points:
+            sentences.append(f"No crash yet at {missed_points} of {format_count(len(points), 'crash point')}.")
+        if untested:
+            sentences.append(f"Not tested with: {', '.join(untested)}.")
+        return [*sentences, *self.blind_spots]
+
+
+def name_anomalies(findings: list[Finding]) -> str:
+    """List the kinds of anomalies: "lost-write (in 3 rounds), stale-read"."""
+    names = []
+    for finding in findings:
+        often = f" (in {format_count(finding.rounds, 'round')})" if finding.rounds > 1 else ""
+        names.append(f"{finding.anomaly}{often}")
+    return ", ".join(names)

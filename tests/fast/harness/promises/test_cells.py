@@ -1,0 +1,102 @@
+"""The rows of the matrix cover every pair of choices, also among safe rows, and every reason."""
+
+from itertools import combinations, product
+
+import pytest
+
+from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.promises import NarrowedPromises, choose_cells, list_named_cells
+from tests.support.made_promises import JUDGED, MadePromises
+
+PROMISES = MadePromises()
+
+
+def list_choices(cell):
+    return [*cell.configuration.items(), ("faults", cell.faults), ("workload", cell.workload)]
+
+
+def find_pairs(cells):
+    return {pair for cell in cells for pair in combinations(list_choices(cell), 2)}
+
+
+def list_all_pairs():
+    """Every pair of values of two dimensions, except the impossible one."""
+    values = {
+        **PROMISES.dimensions,
+        "faults": [tuple(sorted(faults)) for faults in PROMISES.faults],
+        "workload": list(JUDGED),
+    }
+    every_pair = set()
+    for first, second in combinations(values, 2):
+        for first_value, second_value in product(values[first], values[second]):
+            every_pair.add(((first, first_value), (second, second_value)))
+    return every_pair - {(("copies", "one"), ("colour", "blue"))}
+
+
+def test_every_pair_of_choices_is_covered() -> None:
+    assert find_pairs(choose_cells(PROMISES, JUDGED)) == list_all_pairs()
+
+
+def test_every_safe_pair_is_covered_by_a_row_that_promises_everything() -> None:
+    cells = choose_cells(PROMISES, JUDGED)
+    safe_cells = [cell for cell in cells if all(promise.holds for promise in cell.promises.values())]
+    covered = find_pairs(safe_cells)
+    assert (("sync", False), ("faults", ("kill",))) in covered
+    assert (("copies", "one"), ("faults", ("power",))) in covered
+    assert (("sync", False), ("faults", ("power",))) not in covered
+    assert (("copies", "one"), ("faults", ("kill",))) not in covered
+
+
+def test_every_reason_is_covered() -> None:
+    reasons = set()
+    for cell in choose_cells(PROMISES, JUDGED):
+        reasons.update((name, promise.reason) for name, promise in cell.promises.items())
+    assert ("durability", "only one copy") in reasons
+    assert {(name, "not synced") for name in PROMISES.guarantees} <= reasons
+
+
+def test_the_rows_are_few_and_always_the_same() -> None:
+    cells = choose_cells(PROMISES, JUDGED)
+    assert cells == choose_cells(PROMISES, JUDGED)
+    configuration_count = 2 * 2 * 3 - 2  # copies, sync and colour, without the two that have one copy and are blue
+    full_size = configuration_count * 4 * 2  # times the sets of faults and the workloads
+    assert len(cells) < full_size / 2
+    assert not any(cell.configuration["copies"] == "one" and cell.configuration["colour"] == "blue" for cell in cells)
+
+
+def test_named_rows_appear_as_far_as_their_switches_and_faults_exist() -> None:
+    (cell,) = list_named_cells(PROMISES, JUDGED)
+    assert cell.name == "one copy"
+    assert cell.faults == ("kill",)
+    assert cell.settings == {"target": "leader"}
+    assert {name: promise.holds for name, promise in cell.promises.items()} == {
+        "linearizability": True,
+        "durability": False,
+    }
+
+
+def test_promises_narrow_to_what_exists() -> None:
+    switches = (("copies", "all", ("all", "one")), ("sync", True, ()), ("colour", "red", ("red",)))
+    options = [Option(name, default, "", choices) for name, default, choices in switches]
+    narrowed = NarrowedPromises.to(PROMISES, options, {"kill"})
+    assert narrowed.dimensions == {"copies": ("all", "one"), "sync": (True, False), "colour": ("red",)}
+    assert list(narrowed.faults) == [frozenset(), frozenset({"kill"})]
+    assert {cell.configuration["colour"] for cell in choose_cells(narrowed, JUDGED)} == {"red"}
+
+
+def test_a_dimension_that_the_system_does_not_have_is_left_out() -> None:
+    narrowed = NarrowedPromises.to(PROMISES, [Option("copies", "all", "", ("all", "one"))], set())
+    assert list(narrowed.dimensions) == ["copies"]
+
+
+@pytest.mark.parametrize(
+    ("defaults", "description"),
+    [
+        ({"copies": "one", "sync": True, "colour": "red"}, "all as usual"),
+        ({"copies": "all", "sync": False, "colour": "red"}, "copies=one sync=true"),
+        ({}, "copies=one sync=true colour=red"),
+    ],
+)
+def test_a_row_is_described_by_its_non_default_options(defaults, description) -> None:
+    (cell,) = list_named_cells(PROMISES, JUDGED)
+    assert cell.describe(defaults) == description
