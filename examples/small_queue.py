@@ -11,8 +11,8 @@ from typing import Any
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
-from splitbrain.checkers.datatypes.models import IMPOSSIBLE, UNKNOWN, Call, Model
 from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.models import IMPOSSIBLE, UNKNOWN, Call, Model
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 

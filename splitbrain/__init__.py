@@ -16,7 +16,7 @@ TYPE_CHECKING = False  # importing `typing` would cost every command several mil
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
-    from splitbrain.checkers.datatypes.models import Model
+    from splitbrain.checkers.models import Model
     from splitbrain.harness.history import Header, History
     from splitbrain.harness.history.op import Op
     from splitbrain.harness.judging.judge import judge
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 else:
     _HOMES = {
-        "checkers.datatypes.models": ("Model",),
+        "checkers.models": ("Model",),
         "checkers.core.protocol": ("Budget", "Checker", "CheckerInfo"),
         "harness.history": ("Header", "History"),
         "harness.history.op": ("Op",),

@@ -34,7 +34,7 @@ from splitbrain.checkers.certificates.events import (
     select,
 )
 from splitbrain.checkers.certificates.orders import TimedAction, check_linearization, has_order
-from splitbrain.checkers.datatypes.models import IMPOSSIBLE, Call, Model, frozen, model
+from splitbrain.checkers.models import IMPOSSIBLE, Call, Model, frozen, model
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import FAIL, INFO, OK

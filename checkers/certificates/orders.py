@@ -19,7 +19,7 @@ import msgspec
 
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.certificates.events import NEVER, timeline
-from splitbrain.checkers.datatypes.models import IMPOSSIBLE
+from splitbrain.checkers.models import IMPOSSIBLE
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 
 EXACT_CONFIGURATIONS_MAX: Final = 200_000

@@ -33,7 +33,7 @@ import msgspec
 from splitbrain.checkers.certificates import Checks, describe_unbroken_rule, refute
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, entries, group, json_of, operations
 from splitbrain.checkers.certificates.orders import TimedAction, check_linearization, has_order, reachable
-from splitbrain.checkers.datatypes.models import IMPOSSIBLE
+from splitbrain.checkers.models import IMPOSSIBLE
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict

@@ -37,7 +37,7 @@ from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.events import NEVER, Operation, json_of
 from splitbrain.checkers.certificates.orders import reachable
 from splitbrain.checkers.certificates.registers import RegisterEffect, register_effects, take_effect
-from splitbrain.checkers.datatypes.models import IMPOSSIBLE
+from splitbrain.checkers.models import IMPOSSIBLE
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from splitbrain.checkers.core.calls import Call, select_anomalies
 from splitbrain.checkers.core.proven_anomalies import record_proven
-from splitbrain.checkers.datatypes.calls import Call, select_anomalies
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 

@@ -11,12 +11,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from splitbrain.checkers.certificates.objects import verify_objects
+from splitbrain.checkers.core.calls import group_by_key, select_anomalies
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.proven_anomalies import record_proven
 from splitbrain.checkers.core.wording import format_name
-from splitbrain.checkers.datatypes.calls import group_by_key, select_anomalies
-from splitbrain.checkers.datatypes.decision import BrokenRule
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
+from splitbrain.checkers.models.decision import BrokenRule
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Verdict

@@ -28,13 +28,13 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.certificates.invariants import verify_counter_bounds
 from splitbrain.checkers.certificates.objects import verify_objects
+from splitbrain.checkers.core.calls import Call, find_earliest_ends, group_by_key
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_value
-from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
-from splitbrain.checkers.datatypes.calls import Call, find_earliest_ends, group_by_key
-from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order, build_broken_rule
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
+from splitbrain.checkers.linearizability.by_object import Ruling, judge_objects
+from splitbrain.checkers.models.decision import BrokenRule, Decision, Order, build_broken_rule
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.datatypes import mutex, queue, set_members, stack
-from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import Decide, Decision
+from splitbrain.checkers.models.decision import Decide, Decision
 
 
 def _decide_counter(calls: Sequence[Call], initial: Any = None) -> Decision:

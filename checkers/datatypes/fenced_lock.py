@@ -34,12 +34,12 @@ from typing import Final
 import numpy as np
 
 from splitbrain.checkers.certificates.objects import verify_objects
+from splitbrain.checkers.core.calls import Call, find_earliest_ends
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_name
-from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
-from splitbrain.checkers.datatypes.calls import Call, find_earliest_ends
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
+from splitbrain.checkers.linearizability.by_object import Ruling, judge_objects
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL

@@ -39,12 +39,12 @@ from types import NoneType
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.objects import verify_objects
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import parse_reported_change, thawed, to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
-from splitbrain.checkers.datatypes.by_object import Ruling, judge_objects
-from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
+from splitbrain.checkers.linearizability.by_object import Ruling, judge_objects
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History

@@ -23,9 +23,9 @@ from heapq import heappop, heappush
 from operator import attrgetter
 from typing import Any, Final
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_times
-from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order, build_broken_rule
+from splitbrain.checkers.models.decision import BrokenRule, Decision, Order, build_broken_rule
 from splitbrain.harness.history.operations import FAIL, NEVER
 
 # The kinds of calls.

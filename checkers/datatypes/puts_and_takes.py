@@ -26,10 +26,10 @@ from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import BrokenRule, build_broken_rule
+from splitbrain.checkers.models.decision import BrokenRule, build_broken_rule
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
 
 SHOWN_MAX: Final = 20

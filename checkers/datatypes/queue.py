@@ -25,15 +25,15 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Any, Final
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order
 from splitbrain.checkers.datatypes.puts_and_takes import (
     EmptyMoment,
     PutsAndTakes,
     find_empty_moments,
     match_puts_and_takes,
 )
+from splitbrain.checkers.models.decision import BrokenRule, Decision, Order
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history.operations import NEVER
 

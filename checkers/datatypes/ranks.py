@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import NamedTuple
 
-from splitbrain.checkers.datatypes.calls import Call
+from splitbrain.checkers.core.calls import Call
 from splitbrain.harness.history.operations import NEVER
 
 

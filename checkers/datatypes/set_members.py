@@ -26,10 +26,10 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, Final
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Truth, is_false, parse_reported_change, to_token
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, build_broken_rule
+from splitbrain.checkers.models.decision import BrokenRule, Decision, build_broken_rule
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
 
 _FS: Final = frozenset({"add", "remove", "contains"})

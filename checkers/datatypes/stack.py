@@ -25,9 +25,8 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import ArrayLike
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order
 from splitbrain.checkers.datatypes.puts_and_takes import (
     EmptyMoment,
     PutsAndTakes,
@@ -36,6 +35,7 @@ from splitbrain.checkers.datatypes.puts_and_takes import (
 )
 from splitbrain.checkers.datatypes.stack_nesting import POP, PUSH, Nesting
 from splitbrain.checkers.datatypes.stack_spans import SpanCover
+from splitbrain.checkers.models.decision import BrokenRule, Decision, Order
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
 

@@ -31,10 +31,10 @@ from operator import attrgetter
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.total_queue import verify_total_queue
+from splitbrain.checkers.core.calls import Call, find_earliest_ends, group_by_key, select_anomalies
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
-from splitbrain.checkers.datatypes.calls import Call, find_earliest_ends, group_by_key, select_anomalies
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History

@@ -19,8 +19,8 @@ from itertools import combinations
 from operator import itemgetter
 from typing import Any, NamedTuple
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Token, to_token
-from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history.operations import FAIL, NEVER
 

@@ -30,11 +30,11 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.checkers.certificates.logs import verify_log
+from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import add_retry_caveat, format_plain, format_value
-from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.delivery.groups import ConsumerCall, ConsumerGroups, GroupLog, Skip
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.base.errors import HistoryError

@@ -19,10 +19,10 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.checkers.certificates.offsets import verify_offsets
+from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_plain
-from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.delivery.groups import list_commits
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.history import Header, History, shapes

@@ -31,9 +31,9 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Token
 from splitbrain.checkers.core.wording import format_plain, format_value
-from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history.operations import NEVER
 

@@ -26,11 +26,11 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from splitbrain.checkers.certificates.watches import verify_watch
+from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import format_plain, format_value
-from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.checkers.delivery.store import (
     ABSENT,
     AT,

@@ -20,10 +20,10 @@ from typing import Final
 import msgspec
 
 from splitbrain.checkers.certificates.eventual import verify_eventual
+from splitbrain.checkers.core.calls import Call, group_by_key
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict
 from splitbrain.checkers.core.wording import format_name
-from splitbrain.checkers.datatypes.calls import Call, group_by_key
 from splitbrain.checkers.eventual import counters, sets
 from splitbrain.checkers.eventual.final_reads import describe_unread, find_unanswered, select_final
 from splitbrain.harness.base.memory import gc_paused

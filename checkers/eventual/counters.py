@@ -18,9 +18,9 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import Final
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.verdict_builders import record_anomaly
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.eventual.final_reads import describe_read
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.base.words import format_count

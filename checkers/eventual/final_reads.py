@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from splitbrain.checkers.core.calls import Call, is_marked_final
 from splitbrain.checkers.core.wording import format_name
-from splitbrain.checkers.datatypes.calls import Call, is_marked_final
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import FINAL_READS, process_name
 from splitbrain.harness.history.operations import NEVER

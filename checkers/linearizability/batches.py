@@ -30,9 +30,9 @@ from collections.abc import Hashable, Iterable, Sequence
 from itertools import chain
 from typing import Any, Final
 
-from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.models import UNKNOWN
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Steps, TooManyStatesError, Transitions
+from splitbrain.checkers.models import UNKNOWN
 from splitbrain.harness.history.operations import NEVER
 
 ELEMENTS: Final = 20_000_000

@@ -39,9 +39,9 @@ from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Ans
 
 if TYPE_CHECKING:
     from splitbrain.checkers.certificates import Checks
-    from splitbrain.checkers.datatypes.decision import Decide
-    from splitbrain.checkers.datatypes.models import Model
     from splitbrain.checkers.linearizability.objects import ModelObject
+    from splitbrain.checkers.models import Model
+    from splitbrain.checkers.models.decision import Decide
 
     _Part = RegisterSteps | ModelObject
 
@@ -132,7 +132,7 @@ class Linearizability:
         """The code of a plug-in's model cannot poll the budget."""
         if self.model is None or (isinstance(self.model, str) and self.model in MODELS):
             return _INFO
-        from splitbrain.checkers.datatypes.models import is_built_in
+        from splitbrain.checkers.models import is_built_in
 
         return replace(_INFO, polls_budget=is_built_in(self.model))
 
@@ -147,7 +147,7 @@ class Linearizability:
         if isinstance(wanted, str) and wanted in MODELS:
             tally = _run_until_deadline(_judge_registers, history, wanted, budget)
             return _verdict(self.info.name, {}, history, tally, budget)
-        from splitbrain.checkers.datatypes.models import is_model, model, model_names
+        from splitbrain.checkers.models import is_model, model, model_names
 
         if isinstance(wanted, str) and not is_model(wanted):
             known = ", ".join(sorted({*MODELS, *model_names()}))
@@ -169,7 +169,7 @@ class Linearizability:
 
     def divides(self, header: Header) -> bool:
         """Whether each key is a separate object, so that the history can be divided by key."""
-        from splitbrain.checkers.datatypes.models import Call, is_model, model
+        from splitbrain.checkers.models import Call, is_model, model
 
         wanted = self.model or header.model
         if isinstance(wanted, str) and (wanted in MODELS or not is_model(wanted)):
@@ -312,7 +312,7 @@ def _judge_objects(history: History, declared: Model, budget: Budget, tally: _Ob
 def find_fast_path(declared: Model) -> Decide | None:
     """Look up the fast rule of a built-in model. A user's model may have the same name, and gets none."""
     from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
-    from splitbrain.checkers.datatypes.models import model
+    from splitbrain.checkers.models import model
 
     rule = FAST_PATHS.get(declared.name)
     if rule is None or declared.step is not model(declared.name).step:

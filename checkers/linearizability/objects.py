@@ -11,12 +11,12 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Final
 
+from splitbrain.checkers.core.calls import iterate_calls
 from splitbrain.checkers.core.json_values import frozen, thawed
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.calls import iterate_calls
-from splitbrain.checkers.datatypes.models import IMPOSSIBLE, Call, Model
 from splitbrain.checkers.linearizability.batches import BatchTransitions
 from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Steps, TooManyStatesError, Transitions
+from splitbrain.checkers.models import IMPOSSIBLE, Call, Model
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import Header, History

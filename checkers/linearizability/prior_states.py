@@ -26,12 +26,12 @@ import msgspec
 
 from splitbrain.checkers.core.json_values import Truth, to_token
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.collections import GROW_SET, SET
-from splitbrain.checkers.datatypes.models import IMPOSSIBLE, Call, Model, model
-from splitbrain.checkers.datatypes.registers import MUTEX
 from splitbrain.checkers.linearizability.frontier import StepWindow, search_end_states
 from splitbrain.checkers.linearizability.objects import ModelObject, join_states
 from splitbrain.checkers.linearizability.steps import TooManyStatesError
+from splitbrain.checkers.models import IMPOSSIBLE, Call, Model, model
+from splitbrain.checkers.models.collections import GROW_SET, SET
+from splitbrain.checkers.models.registers import MUTEX
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.operations import FAIL
 from splitbrain.harness.verdicts.verdict import Anomaly

@@ -22,10 +22,10 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from splitbrain.checkers.certificates.invariants import verify_bank
+from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.calls import Call, iterate_calls
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
 from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict

@@ -18,8 +18,8 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.recheck import TOO_LONG, recheck
 from splitbrain.checkers.core.separate_process import check_isolated
 from splitbrain.checkers.core.verdict_facts import with_facts
-from splitbrain.checkers.datatypes.models import IMPOSSIBLE
 from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.models import IMPOSSIBLE
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict

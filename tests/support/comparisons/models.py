@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes.models import Model, model
 from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.models import Model, model
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random

@@ -1,7 +1,7 @@
 """Sequential specifications of objects, and random histories of them: the oracle for the models.
 
 `do(state, f, argument)` gives the state after a call and its result, or None where the call has to wait. It shares no
-code with `checkers.datatypes.models`. A history is a concurrent run of an object that sometimes answers wrongly.
+code with `checkers.models`. A history is a concurrent run of an object that sometimes answers wrongly.
 """
 
 from __future__ import annotations

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.models import UNKNOWN, model
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.linearizability.objects import ModelObject
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Steps
+from splitbrain.checkers.models import UNKNOWN, model
 from splitbrain.harness.history.operations import INFO, NEVER, OK
 
 PUT = {"queue": "enqueue", "stack": "push"}

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes.models import IMPOSSIBLE, model
 from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.models import IMPOSSIBLE, model
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 

@@ -8,11 +8,11 @@ import pytest
 import splitbrain.checkers.linearizability.checker as checker
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import recheck
-from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.depth_first import Dead, search_depth_first
 from splitbrain.checkers.linearizability.frontier import search_frontier
 from splitbrain.checkers.linearizability.objects import build_objects
+from splitbrain.checkers.models import model
 from splitbrain.harness.history import History
 from splitbrain.harness.randomness.streams import Random
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict

@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.models import model
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.checkers.datatypes.models import model_names
+from splitbrain.checkers.models import model_names
 from tests.support.comparisons.models import KEYS, compare_model
 from tests.support.oracle.sequential import OBJECTS
 from tests.support.torture import Seeds, some_and_many

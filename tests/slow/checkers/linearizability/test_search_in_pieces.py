@@ -9,13 +9,13 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability, segments
 from splitbrain.checkers.linearizability.depth_first import Dead
 from splitbrain.checkers.linearizability.frontier import search_frontier
 from splitbrain.checkers.linearizability.objects import build_objects
 from splitbrain.checkers.linearizability.search import search, try_simple_orders
 from splitbrain.checkers.linearizability.segments import split_into_blocks
+from splitbrain.checkers.models import model
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.operations import NEVER

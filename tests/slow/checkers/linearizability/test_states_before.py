@@ -11,10 +11,10 @@ from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull
 from splitbrain.checkers.datatypes.checker import FastPathChecker
-from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.objects import STATES_NAMED, build_objects
 from splitbrain.checkers.linearizability.prior_states import CALLS, PriorStateFinder
+from splitbrain.checkers.models import model
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random

@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import thawed
 from splitbrain.checkers.core.wording import APPLIED_TWICE
-from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.harness.verdicts.verdict import Anomaly
 
 Order = list[int]

@@ -13,11 +13,11 @@ from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from splitbrain.checkers.core.calls import Call, group_by_key, select_anomalies
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget
 from splitbrain.checkers.core.proven_anomalies import record_proven
-from splitbrain.checkers.datatypes.calls import Call, group_by_key, select_anomalies
-from splitbrain.checkers.datatypes.decision import BrokenRule, Decision
+from splitbrain.checkers.models.decision import BrokenRule, Decision
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.history import History
 from splitbrain.harness.history.header import Header
@@ -124,9 +124,9 @@ class ObjectResults:
 
     def _search(self, calls: Sequence[Call], ruling: Ruling, header: Header, budget: Budget) -> None:
         """Decide an object by search. A violation is recorded at once, and replaced when a better witness is found."""
-        from splitbrain.checkers.datatypes.models import model
         from splitbrain.checkers.linearizability.by_model import decide_object
         from splitbrain.checkers.linearizability.objects import build_object
+        from splitbrain.checkers.models import model
 
         decided_before = self.decided
         anomalies_before = self.anomalies

@@ -12,10 +12,10 @@ from functools import cache
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import frozen
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.model import IMPOSSIBLE, UNKNOWN, Model, observation
+from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, observation
 from splitbrain.harness.base.errors import PlanError, suggest_name
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ __all__ = [
     "observation",
 ]
 
-_BUILT_IN_MODULES: Final = ("splitbrain.checkers.datatypes.registers", "splitbrain.checkers.datatypes.collections")
+_BUILT_IN_MODULES: Final = ("splitbrain.checkers.models.registers", "splitbrain.checkers.models.collections")
 """These are imported directly, because scanning entry points takes as long as judging a small history."""
 
 

@@ -13,9 +13,9 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.model import IMPOSSIBLE, UNKNOWN, Model, Sentinel, keep_maximal
+from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, Sentinel, keep_maximal
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.operations import FAIL
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Decimal, parse_reported_change
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.model import IMPOSSIBLE, UNKNOWN, Model, Sentinel, keep_maximal, observation
+from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, Sentinel, keep_maximal, observation
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.operations import FAIL
 

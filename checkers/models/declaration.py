@@ -10,7 +10,7 @@ checker then decides whether a concurrent history can be explained that way.
 
     COUNTER = Model("counter", ("increment", "read"), step, initial=0, is_read_only=lambda call: call.f == "read")
 
-docs/how-to/writing-a-model.md is the tutorial. `checkers.datatypes.registers` and `.collections` have examples.
+docs/how-to/writing-a-model.md is the tutorial. `checkers.models.registers` and `.collections` have examples.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import frozen
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.operations import FAIL, INFO, OK
 
