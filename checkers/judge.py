@@ -84,7 +84,6 @@ def judge_run(
     unchecked: Sequence[str] = (),
     untested_promises: Mapping[str, str] = _EMPTY,
     unread_logs: Sequence[str] = (),
-    scripted: bool = False,
 ) -> Result:
     """Judge one of our runs, including whether it tested anything.
 
@@ -95,7 +94,6 @@ def judge_run(
         unchecked: Guarantees that the workload is usually judged by, and this run is not.
         untested_promises: Declared promises that no checker judges, each with the options that would test it.
         unread_logs: The nodes whose log could not be read.
-        scripted: Whether a scenario supplied the main phase.
     """
     # Judge the system: its guarantees, and whether its servers stayed up.
     verdicts = check_all(history, [*checkers, *_choose_extra_checkers(plan)], budget)
@@ -104,7 +102,6 @@ def judge_run(
         plan=plan,
         servers=servers,
         unread_logs=unread_logs,
-        is_scenario=scripted,
         untested_promises=untested_promises,
     )
     if servers is not None:

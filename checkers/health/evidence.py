@@ -86,7 +86,6 @@ class RecordedRun:
     Attributes:
         servers: What the harness saw of the servers; None if that is missing or damaged.
         unread_logs: The nodes whose log could not be read.
-        is_scenario: Whether a scenario decided what happens. It needs only its own steps to succeed.
         untested_promises: The declared promises that no checker judged, each with the options that would test it.
     """
 
@@ -94,7 +93,6 @@ class RecordedRun:
     plan: Plan
     servers: Servers | None
     unread_logs: Sequence[str] = ()
-    is_scenario: bool = False
     untested_promises: Mapping[str, str] = field(default_factory=dict)
 
     @property
@@ -215,7 +213,7 @@ def _need_every_kind_of_operation(run: RecordedRun) -> Iterator[Gap]:
     functions = {operations.fs[code]: code for code in operations.function_codes()}
     for f, code in sorted(functions.items()):
         selected = operations.f == code
-        if f in FINAL_READ_FUNCTIONS and not run.is_scenario and np.any(selected & ~run.final):
+        if f in FINAL_READ_FUNCTIONS and np.any(selected & ~run.final):
             selected &= ~run.final  # the final reads see only a cluster at rest
         if not np.any(operations.status[selected] == OK):
             yield Gap(f"No {f} operation succeeded ({np.count_nonzero(selected):,} tried).", FIX_ERRORS)
@@ -224,7 +222,7 @@ def _need_every_kind_of_operation(run: RecordedRun) -> Iterator[Gap]:
 
 
 def _need_enough_successes(run: RecordedRun) -> Iterator[Gap]:
-    if run.is_scenario or not np.any(run.operations.status == OK):
+    if not np.any(run.operations.status == OK):
         return  # if nothing succeeded at all, `_need_every_kind_of_operation` says so
     main = ~run.final
     successes = int(np.count_nonzero(run.served & main))
@@ -254,7 +252,7 @@ def _need_service(run: RecordedRun) -> Iterator[Gap]:
     """A cluster that was down for most of the main phase had no chance to break a guarantee."""
     operations = run.operations
     main = (operations.invoke_ns >= 0) & ~run.final
-    if run.is_scenario or not np.any(main) or not np.any(run.served):
+    if not np.any(main) or not np.any(run.served):
         return
     invokes_ns = operations.invoke_ns[main]
     responses_ns = operations.response_ns[main]
@@ -374,15 +372,16 @@ def _need_proven_faults(run: RecordedRun) -> Iterator[Gap]:
     """A few faults may lack evidence, if they were lifted and another fault of their kind has evidence."""
     faults = [fault for fault in run.faults if not fault.hit_nothing]
     proven_kinds = {fault.kind for fault in faults if fault.injected_proven}
-    unproven_by_event = {"took effect": [fault for fault in faults if not fault.injected_proven]}
-    if not run.is_scenario:
-        unproven_by_event["was lifted"] = [fault for fault in faults if not fault.lifted_proven]
+    unproven_by_event = {
+        "took effect": [fault for fault in faults if not fault.injected_proven],
+        "was lifted": [fault for fault in faults if not fault.lifted_proven],
+    }
     for event, unproven in unproven_by_event.items():
         if not unproven:
             continue
         are_few = len(unproven) <= UNPROVEN_SHARE_MAX * len(faults)
         are_harmless = all(fault.kind in proven_kinds and fault.stop_index is not None for fault in unproven)
-        if are_few and are_harmless and not run.is_scenario:
+        if are_few and are_harmless:
             continue
         names = unproven[0].id
         if len(unproven) > 1:
@@ -413,7 +412,7 @@ def _need_affected_traffic(run: RecordedRun) -> Iterator[Gap]:
 
 
 def _need_operations_during_faults(run: RecordedRun) -> Iterator[Gap]:
-    if run.faults and not run.during_faults and not run.is_scenario:
+    if run.faults and not run.during_faults:
         yield Gap("No operation ran during a fault.", "Raise --rate or --duration.")
 
 
@@ -485,7 +484,7 @@ def _need_several_nodes(run: RecordedRun) -> Iterator[Gap]:
         yield Gap("The client does not say which nodes answered.", is_tolerated=True)
         return
     detail = f"Only {run.answering[0]} of the {plan.nodes} nodes ever answered."
-    if not plan.nemesis or run.is_scenario:
+    if not plan.nemesis:
         yield Gap(detail, is_tolerated=True)
     elif run.only_leader_answers:
         yield Gap(detail, is_tolerated=True, caveat="no change of leader was tested")
@@ -514,7 +513,7 @@ def _count_inferred_changes(run: RecordedRun) -> int:
 
 
 def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
-    if run.plan.nodes == 1 or run.is_scenario:
+    if run.plan.nodes == 1:
         return
     if run.changes_of_leader or _count_inferred_changes(run):
         return
@@ -541,7 +540,7 @@ def _describe_leaders(run: RecordedRun) -> str:
 
 def _must_hop(run: RecordedRun) -> bool:
     """Session guarantees are tested only by *hops*: reads that go to another node than the session used before."""
-    return run.plan.workload == "session" and run.plan.nodes > 1 and not run.is_scenario
+    return run.plan.workload == "session" and run.plan.nodes > 1
 
 
 def _need_hops(run: RecordedRun) -> Iterator[Gap]:
@@ -603,8 +602,7 @@ def _need_every_node_upgraded(run: RecordedRun) -> Iterator[Gap]:
         elif upgrade.step != "confirmed":
             yield Gap(f"{node} never answered after its upgrade.", "Look at its log.")
     if untouched:
-        advice = "A scenario makes no upgrade." if run.is_scenario else "Raise --time-limit."
-        yield Gap(f"The upgrade never reached {', '.join(untouched)}.", advice)
+        yield Gap(f"The upgrade never reached {', '.join(untouched)}.", "Raise --time-limit.")
 
 
 def _need_service_with_mixed_versions(run: RecordedRun) -> Iterator[Gap]:

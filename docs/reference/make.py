@@ -15,7 +15,7 @@ from typing import Final
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness import cli
 from splitbrain.harness.base import registry
-from splitbrain.harness.cli import demo, matrix, run_options, runs, scenario
+from splitbrain.harness.cli import demo, matrix, run_options, runs
 from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.faults.catalogue import general_faults, usable_faults
 from splitbrain.harness.interfaces.arguments import add_options
@@ -88,8 +88,6 @@ def _describe_run() -> Blocks:
     yield format_text_block(run_options.EXAMPLES)
     yield "### splitbrain run --matrix"
     yield from _describe_parser(matrix.build_parser())
-    yield "### splitbrain run SCENARIO.txt"
-    yield from _describe_parser(scenario.build_parser())
 
 
 def _describe_subcommands(command: str, modules: dict[str, str]) -> Blocks:

@@ -19,7 +19,7 @@ from typing import Any, Final, Literal, NamedTuple
 from splitbrain.harness.archive.index import RECORD
 from splitbrain.harness.archive.jobs import CountedJob, Job
 from splitbrain.harness.archive.receipts import FAMILY, Receipt
-from splitbrain.harness.archive.record import SCENARIO, Record
+from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.words import name_some
@@ -289,8 +289,7 @@ def _explain_unfinished(run: Run, records: Sequence[Record]) -> str:
         return ""
     run.plan()  # raises if it is missing or broken
     result = run.result()
-    # The record of a scenario says whether it went as written, which may be a violation.
-    if result.outcome != record.outcome and SCENARIO not in record.configuration.settings:
+    if result.outcome != record.outcome:
         raise UsageError(f"Its verdict says {result.outcome}, but its record says {record.outcome}.")
     if record.operations:
         _read_history(run)

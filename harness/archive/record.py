@@ -17,8 +17,6 @@ from splitbrain.harness.plan import Setting
 from splitbrain.harness.verdicts.verdict import Outcome
 
 NO_FAULT: Final = "none"
-SCENARIO: Final = "scenario"
-"""The setting that holds the title of a scenario."""
 DECIDED: Final = ("valid", "violation")
 BETWEEN_NIGHTS: Final = timedelta(hours=12)
 """After a pause of this length, runs no longer belong to the same night, nor repeat it."""

@@ -8,5 +8,5 @@ The machinery:
 - `options`: --jobs, --executor and --shard
 - `batch_records`, `night_summary`, `statistics`: what the index and the summaries say about many runs
 
-The campaigns: `seeds`, `scenarios`, `nightly`, `matrix`, `hunt`, `planted_bugs`, `known_anomalies` and `reduction`.
+The campaigns: `seeds`, `nightly`, `matrix`, `hunt`, `planted_bugs`, `known_anomalies` and `reduction`.
 """

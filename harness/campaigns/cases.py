@@ -25,7 +25,7 @@ from splitbrain.harness.runs.execute import Detail, execute, judge_remains
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import choose_limit_s
-from splitbrain.harness.runs.repeat_command import repeat_command_of
+from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test, find_system, resolve
 from splitbrain.harness.verdicts.verdict import Outcome
 
@@ -132,7 +132,7 @@ class Workbench:
         """
         if self.cut_off_by:
             return judge_remains(test, self.run, self.cut_off_by, [self.watchdog])
-        self.run.log("run", repeat=repeat_command_of(test), versions=find_versions(test.plan.system))
+        self.run.log("run", repeat=repeat_command(test.plan), versions=find_versions(test.plan.system))
         record: Detail = "messages"
         processor_limit_s = None
         if is_search:

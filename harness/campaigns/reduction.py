@@ -21,7 +21,7 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageError
+from splitbrain.harness.base.errors import SplitbrainError, StoreError
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
 from splitbrain.harness.campaigns.executors import open_workers
@@ -36,10 +36,10 @@ from splitbrain.harness.publishing.stories import build_run_story, list_finished
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
-from splitbrain.harness.runs.scenario.language import read_stored_scenario
 from splitbrain.harness.shrink.candidates import WantedAnomalies, choose_anomalies, find_wanted
 from splitbrain.harness.shrink.experiments import SINGLES_MAX, Experiments, TrialCount, TrialOutcome, describe_control
 from splitbrain.harness.shrink.regression import name_test, render_test
+from splitbrain.harness.shrink.replay import refuse_scenario
 from splitbrain.harness.shrink.search import reseed
 from splitbrain.harness.shrink.shrinker import PlanSize, ShrinkResult, run_exactly, shrink_run
 from splitbrain.harness.shrink.suspects import (
@@ -112,11 +112,10 @@ def reduce_finding(
         report: Called with a line of progress.
 
     Raises:
-        UsageError: The run shows no such anomaly, or played a scenario.
+        UsageError: The run shows no such anomaly, or was made from a scenario file.
         StoreError: The reduced run cannot be written.
     """
-    if read_stored_scenario(run) is not None:
-        raise UsageError(f"{run.path} played a scenario, which cannot be shrunk: remove steps from its file instead.")
+    refuse_scenario(run)
     result = run.result()
     wanted = choose_anomalies(result, anomaly)
     if not environment_traits(plan.on).is_simulated:

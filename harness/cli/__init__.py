@@ -43,7 +43,6 @@ COMMANDS: Final = {name: summary for group in GROUPS.values() for name, summary 
 MODULES: Final = {"list": "listing"}
 """Commands whose module has another name."""
 SUCCESSORS: Final = {
-    "scenario": "run SCENARIO.txt",
     "matrix": "run SYSTEM --matrix",
     "explore": "hunt",
     "convert": "check HISTORY --convert-to FILE",
@@ -221,7 +220,7 @@ def _describe_unknown(word: str) -> str:
     unknown = f"Unknown command {word!r}."
     if word in SUCCESSORS:
         return f"{unknown} Use `splitbrain {SUCCESSORS[word]}`."
-    if word.partition("@")[0] in registry.names("systems") or word.endswith((".py", ".toml", ".txt")):
+    if word.partition("@")[0] in registry.names("systems") or word.endswith((".py", ".toml")):
         return f"{unknown} Did you mean `splitbrain run {word}`?"
     matches = get_close_matches(word, [*COMMANDS, *SUCCESSORS], n=1)
     if matches:

@@ -49,8 +49,6 @@ def parse_fields(
         HelpShown: The user asked for the help, which is printed.
     """
     subject = find_subject(argv)
-    if subject.scenarios:
-        raise UsageError(f"{subject.scenarios[0]} is no plan. If it is a scenario, only `splitbrain run` plays it.")
     fields = _read_subject(subject, base or {})
 
     # Step 1: the options that decide which other options exist.

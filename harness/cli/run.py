@@ -1,4 +1,4 @@
-"""`splitbrain run`: run a test once, or hand over to the module for many seeds, a matrix or scenarios.
+"""`splitbrain run`: run a test once, or hand over to the module for many seeds or a matrix.
 
 Most imports are inside functions, so that `--help` and `--dry` do not wait for the controller and the reports.
 """
@@ -29,17 +29,15 @@ def build_parser() -> Parser:
     """Build the parser with the options of the default system, workload and environment."""
     selection = select({})
     parser = run_options.build_parser(selection, selection.plan)
-    parser.add_argument("subject", nargs="*", type=Path, help="a system, a plan or scenarios")
+    parser.add_argument("subject", nargs="*", type=Path, help="a system or a plan")
     return parser
 
 
 def main(argv: Sequence[str]) -> int:
-    """Run a test, many, a table of promises, or scenarios; returns the exit code of the outcome."""
+    """Run a test, many, or a table of promises; returns the exit code of the outcome."""
     subject = find_subject(argv)
     if "--matrix" in subject.options:
         return _run_matrix(subject)
-    if subject.scenarios:
-        return _run_scenarios(subject)
 
     args, fields = plan_arguments.parse_fields(argv)
     if args.executor is None:  # a namespace has no route to a scheduler; each worker enters its own
@@ -70,28 +68,16 @@ def main(argv: Sequence[str]) -> int:
 
 
 def _run_matrix(subject: Subject) -> int:
-    if subject.plan or subject.scenarios:
-        file = subject.plan or subject.scenarios[0]
-        raise UsageError(f"--matrix takes its plans from the system's table of promises: leave out {file}.")
+    if subject.plan:
+        raise UsageError(f"--matrix takes its plans from the system's table of promises: leave out {subject.plan}.")
     from splitbrain.harness.cli import matrix
 
     options = [word for word in _replace_help_all(subject.options) if word != "--matrix"]
     return matrix.main([subject.system or Plan().system, *options])
 
 
-def _run_scenarios(subject: Subject) -> int:
-    if subject.plan:
-        raise UsageError(f"A scenario is its own plan: run {subject.plan} and {subject.scenarios[0]} separately.")
-    from splitbrain.harness.cli import scenario
-
-    words = [str(file) for file in subject.scenarios]
-    if subject.system:
-        words += ["--system", subject.system]
-    return scenario.main([*words, *_replace_help_all(subject.options)])
-
-
 def _replace_help_all(options: Sequence[str]) -> list[str]:
-    """Turn --help-all into --help: --matrix and scenarios have so few options that their --help shows all."""
+    """Turn --help-all into --help: --matrix has so few options that its --help shows all."""
     return ["--help" if word == "--help-all" else word for word in options]
 
 

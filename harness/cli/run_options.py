@@ -31,7 +31,7 @@ from splitbrain.harness.runs.resolve import Selection, find_environments_with
 if TYPE_CHECKING:
     from splitbrain.harness.archive.pruning import Retention
 
-USAGE: Final = "splitbrain run [SYSTEM | FILE.py | PLAN.toml | SCENARIO.txt...] [OPTIONS]"
+USAGE: Final = "splitbrain run [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]"
 EXAMPLES: Final = """examples:
   splitbrain run                         the built-in store, in the simulation
   splitbrain run etcd@3.5 --faults kill  a product from `splitbrain list`
@@ -269,7 +269,7 @@ def _format_epilog() -> str:
         f"kinds of faults: {', '.join(registry.names('faults'))}",
         f"targets: {', '.join(targets.NAMED)}, or names: n1,n2",
         "Other systems, workloads and environments have other options: add --help-all to a command that names them,"
-        " such as `splitbrain run etcd --on ssh --help-all`. --matrix and scenarios have a --help of their own.",
+        " such as `splitbrain run etcd --on ssh --help-all`. --matrix has a --help of its own.",
     )
     return "\n\n".join(textwrap.fill(text, WIDTH - 2, break_on_hyphens=False) for text in paragraphs)
 

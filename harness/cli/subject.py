@@ -10,7 +10,7 @@ import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, NoReturn
 
 from splitbrain.harness.base import registry, system_files
 from splitbrain.harness.base.errors import UsageError, suggest_name
@@ -46,7 +46,6 @@ class Subject:
 
     system: str | None = None
     plan: Path | None = None
-    scenarios: list[Path] = field(default_factory=list)
     options: list[str] = field(default_factory=list)
 
 
@@ -54,7 +53,7 @@ def find_subject(argv: Sequence[str]) -> Subject:
     """Separate the subject from the options of `splitbrain run`. Naming a Python file allows splitbrain to load it.
 
     >>> find_subject(["--read", "serializable", "etcd@3.5", "--dry"])
-    Subject(system='etcd@3.5', plan=None, scenarios=[], options=['--read', 'serializable', '--dry'])
+    Subject(system='etcd@3.5', plan=None, options=['--read', 'serializable', '--dry'])
 
     Raises:
         UsageError: A word is neither a system nor a file that can be run, or there are two systems or plans.
@@ -101,7 +100,7 @@ def _set_system(subject: Subject, word: str) -> None:
 
 
 def _add_word(subject: Subject, word: str) -> None:
-    """Add a word that is not an option: a system, a plan or a scenario."""
+    """Add a word that is not an option: a system or a plan."""
     path = Path(word)
     if system_files.is_file(word) or word.partition("@")[0] in registry.names("systems"):
         _set_system(subject, word)
@@ -110,24 +109,15 @@ def _add_word(subject: Subject, word: str) -> None:
         if subject.plan is not None:
             raise UsageError(f"A run has one plan, not {subject.plan} and {path}; `splitbrain nightly` runs many.")
         subject.plan = path
-    elif path.suffix == ".txt":
-        _require_file(path)
-        subject.scenarios.append(path)
     else:
-        _refuse_other_than_scenario(word)
-        subject.scenarios.append(path)
+        _refuse_word(word)
 
 
-def _refuse_other_than_scenario(word: str) -> None:
-    """Refuse a word that cannot be a scenario's file, and say what the user probably wants.
-
-    A scenario may have any name, so every other file that exists is accepted.
-    """
+def _refuse_word(word: str) -> NoReturn:
+    """Refuse a word that is neither a system nor a plan, and say what the user probably wants."""
     path = Path(word)
     if path.suffix in HISTORY_SUFFIXES:
         raise UsageError(f"{word} is named like a history: `splitbrain check {word}` judges one.")
-    if path.suffix in (".yaml", ".yml"):
-        raise UsageError(f"{word}: the name of a plan file ends in {' or '.join(PLAN_SUFFIXES)}.")
     if os.path.isfile(path / "plan.json"):  # noqa: PTH113 - Path raises for a name that is too long
         raise UsageError(f"{word} is a run directory: `splitbrain run {path / 'plan.json'}` runs its plan again.")
     if os.path.isdir(word):  # noqa: PTH112 - as above
@@ -137,8 +127,8 @@ def _refuse_other_than_scenario(word: str) -> None:
         raise UsageError(
             f"{word} is a program: test it with --server CMD and --client CMD (docs/how-to/test-your-system.md)."
         )
-    if os.path.lexists(word):
-        return
+    if os.path.lexists(word) or path.suffix in (".yaml", ".yml"):
+        raise UsageError(f"{word}: the name of a plan file ends in {' or '.join(PLAN_SUFFIXES)}.")
     if os.sep in word or os.path.lexists(f"{word}.py"):
         _require_file(path)
     raise UsageError(f"There is no system or file {word!r}.{_suggest_system(word)}")

@@ -19,7 +19,7 @@ from splitbrain.harness.history.servers import Servers, excuse_kills, parse_serv
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.promises.unpromised import describe_unpromised
 from splitbrain.harness.runs.promises import classify_anomalies, find_untested_promises, promises_of, settings_of
-from splitbrain.harness.runs.repeat_command import repeat_command_of
+from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import FAILED, Outcome, withdraw_answer
 
@@ -93,12 +93,11 @@ def read_and_judge(
         plan,
         checkers,
         budget,
-        repeat_command_of(test),
+        repeat_command(test.plan),
         servers=servers,
         unchecked=unchecked,
         untested_promises=find_untested_promises(test),
         unread_logs=unread_logs,
-        scripted=test.scenario is not None,
     )
     result = verify_certificates(history, result, checkers, budget, verify)
 
@@ -113,7 +112,8 @@ def result_of_failure(test: Test, failure: Failure) -> Result:
     """Return the result of a run that left nothing to judge."""
     from splitbrain.checkers.judge import build_failed_result
 
-    return build_failed_result(test.plan, failure.outcome, escape_unencodable(failure.reason), repeat_command_of(test))
+    reason = escape_unencodable(failure.reason)
+    return build_failed_result(test.plan, failure.outcome, reason, repeat_command(test.plan))
 
 
 def with_failure(result: Result, failure: Failure | None) -> Result:

@@ -135,12 +135,10 @@ def _judge_with_logs(
     guarantees nor the system's promises are considered.
     """
     from splitbrain.harness.runs.resolve import find_system
-    from splitbrain.harness.runs.scenario.language import FILE
 
     plan = run.plan()
     log_checkers, unread_logs = judge.find_log_checkers(run, plan, find_system(plan.system), history)
     checkers = [*checkers, *log_checkers]
-    has_scenario = run.file(FILE).is_file()
     failure = judge.read_failure(run)
     result = judge_run(
         history,
@@ -150,7 +148,6 @@ def _judge_with_logs(
         repeat="",
         servers=judge.read_servers(run, failure),
         unread_logs=unread_logs,
-        scripted=has_scenario,
     )
     return judge.with_failure(result, failure), checkers
 

@@ -22,7 +22,7 @@ from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.publishing.stories import build_run_story, build_story_without_history, render_run
-from splitbrain.harness.runs.repeat_command import repeat_command_of
+from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.verdicts.result import Result
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def begin_run(test: Test, store: Path) -> Path:
     from splitbrain.harness.publishing.pages import current_versions
 
     run = create_run(store, test.plan)
-    run.log("run", repeat=repeat_command_of(test), versions=current_versions(test.system))
+    run.log("run", repeat=repeat_command(test.plan), versions=current_versions(test.system))
     return run.path
 
 
@@ -181,11 +181,10 @@ def _write_files(run: Run, result: Result, stored_result: Result, limit_s: float
 
 def write_reports(run: Run, result: Result) -> Story:
     """Write story.json, report.html and junit.xml; returns the story."""
-    from splitbrain.harness.runs.scenario_runs import read_played
     from splitbrain.reports.ci.junit import render_junit
 
     story, page = render_run(run, result)
     run.write("story.json", story.to_json())
     run.write(run.report_path.name, page)
-    run.write("junit.xml", render_junit(result, story, read_played(run)))
+    run.write("junit.xml", render_junit(result, story))
     return story

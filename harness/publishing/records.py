@@ -13,10 +13,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
-from msgspec.structs import replace
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import DECIDED, SCENARIO, Record, RecordedAnomaly, RunConfiguration
+from splitbrain.harness.archive.record import DECIDED, Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
 from splitbrain.harness.base.system_files import short_name
@@ -26,7 +25,6 @@ from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import forget_values
 from splitbrain.harness.runs.promises import is_promised_by
 from splitbrain.harness.runs.resolve import find_system, select
-from splitbrain.harness.runs.scenario_runs import ScenarioResult, read_played
 from splitbrain.harness.verdicts.result import Result
 
 if TYPE_CHECKING:
@@ -84,7 +82,7 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
     first_entry = run.first_log_entry()
     began_at = str(first_entry.get("at", ""))[: len("2025-01-31T23:59:59")]
     why_undecided = _explain_undecided(result)
-    record = Record(
+    return Record(
         run=f"{run.path.parent.name}/{run.run_id}",
         at=f"{began_at}+00:00",
         configuration=configuration_of(plan),
@@ -103,10 +101,6 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
         duration_s=round(result.duration_ns / 1e9, 1),
         **_collect_measures(result),
     )
-    played = read_played(run)
-    if played is None:
-        return record
-    return _with_scenario_outcome(record, played)
 
 
 def _collect_measures(result: Result) -> dict[str, Any]:
@@ -128,28 +122,6 @@ def _explain_undecided(result: Result) -> str:
         if verdict.role == "coverage" and verdict.answer == "unknown":
             return verdict.reason or verdict.summary
     return ""
-
-
-def _with_scenario_outcome(record: Record, played: ScenarioResult) -> Record:
-    """Adapt the record of a scenario: its finding is a surprise, and not an anomaly that the scenario expects."""
-    settings = {**record.configuration.settings, SCENARIO: played.title}
-    configuration = replace(record.configuration, settings=dict(sorted(settings.items())))
-    record = replace(record, configuration=configuration)
-    if played.exit_code == 0:
-        headline = "The scenario went as written"
-        return replace(record, outcome="valid", headline=headline, reason="", findings=(), decided=1)
-    if played.exit_code == 1 and played.surprises:
-        headline = "The scenario did not go as written"
-        surprise = RecordedAnomaly(
-            anomaly="surprise", headline=headline, text="; ".join(played.surprises), promised=True
-        )
-        return replace(record, outcome="violation", headline=headline, reason="", findings=(surprise,), decided=1)
-    if played.verdict == "violation" and played.reason:  # it showed what it expects, but did not reach its end
-        headline = "The run failed"
-        return replace(
-            record, outcome="infrastructure", headline=headline, reason=played.reason, findings=(), decided=0
-        )
-    return record
 
 
 def versions_of(first_log_entry: Mapping[str, Any], product: Mapping[str, str]) -> dict[str, str]:

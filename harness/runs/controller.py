@@ -70,8 +70,6 @@ from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.kept_files import copy_folders
 from splitbrain.harness.runs.observer import Observer, find_steering
 from splitbrain.harness.runs.quiet_period import ask_node, wait_until_caught_up
-from splitbrain.harness.runs.scenario.language import Scenario
-from splitbrain.harness.runs.scenario.play import Playback, Player
 from splitbrain.harness.runs.server_watch import ServerWatch
 from splitbrain.harness.runs.upgrade import RollingUpgrade
 
@@ -124,12 +122,10 @@ class Controller:
         run: The directory to write to.
         plan: What to run. It is replaced if its clock faults are skipped.
         find_violation: Called with every event of the main phase. If it describes a violation, the phase ends.
-        scenario: Supplies the main phase instead of the workload.
         judges_sessions: Whether a checker treats each process as one session.
         may_skip_clocks: As in `Test`.
 
     The run fills in these:
-        playback: What happened at the steps of the scenario.
         violation: What `find_violation` found; "" if nothing.
         interrupt_count: How many SIGINTs and SIGTERMs arrived.
         abandoned: Whether the run had to end at once.
@@ -147,11 +143,9 @@ class Controller:
     workload: Workload
     observers: Sequence[Observer] = ()
     find_violation: Callable[[Op], str | None] | None = None
-    scenario: Scenario | None = None
     judges_sessions: bool = False
     may_skip_clocks: bool = False
 
-    playback: Playback = field(default_factory=Playback)
     violation: str = ""
     interrupt_count: int = 0
     abandoned: bool = False
@@ -264,15 +258,11 @@ class Controller:
             interpreter=interpreter,
         )
         try:
-            if self.scenario is not None:
-                await self._play_scenario(self.scenario, parts, streams, stop)
-                await self._recover_and_read(parts)
-            else:
-                await self._begin_upgrade(parts, skips_clocks=bool(why_no_clocks))
-                async with self._follow_leader(parts):
-                    await self._run_workload(parts, first_leader, stop)
-                final_index = await self._recover_and_read(parts)
-                self.exact = build_exact_plan(self.plan, faults, recorder.events, final_index)
+            await self._begin_upgrade(parts, skips_clocks=bool(why_no_clocks))
+            async with self._follow_leader(parts):
+                await self._run_workload(parts, first_leader, stop)
+            final_index = await self._recover_and_read(parts)
+            self.exact = build_exact_plan(self.plan, faults, recorder.events, final_index)
             ask = partial(ask_node, self._create_probe_opener(cluster), timeout_s=self.plan.op_timeout_s)
             await servers.record_final_states(recorder, ask)
         finally:
@@ -381,25 +371,6 @@ class Controller:
                     await interpreter.run(phases(*overdue))
             await interpreter.run(phases(*parts.nemesis.lifting_ops()))
             await parts.nemesis.heal()
-
-    async def _play_scenario(self, scenario: Scenario, parts: _RunParts, streams: Streams, stop: asyncio.Event) -> None:
-        """Run the main phase with the steps of a scenario. Then heal."""
-        player = Player(
-            scenario=scenario,
-            system=self.system,
-            cluster=parts.cluster,
-            recorder=parts.recorder,
-            open_client=partial(self._open_client, parts.cluster, streams, hops=True),
-            answers=AnswerCheck(self.workload.header(self.plan)),
-            playback=self.playback,
-        )
-        async with self._main_phase(parts.recorder, player.longest_s(), stop):
-            await player.play(stop)
-        parts.interpreter.skip_processes(player.processes)
-
-        self._enter_phase("heal")
-        async with _deadline("heal", DEADLINES_S["heal"]):
-            await player.heal()
 
     @asynccontextmanager
     async def _main_phase(self, recorder: Recorder, deadline_s: float, stop: asyncio.Event) -> AsyncIterator[None]:

@@ -40,7 +40,6 @@ from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly, limit_processor_time
 from splitbrain.harness.runs.promises import judges_sessions
 from splitbrain.harness.runs.resolve import Test
-from splitbrain.harness.runs.scenario.language import FILE, ScenarioError
 
 Detail = Literal["nothing", "messages", "everything"]
 """What a simulation records besides the history: messages for the report's page, or everything for a trace."""
@@ -68,12 +67,10 @@ def execute(
 
     Raises:
         RunInterrupted: The user ended the run. It is a KeyboardInterrupt.
-        UsageError: The plan or the scenario has a mistake that shows only while it runs.
+        UsageError: The plan has a mistake that shows only while it runs.
     """
     folder.mkdir(parents=True, exist_ok=True)
     run = Run(folder)
-    if test.scenario is not None:
-        run.write(FILE, test.scenario.text.encode())
     environment = test.build_environment()
     if isinstance(environment, SimEnvironment):
         environment.record = _SIMULATION_RECORDS[record]
@@ -90,7 +87,6 @@ def execute(
         workload=test.workload,
         observers=observers,
         find_violation=_build_violation_finder(test),
-        scenario=test.scenario,
         judges_sessions=judges_sessions(test),
         may_skip_clocks=test.may_skip_clocks,
     )
@@ -108,7 +104,6 @@ def execute(
         finished = replace(
             finished,
             exact=controller.exact,
-            playback=controller.playback,
             started_ns=controller.started_ns,
             file_operations=tuple(controller.file_operations),
         )
@@ -215,7 +210,7 @@ def _run_controller(controller: Controller, processor_limit_s: float | None) -> 
         try:
             controller.environment.preflight(controller.system)
             controller.execute()
-        except (UnsupportedWorkloadError, UnreachableClockError, ScenarioError) as mistake:
+        except (UnsupportedWorkloadError, UnreachableClockError) as mistake:
             controller.run.log("failed", reason=str(mistake))
             raise
         except (Exception, SystemExit) as raised:  # even after a bug of ours, the recorded history is judged

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.base import output
-from splitbrain.harness.runs.scenario.play import Playback
 from splitbrain.harness.verdicts.verdict import Anomaly, Outcome, Verdict, flatten_verdicts
 
 if TYPE_CHECKING:
@@ -30,8 +29,7 @@ class FinishedRun:
         run: The directory that it wrote to.
         result: The verdict. If the run itself failed, its outcome is "infrastructure" or "harness".
         history: What was recorded; None if nothing was, or if the run exceeded its processor time.
-        exact: The plan with all faults and operations listed; None if the run failed or played a scenario.
-        playback: What happened at the steps of the test's scenario, if it has one.
+        exact: The plan with all faults and operations listed; None if the run failed.
         started_ns: The environment's clock when the history began.
         file_operations: The servers' file calls in the main phase, rarest first; empty unless the plan traces files.
 
@@ -48,7 +46,6 @@ class FinishedRun:
     result: Result
     history: History | None = None
     exact: Plan | None = None
-    playback: Playback = field(default_factory=Playback)
     started_ns: int = 0
     file_operations: tuple[FileOperation, ...] = ()
     digest: str = ""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
@@ -13,19 +13,6 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
 from splitbrain.harness.plan.plan import FAULT_FIELDS
-
-if TYPE_CHECKING:
-    from splitbrain.harness.runs.resolve import Test
-
-
-def repeat_command_of(test: Test) -> str:
-    """Return the command that runs a test again, which may have played a scenario."""
-    plan = test.plan
-    if test.scenario is None:
-        return repeat_command(plan)
-    from splitbrain.harness.runs.scenario.language import FILE
-
-    return shlex.join(["splitbrain", "run", FILE, "--system", plan.system, "--on", plan.on])
 
 
 def repeat_command(plan: Plan) -> str:

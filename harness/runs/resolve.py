@@ -49,8 +49,6 @@ from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import promises
 from splitbrain.harness.runs.default_faults import NEEDED, drop_unasked_kills, names_faults, with_default_faults
-from splitbrain.harness.runs.scenario.language import Scenario, read_stored_scenario
-from splitbrain.harness.runs.scenario.play import find_scenario_needs
 from splitbrain.harness.runs.upgrade import check_upgrade
 
 if TYPE_CHECKING:
@@ -83,7 +81,6 @@ class Test:
         system, workload, environment: The objects that the plan names.
         checkers: The checkers that judge the history.
         base_image: For docker: the image that node images are built from.
-        scenario: Supplies the main phase instead of the workload and the plan's faults (`scenario_runs.py`).
         may_skip_clocks: Whether the clock faults are only defaults. If they would not affect the servers, the run then
             leaves them out instead of failing.
     """
@@ -96,7 +93,6 @@ class Test:
     environment: EnvironmentKind
     checkers: tuple[Checker, ...]
     base_image: str | None = None
-    scenario: Scenario | None = None
     may_skip_clocks: bool = field(default=False, compare=False)
 
     def build_environment(self) -> Environment:
@@ -104,8 +100,6 @@ class Test:
         environment = self.environment(self.plan.seed, self.base_image)
         environment.system = self.system
         environment.needs = find_needs(self.plan)
-        if self.scenario is not None:
-            environment.needs |= find_scenario_needs(self.scenario)
         if isinstance(environment, ConfiguresWorld):
             environment.configure(self.plan.world)
         return environment
@@ -195,7 +189,6 @@ def resolve_stored(run: Run) -> Test:
         workload=workload,
         environment=environment_traits(plan.on),
         checkers=_choose_checkers(plan, workload),
-        scenario=read_stored_scenario(run),
     )
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +18,6 @@ from splitbrain.harness.publishing.stories import list_finished
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
-from splitbrain.harness.runs.scenario.language import read_stored_scenario
 
 DIGEST_CHARACTERS = 32
 
@@ -33,7 +31,17 @@ def resolve_simulated(run: Run) -> Test:
     plan = run.plan()
     if not environment_traits(plan.on).is_simulated:
         raise UsageError(f"{run.path} ran on {plan.on}. Only simulated runs can be repeated exactly.")
-    return replace(resolve(plan), scenario=read_stored_scenario(run))
+    refuse_scenario(run)
+    return resolve(plan)
+
+
+def refuse_scenario(run: Run) -> None:
+    """Raise UsageError if an earlier splitbrain made this run from a scenario file. Its plan lacks the steps."""
+    if run.file("scenario.txt").is_file():
+        raise UsageError(
+            f"{run.path} was made from a scenario file, which splitbrain no longer runs."
+            " List its faults and operations in a plan (docs/how-to/choose-faults.md)."
+        )
 
 
 def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], bytes]:

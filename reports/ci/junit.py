@@ -10,16 +10,13 @@ An inconclusive checker is an error and not "skipped", because servers show skip
 that decides nothing must not look like one that found nothing. Control characters are escaped, so the XML is well-
 formed.
 
-A scenario has one more case, which fails if it did not go as written. If it did, the violations that it expects are
-skipped.
-
 Limits: at most ten anomalies per case are written out; `time` is the run's own time, which may be virtual.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Final, Protocol
+from typing import Final
 from xml.etree import ElementTree
 
 from splitbrain.harness.base.words import format_number
@@ -50,27 +47,14 @@ _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50
 
 
-class ScenarioOutcome(Protocol):
-    """Whether a scenario went as written: its exit code, and a sentence for each line that did not."""
-
-    @property
-    def exit_code(self) -> int: ...
-
-    @property
-    def surprises(self) -> tuple[str, ...]: ...
-
-
-def render_junit(result: Result, story: Story | None = None, scenario: ScenarioOutcome | None = None) -> bytes:
+def render_junit(result: Result, story: Story | None = None) -> bytes:
     """Render the XML as UTF-8. The story goes into the failure of the checker that it explains."""
     suite = ElementTree.Element("testsuite", name=sanitize(result.title, TITLE_LIMIT))
-    exit_code = result.exit_code if scenario is None else scenario.exit_code
-    _add_properties(suite, result, exit_code)
+    _add_properties(suite, result)
     verdicts = _flatten_verdicts(result.verdicts)
     _add_run_case(suite, result, verdicts)
     for verdict in verdicts:
         _add_checker_case(suite, result, verdict, story)
-    if scenario is not None:
-        _add_scenario_case(suite, result, scenario)
     _add_totals(suite, result)
     return serialize_suite(suite, root_attributes=suite.attrib)
 
@@ -86,8 +70,8 @@ def _flatten_verdicts(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
     return flattened
 
 
-def _add_properties(suite: ElementTree.Element, result: Result, exit_code: int) -> None:
-    facts = {"outcome": result.outcome, "exit_code": str(exit_code), "repeat": result.repeat}
+def _add_properties(suite: ElementTree.Element, result: Result) -> None:
+    facts = {"outcome": result.outcome, "exit_code": str(result.exit_code), "repeat": result.repeat}
     for name, setting in sorted(result.plan.items()):
         if setting != {}:
             facts[f"plan.{name}"] = format_name(setting, 200)
@@ -167,22 +151,6 @@ def _add_failure(case: ElementTree.Element, result: Result, verdict: Verdict, st
         case, "failure", type=sanitize(kind, NAME_LIMIT), message=sanitize(message, SENTENCE_LIMIT)
     )
     failure.text = "\n".join(lines) or summary
-
-
-def _add_scenario_case(suite: ElementTree.Element, result: Result, scenario: ScenarioOutcome) -> None:
-    case = _add_case(suite, result, "scenario")
-    if scenario.surprises:
-        failure = ElementTree.SubElement(
-            case, "failure", type="surprise", message=sanitize(scenario.surprises[0], SENTENCE_LIMIT)
-        )
-        failure.text = "\n".join(sanitize(surprise, TEXT_LIMIT) for surprise in scenario.surprises)
-    elif scenario.exit_code:
-        message = sanitize(result.reason or result.headline)
-        ElementTree.SubElement(case, "error", type=result.outcome, message=message)
-    else:
-        for expected in suite.findall("testcase/failure"):
-            expected.tag = "skipped"
-            expected.attrib = {"message": f"The scenario expects this: {expected.attrib['message']}"}
 
 
 def _describe_anomaly(anomaly: Anomaly) -> str:

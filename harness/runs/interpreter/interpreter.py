@@ -142,12 +142,6 @@ class Interpreter:
         for worker in sorted(impatient):
             self._ctx = self._ctx.retired(worker)
 
-    def skip_processes(self, count: int) -> None:
-        """Retire processes until every worker's process number is at least `count`. A scenario has used the others."""
-        for thread in range(self._ctx.table.concurrency):
-            while self._ctx.processes[thread] < count:
-                self._ctx = self._ctx.retired(thread)
-
     async def close(self) -> None:
         """Cancel all workers, which close their clients. Wait at most `CLOSE_TIMEOUT_S` for them."""
         for worker in self._workers.values():

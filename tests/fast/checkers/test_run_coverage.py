@@ -85,7 +85,7 @@ def test_a_kind_of_operation_that_never_succeeded_was_not_tested(end):
     assert describe_gaps("operations", story) == "No cas operation succeeded (1 tried)."
 
 
-def test_a_run_needs_twenty_successes_before_the_final_reads_unless_it_is_a_scenario():
+def test_a_run_needs_twenty_successes_before_the_final_reads():
     def make_story(seconds):
         story = Story()
         add_writes(story, seconds)
@@ -99,7 +99,6 @@ def test_a_run_needs_twenty_successes_before_the_final_reads_unless_it_is_a_scen
         == "Only 19 operations succeeded before the final reads; a run needs 20."
     )
     assert describe_gaps("operations", make_story(2.0)) == ""
-    assert describe_gaps("operations", make_story(0.1), is_scenario=True) == ""
 
 
 NO_READ = "No read succeeded (1 tried)."

@@ -23,10 +23,6 @@ INSTEAD = {
 }
 """Old words, and what to write for them."""
 OLD = re.compile(r"(?<![\w-])(?:" + "|".join(f"({words})" for words in INSTEAD) + r")(?![\w-])", re.IGNORECASE)
-KEPT = {
-    ("harness/cli/scenario.py", "as_told"),  # a field of `splitbrain run SCENARIO.txt --json`
-    ("docs/how-to/scenarios.md", "as_told"),
-}
 
 
 def read_texts() -> Iterator[tuple[str, str]]:
@@ -42,10 +38,9 @@ def read_texts() -> Iterator[tuple[str, str]]:
 def find_old_words(path: str, text: str) -> Iterator[str]:
     for number, line in enumerate(text.splitlines(), 1):
         for match in OLD.finditer(line):
-            if (path, match[0]) not in KEPT:
-                # OLD has one group for each entry of INSTEAD, and groups count from 1.
-                replacement = list(INSTEAD.values())[match.lastindex - 1]
-                yield f"{path}:{number}: {match[0]!r}; write {replacement}"
+            # OLD has one group for each entry of INSTEAD, and groups count from 1.
+            replacement = list(INSTEAD.values())[match.lastindex - 1]
+            yield f"{path}:{number}: {match[0]!r}; write {replacement}"
 
 
 def test_source_and_documents_use_the_words_of_the_glossary() -> None:

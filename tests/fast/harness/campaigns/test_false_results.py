@@ -22,12 +22,9 @@ from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.testing import simulate
 from splitbrain.system_under_test.leader_follower.client import StoreClient
-from tests.support import ROOT
 from tests.support.campaigns import make_cases_here, make_here
 
 SHORT = "--nodes 3 --time-limit 0.3 --quiet-period 0.2 --rate 150 -c 3 --nemesis none"
-STALE_READ = ROOT / "examples" / "scenarios" / "stale-read.txt"
-WRONG_ARROW = "A wrong arrow\nwrite x=1 by alice -> done\nread x by bob -> 2\nexpect nothing broken\n"
 
 
 @pytest.fixture(autouse=True)
@@ -79,15 +76,7 @@ def test_a_table_tests_registers_although_the_system_lacks_compare_and_set(monke
     assert resolve(matrix.build_row_plan(cell, options, "sim", 0)).plan.workload == "register"
 
 
-# ── scenarios ────────────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-@pytest.mark.usefixtures("panicking")
-def test_a_crash_is_a_surprise_unless_the_scenario_expects_it(capsys):
-    assert main(["run", str(STALE_READ)]) == 1
-    assert "no line expects log-line" in capsys.readouterr().out
-    Path("crash.txt").write_text(STALE_READ.read_text() + "expect log-line\n")
-    assert run_command("run crash.txt") == 0
+# ── malformed answers ────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 @pytest.fixture
@@ -106,33 +95,9 @@ def garbling(monkeypatch):
 
 
 @pytest.mark.usefixtures("garbling")
-def test_a_malformed_answer_is_a_surprise_in_a_scenario_and_breaks_a_table(capsys):
-    Path("write.txt").write_text("A write\nwrite x=1 by alice\nread x by bob\nexpect nothing broken\n")
-    assert run_command("run write.txt") == 1
-    assert "Client error" in " ".join(capsys.readouterr().out.split())
+def test_a_malformed_answer_breaks_a_table(capsys):
     assert main(["run", "--matrix", "--only", "quorum at rest", "--runs", "1", "--time-limit", "0.3"]) == 1
     assert "Client error" in " ".join(capsys.readouterr().out.split())
-
-
-def test_the_reports_and_the_summary_of_scenarios_say_whether_they_went_as_written():
-    Path("wrong.txt").write_text(WRONG_ARROW)
-    Path("right.txt").write_text(STALE_READ.read_text())
-    assert run_command("run wrong.txt right.txt --shard 1/2 --store a") == 1
-    assert run_command("run wrong.txt right.txt --shard 2/2 --store b") == 0
-    assert read_suite("a/latest/junit.xml")["failures"] == "1"
-    assert read_suite("b/latest/junit.xml")["failures"] == "0"
-    assert [record.outcome for record in index.read(Path("a"))] == ["violation"]
-    assert [record.outcome for record in index.read(Path("b"))] == ["valid"]
-    assert run_command("runs summary a b --store both") == 1
-    assert run_command("run right.txt --store c") == 0
-    assert run_command("runs summary c --store right") == 0
-
-
-@pytest.mark.parametrize("steps", ["cut n1 from n1", "call n1 A\ncut A from n1"])
-def test_a_node_cannot_be_cut_from_itself(steps, capsys):
-    Path("cut.txt").write_text(f"No cut\nwrite x=1 by alice\n{steps}\nexpect nothing broken\n")
-    assert run_command("run cut.txt") == 254
-    assert "cannot be cut from itself" in capsys.readouterr().err
 
 
 # ── shards ───────────────────────────────────────────────────────────────────────────────────────────────────────────

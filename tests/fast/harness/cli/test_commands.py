@@ -399,13 +399,6 @@ def test_a_lone_surrogate_in_edn_is_refused_with_its_line(written, tmp_path, cap
     assert "line 2: this is not EDN: found half of a surrogate pair" in capsys.readouterr().err
 
 
-def test_a_scenario_that_is_not_utf_8_is_refused_with_its_line(tmp_path, capsys):
-    file = tmp_path / "story.scenario"
-    file.write_bytes(b"\ncaf\xe9\n")
-    assert main(["run", str(file)]) == 254
-    assert "line 2: there is a byte that is not UTF-8" in capsys.readouterr().err
-
-
 @pytest.mark.parametrize(
     ("options", "message"),
     [

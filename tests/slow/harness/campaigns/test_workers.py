@@ -170,11 +170,3 @@ def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
     assert done.returncode == 254
     assert "no Dask scheduler answers at 127.0.0.1:9" in done.stderr
     assert not (tmp_path / "store").exists()
-
-
-def test_a_mistake_that_shows_only_in_a_worker_is_a_usage_error(tmp_path, capsys):
-    scenario = tmp_path / "wrong.txt"
-    aliases = "".join(f"call a follower {name}\n" for name in "ABCDEF")
-    scenario.write_text(f"Too many names\n{aliases}expect nothing broken\n")
-    assert main(["run", str(scenario), "--store", str(tmp_path / "store")]) == 254
-    assert "Every follower already has an alias" in capsys.readouterr().err

@@ -127,8 +127,11 @@ def test_a_workload_that_needs_more_than_the_program_offers_is_refused(command: 
 
 
 @pytest.mark.real_time
-def test_a_refused_workload_is_a_bad_argument(command: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["run", *NO_SERVER, "--client", command, "--workload", "set", "--store", str(tmp_path)]) == 254
+@pytest.mark.parametrize("many", [[], ["--runs", "1"]], ids=["here", "in a worker"])
+def test_a_refused_workload_is_a_bad_argument(
+    many: list[str], command: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main(["run", *NO_SERVER, "--client", command, "--workload", "set", "--store", str(tmp_path), *many]) == 254
     assert "The workload needs add" in capsys.readouterr().err
 
 

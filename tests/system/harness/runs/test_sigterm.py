@@ -14,8 +14,6 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.history.reader import read_history
-from tests.support import ROOT
-from tests.support.containers import made_by
 
 pytestmark = pytest.mark.real_time
 
@@ -74,17 +72,3 @@ def test_a_recorded_violation_is_still_reported(tmp_path: Path) -> None:
     with terminated_run(tmp_path / "store", r"^ +\d{2,}\.\d s  main .*ops", *losing) as run:
         assert run.stdout is not None
         assert (run.returncode, run.stdout.readline()[:9]) == (1, "VIOLATION")
-
-
-@pytest.mark.docker
-def test_a_story_on_containers_is_taken_down(tmp_path: Path) -> None:
-    story = ROOT / "examples" / "scenarios" / "zombie-leader.txt"
-    words = [*RUN[:3], "run", str(story), "--on", "docker", "--store", str(tmp_path / "store")]
-    with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as playing:
-        while not (runs := list(tmp_path.glob("store/leader-follower-*/2*"))) or not made_by(runs[0].name):
-            assert playing.poll() is None, "it ended before"
-            time.sleep(0.05)
-        playing.send_signal(signal.SIGTERM)
-        _, errors = playing.communicate(timeout=6 * ENDS_S)
-    assert (playing.returncode, errors) == (130, "splitbrain: Interrupted.\n")
-    assert made_by(runs[0].name) == []

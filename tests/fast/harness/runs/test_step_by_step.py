@@ -1,0 +1,57 @@
+"""The plans that list every operation show what they were written for."""
+
+import shutil
+
+import pytest
+
+from splitbrain.harness.archive.store import open_run
+from splitbrain.harness.cli import main, plan_arguments
+from splitbrain.harness.history.op import NEMESIS
+from splitbrain.harness.runs.execute import execute_in_scratch
+from tests.support import ROOT
+
+PLANS = ROOT / "examples" / "step-by-step"
+ANOMALIES = [
+    # The plan, the anomaly that it shows, and the options that cure it.
+    ("lost-write", "lost-write", "--replication quorum"),
+    ("stale-read", "stale-read", "--bug="),
+    ("lease-and-clock", "stale-read", "--lease monotonic"),
+    ("time-travel", "monotonic-reads", "--read session"),
+]
+
+
+def run_example(name, options=""):
+    _, test = plan_arguments.parse([str(PLANS / f"{name}.toml"), *options.split()])
+    return execute_in_scratch(test)
+
+
+def test_every_plan_has_a_test():
+    assert {path.stem for path in PLANS.iterdir()} == {"zombie-leader", *(name for name, _, _ in ANOMALIES)}
+
+
+@pytest.mark.parametrize(("name", "anomaly", "cure"), ANOMALIES)
+def test_a_plan_shows_its_anomaly_unless_the_store_is_safe(name, anomaly, cure):
+    finished = run_example(name)
+    assert finished.result.outcome == "violation"
+    assert anomaly in {found.name for found in finished.anomalies()}
+    run_example(name, cure).assert_no_violation()
+
+
+def test_a_zombie_leader_is_fenced():
+    finished = run_example("zombie-leader")
+    finished.assert_no_violation()
+    answers = [op for op in finished.history.events if op.process != NEMESIS and op.type != "invoke"]
+    writes = [(op.value, op.node, op.type) for op in answers if op.f == "write"]
+    assert writes == [(1, "n3", "ok"), (2, "n1", "ok"), (3, "n3", "info")]
+    assert [(op.value, op.node) for op in answers if op.f == "read"] == [(2, "n1")] * 3
+
+
+def test_a_stored_run_of_a_scenario_file_is_shown_and_checked_but_not_run_again(tmp_path, capsys):
+    run = shutil.copytree(ROOT / "tests" / "support" / "stored_scenario", tmp_path / "store" / "family" / "run")
+    assert main(["show", str(run), "--format", "terminal"]) == 0
+    assert "An acknowledged write was lost" in capsys.readouterr().out
+    assert main(["check", str(run)]) == 1
+    assert [fault.proven for fault in open_run(run).result().faults] == [True]
+    for command in ("replay", "shrink"):
+        assert main([command, str(run)]) == 254
+        assert "made from a scenario file" in capsys.readouterr().err
