@@ -53,7 +53,6 @@ SUCCESSORS: Final = {
     "summary": "runs summary",
     "known": "runs known",
     "index": "runs index",
-    "serve": "runs serve",
     "known-anomalies": "demo anomalies",
     "bugs": "demo bugs",
     "completion": "--completion SHELL",

@@ -41,13 +41,12 @@ Combination = tuple[str, str]
 """A configuration and a fault."""
 
 
-def render_index(triage: Triage, *, store: str, token: str = "", summary: str = "") -> bytes:
+def render_index(triage: Triage, *, store: str, summary: str = "") -> bytes:
     """Return the page as self-contained HTML, in UTF-8.
 
     Args:
         triage: The store's runs and the states of their findings.
         store: The directory, as the commands on the page name it.
-        token: Lets the page mark findings on the server that it comes from; "" for a page that is a file.
         summary: The page of the last night, relative to the store; "" without one.
     """
     grid = _RunGrid(triage)
@@ -58,7 +57,6 @@ def render_index(triage: Triage, *, store: str, token: str = "", summary: str = 
     return render_page(
         "index.html",
         ["index"],
-        connects=bool(token),
         runs=sum(record.runs for record in triage.records),
         nights=triage.nights,
         days=[format_night(night) for night in triage.nights],
@@ -76,7 +74,6 @@ def render_index(triage: Triage, *, store: str, token: str = "", summary: str = 
         rows=rows[:FIRST_ROWS],
         words=STATE_LABELS,
         store=store,
-        token=token,
         summary=summary,
         older=sum(record.runs for record in triage.older),
         data=embed_json({"rows": rows, "days": days, "words": STATE_LABELS}),

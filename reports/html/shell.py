@@ -17,20 +17,17 @@ from splitbrain.reports.text import format_json
 HERE: Final = Path(__file__).parent
 
 
-def render_page(template: str, scripts: Sequence[str] = (), *, connects: bool = False, **values: Any) -> bytes:
+def render_page(template: str, scripts: Sequence[str] = (), **values: Any) -> bytes:
     """Render a template that extends `shell.html`.
 
     Args:
         template: A file in this folder.
         scripts: Names in `assets/` besides `shell`, in the order in which they are joined.
-        connects: Whether the page may talk to the server that it comes from.
         values: What the template shows. Everything is escaped.
     """
     style = read_assets("page.css", "runs.css")
     script = bundle_scripts("shell", *scripts)
     policy = content_policy(style, script)
-    if connects:
-        policy += "; connect-src 'self'"
     page = load_template(template).render(style=style, script=script, policy=policy, **values)
     return page.encode(errors="backslashreplace")  # a path may hold any bytes
 

@@ -15,7 +15,6 @@ COMMANDS: Final = {
     "summary": "write one summary over the runs of several CI jobs",
     "known": "list the findings of all runs, or mark one as known",
     "index": "write a page about all runs, with what is new since last night",
-    "serve": "show all runs in the browser, compare them, and mark findings",
 }
 USAGE: Final = """usage: splitbrain runs [COMMAND] [OPTIONS]
 

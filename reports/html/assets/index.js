@@ -7,7 +7,7 @@ const ROW_RUNS = 6;
 const DAY_MS = 86_400_000;
 const FILTERS = ["text", "state", "where", "fault"]; // the fields of `view` that the address keeps
 
-const { store, token } = byId("data").dataset; // only a page from `splitbrain runs serve` has a token
+const { store } = byId("data").dataset;
 const { rows, days, words } = JSON.parse(byId("data").textContent);
 const view = {
   text: "",
@@ -145,38 +145,20 @@ function copyCommand(button, command) {
   delete button.dataset.copy;
 }
 
-/** Opens the comparison, the older run first. A page without a server copies the command that makes it. */
+/** Copies the command that compares the chosen runs, the older one first. */
 function compareChosen() {
   if (view.chosen.length < 2) return;
   const nameOf = (path) => path.split("/").pop(); // it begins with the run's time
   const [a, b] = [...view.chosen].sort((one, other) => nameOf(one).localeCompare(nameOf(other)));
-  if (token) {
-    location.href = `compare?${new URLSearchParams({ a, b })}`;
-    return;
-  }
   const directories = [a, b].map((path) => quoteForShell(`${store}/${decodeURIComponent(path)}`));
   copyCommand(byId("compare"), `splitbrain runs compare ${directories.join(" ")} --html compare.html`);
 }
 
-/** Marks a finding as known. A page without a server copies the command that does it. */
-async function markKnown(id, reason, link) {
-  if (!token) {
-    let command = `splitbrain runs known ${id} ${quoteForShell(reason)}`;
-    if (link) command += ` --link ${quoteForShell(link)}`;
-    copyCommand(byId("mark"), `${command} --store ${quoteForShell(store)}`);
-    return;
-  }
-  const answer = await fetch("known", {
-    method: "POST",
-    headers: { "content-type": "application/json", "x-token": token },
-    body: JSON.stringify({ id, reason, link }),
-  });
-  if (answer.ok) {
-    location.reload();
-  } else {
-    byId("stale").replaceChildren(await answer.text());
-    byId("stale").hidden = false;
-  }
+/** Copies the command that marks a finding as known. */
+function copyMarkCommand(id, reason, link) {
+  let command = `splitbrain runs known ${id} ${quoteForShell(reason)}`;
+  if (link) command += ` --link ${quoteForShell(link)}`;
+  copyCommand(byId("mark"), `${command} --store ${quoteForShell(store)}`);
 }
 
 function moveCursor(step) {
@@ -233,8 +215,8 @@ function wireButtons() {
   }
   byId("mark").addEventListener("click", (event) => {
     if (!byId("reason").reportValidity()) return;
-    if (!token) event.preventDefault(); // the dialog stays open, so that the button can say that it copied
-    markKnown(findingId, byId("reason").value, byId("link").value);
+    event.preventDefault(); // the dialog stays open, so that the button can say that it copied
+    copyMarkCommand(findingId, byId("reason").value, byId("link").value);
   });
 }
 
