@@ -1,4 +1,4 @@
-"""Turns a history into a result: runs every checker, and combines their verdicts into one outcome.
+"""Combines the verdicts of the checkers into one outcome, and builds the result with its headline.
 
 The first of these that applies is the outcome:
 
@@ -18,25 +18,18 @@ from typing import Any, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.core.compose import check_all
-from splitbrain.checkers.core.protocol import Budget, Checker
-from splitbrain.checkers.core.unknown_writes import drop_explained_anomalies
-from splitbrain.checkers.health.availability import Availability, measure_faults
+from splitbrain.checkers.health.availability import measure_faults
 from splitbrain.checkers.health.coverage import Activity, Coverage, find_commonest, write_reason
-from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
-from splitbrain.checkers.health.exits import check_servers
-from splitbrain.checkers.health.statistics import Statistics
+from splitbrain.checkers.health.evidence import RecordedRun
 from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import format_count, join_words
 from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import count_hits, list_circumstances
-from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.faults import FaultWindow, fault_windows, name_fault
 from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED, Op
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
-from splitbrain.harness.history.servers import Servers
-from splitbrain.harness.plan import Plan, Thresholds
+from splitbrain.harness.plan import Plan
 from splitbrain.harness.verdicts.result import Claim, Counts, ErrorCount, FaultEvidence, FaultHits, Result
 from splitbrain.harness.verdicts.verdict import Outcome, Verdict, flatten_verdicts
 
@@ -51,78 +44,12 @@ KINDS_NAMED_MAX: Final = 4
 """The most kinds of faults that a headline names."""
 
 
-class _Decision(NamedTuple):
+class Decision(NamedTuple):
     """An outcome, with its headline as a clause without a full stop."""
 
     outcome: Outcome
     clause: str
     reason: str = ""
-
-
-def judge_history(history: History, checkers: Sequence[Checker], budget: Budget, title: str) -> Result:
-    """Judge a history from elsewhere. Without a plan, it is unknown what it was meant to test.
-
-    Args:
-        budget: The time for all checkers together.
-        title: The title of the result, such as the name of the file.
-    """
-    verdicts = check_all(history, [*checkers, Statistics()], budget)
-    verdicts = [drop_explained_anomalies(history, verdict) for verdict in verdicts]
-    coverage = Coverage().check(history, Budget())
-    decision = _decide_outcome(verdicts, why_untested=coverage.reason)
-    return _build_result(history, verdicts, decision, title, assess_faults(history))
-
-
-def judge_run(
-    history: History,
-    plan: Plan,
-    checkers: Sequence[Checker],
-    budget: Budget,
-    repeat: str,
-    *,
-    servers: Servers | None,
-    unchecked: Sequence[str] = (),
-    untested_promises: Mapping[str, str] = _EMPTY,
-    unread_logs: Sequence[str] = (),
-) -> Result:
-    """Judge one of our runs, including whether it tested anything.
-
-    Args:
-        budget: The time for all checkers together.
-        repeat: The command that repeats the run.
-        servers: What the harness saw of the servers; None if that is missing.
-        unchecked: Guarantees that the workload is usually judged by, and this run is not.
-        untested_promises: Declared promises that no checker judges, each with the options that would test it.
-        unread_logs: The nodes whose log could not be read.
-    """
-    # Judge the system: its guarantees, and whether its servers stayed up.
-    verdicts = check_all(history, [*checkers, *_choose_extra_checkers(plan)], budget)
-    run = RecordedRun(
-        history=history,
-        plan=plan,
-        servers=servers,
-        unread_logs=unread_logs,
-        untested_promises=untested_promises,
-    )
-    if servers is not None:
-        server_failures = check_servers(servers, run.faults, run.upgrades.values())
-        if server_failures is not None:
-            verdicts.append(server_failures)
-
-    # Judge the test: did the run show what it was meant to show?
-    claims = weigh_claims(run)
-    errors = find_commonest(run.errors)
-    verdicts.append(_sum_up_claims(claims, errors, run))
-
-    decision = _decide_outcome(verdicts)
-    return msgspec.structs.replace(
-        _build_result(history, verdicts, decision, _format_title(plan), run.faults, planned_kinds=plan.nemesis),
-        headline=_write_run_headline(decision, run.faults, claims, unchecked),
-        plan=msgspec.to_builtins(plan.masked()),
-        repeat=repeat,
-        claims=claims,
-        errors=errors if decision.outcome == "untested" else (),
-    )
 
 
 def build_stream_result(
@@ -144,7 +71,7 @@ def build_stream_result(
     """
     gaps = list(activity.find_gaps())
     why_untested = write_reason(gaps, find_commonest(activity.errors)) if gaps else ""
-    decision = _decide_outcome(verdicts, why_untested)
+    decision = decide_outcome(verdicts, why_untested)
     return Result(
         outcome=decision.outcome,
         headline=f"{decision.clause}.",
@@ -163,7 +90,7 @@ def build_failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) 
     return Result(
         outcome=outcome,
         headline="The run failed before it recorded anything.",
-        title=_format_title(plan),
+        title=format_title(plan),
         counts=Counts(operations=0, ok=0, fail=0, info=0),
         verdicts=(),
         reason=reason,
@@ -172,23 +99,22 @@ def build_failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) 
     )
 
 
+def build_unjudged_result(title: str, reason: str) -> Result:
+    """Build the inconclusive result of a history that could not be read."""
+    return Result(
+        outcome="inconclusive",
+        headline="The history could not be judged.",
+        title=escape_unencodable(title),
+        counts=Counts(operations=0, ok=0, fail=0, info=0),
+        verdicts=(),
+        reason=escape_unencodable(reason),
+    )
+
+
 # ── the outcome ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _choose_extra_checkers(plan: Plan) -> list[Checker]:
-    """Every run gets statistics. Availability matters only if there are faults, or limits to check."""
-    thresholds = plan.thresholds
-    if not plan.nemesis and thresholds == Thresholds():
-        return [Statistics()]
-    availability = Availability(
-        ok_share_min=thresholds.success_share_min,
-        recovery_s_max=thresholds.recovery_s_max,
-        unavailable_s_max=thresholds.unavailable_s_max,
-    )
-    return [availability, Statistics()]
-
-
-def _sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], run: RecordedRun) -> Verdict:
+def sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], run: RecordedRun) -> Verdict:
     """Build the verdict on the test itself. "valid" means that it was meaningful, and says nothing about the system."""
     name = Coverage.info.name
     counts = {
@@ -208,30 +134,30 @@ def _sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], run: R
     return Verdict(checker=name, answer="valid", summary=summary, counts=counts, role="coverage")
 
 
-def _decide_outcome(verdicts: Sequence[Verdict], why_untested: str = "") -> _Decision:
+def decide_outcome(verdicts: Sequence[Verdict], why_untested: str = "") -> Decision:
     """Combine the verdicts. `why_untested` says why a history without claims proves nothing, or is ""."""
     invalid = [verdict for verdict in verdicts if verdict.answer == "invalid"]
     if invalid:
-        return _Decision(outcome="violation", clause=_describe_broken_guarantees(invalid))
+        return Decision(outcome="violation", clause=_describe_broken_guarantees(invalid))
 
     for verdict in verdicts:
         if verdict.role == "coverage" and verdict.answer == "unknown":
             reason = verdict.reason or verdict.summary
-            return _Decision(outcome="untested", clause="This run proves nothing", reason=reason)
+            return Decision(outcome="untested", clause="This run proves nothing", reason=reason)
     if why_untested:
-        return _Decision(outcome="untested", clause="This history proves nothing", reason=why_untested)
+        return Decision(outcome="untested", clause="This history proves nothing", reason=why_untested)
 
     inconclusive = [verdict for verdict in verdicts if verdict.answer == "unknown" and verdict.role != "advisory"]
     if inconclusive:
         names = _format_guarantees([verdict.checker for verdict in inconclusive])
         reason = " ".join(f"{verdict.checker}: {verdict.reason or verdict.summary}" for verdict in inconclusive)
-        return _Decision(outcome="inconclusive", clause=f"{names} could not be decided", reason=reason)
+        return Decision(outcome="inconclusive", clause=f"{names} could not be decided", reason=reason)
 
     confirmed = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict)]
     if not confirmed:
         reason = "The checkers that ran only measure."
-        return _Decision(outcome="untested", clause="No guarantee was checked", reason=reason)
-    return _Decision(outcome="valid", clause=f"{_format_guarantees(confirmed)} held")
+        return Decision(outcome="untested", clause="No guarantee was checked", reason=reason)
+    return Decision(outcome="valid", clause=f"{_format_guarantees(confirmed)} held")
 
 
 def _list_confirmed_guarantees(verdict: Verdict) -> list[str]:
@@ -243,10 +169,10 @@ def _list_confirmed_guarantees(verdict: Verdict) -> list[str]:
 # ── the other fields of a result ─────────────────────────────────────────────────────────────────────────────────────
 
 
-def _build_result(
+def build_result(
     history: History,
     verdicts: Sequence[Verdict],
-    decision: _Decision,
+    decision: Decision,
     title: str,
     faults: Sequence[FaultWindow],
     planned_kinds: Sequence[str] = (),
@@ -335,12 +261,13 @@ def _list_fault_evidence(
 # ── sentences ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _format_title(plan: Plan) -> str:
+def format_title(plan: Plan) -> str:
+    """Name a run, as in "etcd / register on docker"."""
     return f"{short_name(plan.system)} / {plan.workload} on {plan.on}"
 
 
-def _write_run_headline(
-    decision: _Decision, faults: Sequence[FaultWindow], claims: Sequence[Claim], unchecked: Sequence[str]
+def write_run_headline(
+    decision: Decision, faults: Sequence[FaultWindow], claims: Sequence[Claim], unchecked: Sequence[str]
 ) -> str:
     """State the outcome of a run, and then what the run did not test."""
     sentences = [_describe_outcome(decision, faults)]
@@ -353,7 +280,7 @@ def _write_run_headline(
     return " ".join(sentences)
 
 
-def _describe_outcome(decision: _Decision, faults: Sequence[FaultWindow]) -> str:
+def _describe_outcome(decision: Decision, faults: Sequence[FaultWindow]) -> str:
     """State the outcome with the faults under which it was reached, as in "Durability held under 2 partitions"."""
     if not faults:
         return f"{decision.clause}. No faults were injected."

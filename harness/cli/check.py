@@ -6,21 +6,27 @@ import argparse
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from splitbrain.checkers.judge import build_unjudged_result
+from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.base import system_files
-from splitbrain.harness.base.errors import BudgetError
+from splitbrain.harness.base.errors import BudgetError, HistoryError, UsageError
 from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.cli import convert
+from splitbrain.harness.cli.check_result import CheckResult, validate_page, with_story, without_history
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.history.reader import follow_latest
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.judging import suites
-from splitbrain.harness.judging.checking import check
-from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.result import make_inconclusive, validate_page
+from splitbrain.harness.judging.options import CheckOptions, refuse_conflicting_options
+from splitbrain.harness.judging.streaming import try_streaming
+from splitbrain.harness.judging.whole_history import judge_file
 from splitbrain.harness.publishing.progress import show_progress
+
+if TYPE_CHECKING:
+    from splitbrain.harness.interfaces.protocols import Progress
 
 
 def build_parser() -> Parser:
@@ -96,7 +102,7 @@ def main(argv: Sequence[str]) -> int:
         validate_page(args.html, args.path)
     try:
         with show_progress("reading the history") as step:
-            checked = check(options, step)
+            checked = _check(options, step)
             if checked.warning:
                 sys.stderr.write(f"{checked.warning}\n")
             if args.html is not None:
@@ -105,12 +111,45 @@ def main(argv: Sequence[str]) -> int:
     except BudgetError as error:
         if not args.json:
             raise
-        checked = make_inconclusive(args.path, str(error))
+        checked = without_history(build_unjudged_result(args.path.name, str(error)))
     system_files.warn_unless_loaded(str(checked.result.plan.get("system", "")))
     print_result(checked.run, checked.result, checked.story, as_json=args.json, details=args.details)
     if args.html is not None and not args.json:
         sys.stdout.write(f" page    {args.html}\n")
     return checked.result.exit_code
+
+
+def _check(options: CheckOptions, progress: Progress) -> CheckResult:
+    """Judge the history file or run directory at `options.path`.
+
+    Args:
+        progress: Called with a description of each step.
+
+    Raises:
+        UsageError, HistoryError: The options or the history are wrong.
+        BudgetError: Time ran out while reading the history.
+    """
+    path = options.path
+    refuse_conflicting_options(options)
+    run = open_run(path) if (path / "plan.json").is_file() else None
+    if run is not None and options.stream:
+        raise UsageError(
+            f"{path} is a run, which is judged together with its plan and logs: leave out --stream, or name"
+            f" {run.history_path}."
+        )
+    try:
+        streamed = try_streaming(options, progress)
+        if streamed is not None:
+            return without_history(streamed)
+        if run is not None:
+            from splitbrain.harness.cli.check_run import check_run  # it loads what runs need
+
+            return check_run(run, options, progress)
+        budget = options.new_budget(progress)
+        history, result = judge_file(options, budget)
+        return with_story(history, result, budget, progress)
+    except RecursionError as error:
+        raise HistoryError(f"{path}: a value in it is nested too deeply; at most 900 levels are allowed.") from error
 
 
 def _find_path(path: Path) -> Path:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.harness.archive.store import default_store, find_runs, latest_run, open_run
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.cli.check_result import validate_page
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.runs.compare import read_side
 from splitbrain.harness.cli.runs.index import write_index
@@ -19,8 +20,6 @@ from splitbrain.harness.cli.runs.listing import print_runs
 from splitbrain.harness.cli.stored_runs import find_latest, find_run, read_hunt
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.result import validate_page
 from splitbrain.harness.publishing import keep, overview, stories
 from splitbrain.harness.publishing.progress import show_progress
 
@@ -102,11 +101,11 @@ def _show_history(file: Path, form: str | None, *, web: bool) -> None:
     if form not in (None, "files"):
         raise UsageError(f"{file} is a history file. Use `splitbrain check` to print its verdict.")
     page = Path(f"{file.stem}.html")
-    from splitbrain.harness.judging.whole_history import check_for_page
+    from splitbrain.harness.cli.check_page import write_checked_page
 
     validate_page(page, file)
     with show_progress("reading the history") as step:
-        check_for_page(file, step).write_page(page, CheckOptions(file))
+        write_checked_page(file, page, step)
     if web:
         _open_in_browser(page)
     sys.stdout.write(f"{page}\n")

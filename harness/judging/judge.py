@@ -1,119 +1,125 @@
-"""Judges what a run recorded, from the disk. `execute` and `splitbrain check` both use this module, so they agree."""
+"""Turns a history into a result. Runs, `splitbrain check` and Python tests all call `judge`, so they agree.
+
+result = judge(history, [Linearizability("register")], Budget(10))
+result.outcome
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, ParamSpec, TypeVar
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 import msgspec
 
-from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, MISSING_LOG, Run
-from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
-from splitbrain.harness.base.errors import BudgetError, UsageError
+from splitbrain.checkers import judge as outcome
+from splitbrain.checkers.core.compose import check_all
+from splitbrain.checkers.core.protocol import Budget, Checker
+from splitbrain.checkers.core.unknown_writes import drop_explained_anomalies
+from splitbrain.checkers.health.availability import Availability
+from splitbrain.checkers.health.coverage import Coverage, find_commonest
+from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
+from splitbrain.checkers.health.exits import check_servers
+from splitbrain.checkers.health.statistics import Statistics
 from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import History
-from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.servers import FILE as SERVERS_FILE
-from splitbrain.harness.history.servers import Servers, excuse_kills, parse_servers
-from splitbrain.harness.plan import Plan
+from splitbrain.harness.history.fault_effects import assess_faults
+from splitbrain.harness.judging.verifying import verify_certificates
+from splitbrain.harness.plan import Thresholds
 from splitbrain.harness.promises.unpromised import describe_unpromised
-from splitbrain.harness.runs.promises import classify_anomalies, find_untested_promises, promises_of, settings_of
-from splitbrain.harness.runs.repeat_command import repeat_command
+from splitbrain.harness.runs.promises import classify_anomalies, promises_of, settings_of
 from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import FAILED, Outcome, withdraw_answer
+from splitbrain.harness.verdicts.verdict import Verdict
 
 if TYPE_CHECKING:
-    from splitbrain.checkers.core.protocol import Budget, Checker
-    from splitbrain.harness.interfaces.system import System
-    from splitbrain.harness.runs.resolve import Test
-
-P = ParamSpec("P")
-T = TypeVar("T")
-
-QUICK_S: Final = 1.0
-"""Quick verification may take as long as reading and judging did, plus this."""
-REFUTED: Final = (
-    "A checker's proof failed verification. This is a bug in splitbrain: please report it and attach the history."
-)
-
-
-class Failure(NamedTuple):
-    """Says that a run itself failed, and why. The outcome is usually "infrastructure" or "harness"."""
-
-    outcome: Outcome
-    reason: str
-    exceeded_processor_limit: bool = False
-
-
-# ── judging ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+    from splitbrain.harness.judging.run_facts import Failure, RunFacts
 
 
 def judge(
-    test: Test, folder: Path, budget: Budget | None = None, *, failure: Failure | None = None, verify: str = "quick"
+    history: History,
+    checkers: Sequence[Checker],
+    budget: Budget,
+    run: RunFacts | None = None,
+    *,
+    title: str = "",
+    verify: str = "quick",
 ) -> Result:
-    """Judge the history and the logs in a run directory, and write nothing.
+    """Run the checkers, combine their verdicts into one outcome, and have their certificates verified.
 
     Args:
-        folder: The run directory.
-        budget: The time for reading, judging and verifying; None for the plan's budget.
-        failure: How the run itself failed, if it did. See `with_failure`.
-        verify: How many certificates to verify. See `verify_certificates`.
-
-    Raises:
-        BudgetError: Reading the history used up the budget.
-        HistoryError: The history is malformed.
+        budget: The time for all checkers and verifiers together.
+        run: What else is known, if the history is that of one of our runs. Then the servers, the logs and the promises
+            are judged too, and whether the run tested what it was meant to.
+        title: The title of the result, such as the name of the file. A run has the title of its plan.
+        verify: How many certificates to verify: "quick", "all" or "none". See `verify_certificates`.
     """
-    _, result = read_and_judge(test, folder, budget, failure=failure, verify=verify)
-    return result
+    verdicts = check_all(history, [*checkers, *_choose_extra_checkers(run)], budget)
+    if run is None:
+        result = _sum_up_history(history, verdicts, title)
+        return verify_certificates(history, result, checkers, budget, verify)
+
+    result = _sum_up_run(history, verdicts, run)
+    result = verify_certificates(history, result, [*checkers, *run.log_checkers], budget, verify)
+    result = with_failure(result, run.failure)
+    return with_promises(history, result, checkers, budget, run)
 
 
-def read_and_judge(
-    test: Test, folder: Path, budget: Budget | None = None, *, failure: Failure | None = None, verify: str = "quick"
-) -> tuple[History | None, Result]:
-    """Like `judge`, and also return the history; None if the run recorded none."""
-    from splitbrain.checkers.core.protocol import Budget
-    from splitbrain.checkers.judge import judge_run
-    from splitbrain.harness.history.reader import read_history
-
-    run = Run(folder)
-    plan = test.plan
-    if not run.history_path.exists():
-        failure = failure or Failure("harness", "The run recorded no history.")
-        return None, result_of_failure(test, failure)
-    budget = budget or Budget(plan.check_budget_s)
-    history = read_within(budget, run.history_path, read_history, run.history_path)
-    servers = read_servers(run, failure)
-
-    log_checkers, unread_logs = find_log_checkers(run, plan, test.system, history)
-    checkers = [*test.checkers, *log_checkers]
-    unchecked = find_unchecked(test)
-    result = judge_run(
-        history,
-        plan,
-        checkers,
-        budget,
-        repeat_command(test.plan),
-        servers=servers,
-        unchecked=unchecked,
-        untested_promises=find_untested_promises(test),
-        unread_logs=unread_logs,
+def _choose_extra_checkers(run: RunFacts | None) -> list[Checker]:
+    """Every history gets statistics. Availability matters only if a run has faults, or limits to check."""
+    if run is None:
+        return [Statistics()]
+    thresholds = run.plan.thresholds
+    if not run.plan.nemesis and thresholds == Thresholds():
+        return [*run.log_checkers, Statistics()]
+    availability = Availability(
+        ok_share_min=thresholds.success_share_min,
+        recovery_s_max=thresholds.recovery_s_max,
+        unavailable_s_max=thresholds.unavailable_s_max,
     )
-    result = verify_certificates(history, result, checkers, budget, verify)
-
-    blind_spots = run.read_optional(BLIND_SPOTS_FILE).decode(errors="replace").splitlines()
-    result = msgspec.structs.replace(result, blind_spots=tuple(blind_spots))
-    result = with_failure(result, failure)
-    result = with_promises(history, result, test, budget)
-    return history, result
+    return [*run.log_checkers, availability, Statistics()]
 
 
-def result_of_failure(test: Test, failure: Failure) -> Result:
-    """Return the result of a run that left nothing to judge."""
-    from splitbrain.checkers.judge import build_failed_result
+def _sum_up_history(history: History, verdicts: Sequence[Verdict], title: str) -> Result:
+    """Build the result of a history from elsewhere. Without a plan, it is unknown what it was meant to test."""
+    verdicts = [drop_explained_anomalies(history, verdict) for verdict in verdicts]
+    coverage = Coverage().check(history, Budget())
+    decision = outcome.decide_outcome(verdicts, why_untested=coverage.reason)
+    return outcome.build_result(history, verdicts, decision, title, assess_faults(history))
 
-    reason = escape_unencodable(failure.reason)
-    return build_failed_result(test.plan, failure.outcome, reason, repeat_command(test.plan))
+
+def _sum_up_run(history: History, verdicts: Sequence[Verdict], run: RunFacts) -> Result:
+    """Build the result of one of our runs, with verdicts on its servers and on the test itself."""
+    plan = run.plan
+    verdicts = list(verdicts)
+    recorded = RecordedRun(
+        history=history,
+        plan=plan,
+        servers=run.servers,
+        unread_logs=run.unread_logs,
+        untested_promises=run.untested_promises,
+    )
+
+    # Did the servers stay up?
+    if run.servers is not None:
+        server_failures = check_servers(run.servers, recorded.faults, recorded.upgrades.values())
+        if server_failures is not None:
+            verdicts.append(server_failures)
+
+    # Did the run show what it was meant to show?
+    claims = weigh_claims(recorded)
+    errors = find_commonest(recorded.errors)
+    verdicts.append(outcome.sum_up_claims(claims, errors, recorded))
+
+    decision = outcome.decide_outcome(verdicts)
+    title = outcome.format_title(plan)
+    return msgspec.structs.replace(
+        outcome.build_result(history, verdicts, decision, title, recorded.faults, planned_kinds=plan.nemesis),
+        headline=outcome.write_run_headline(decision, recorded.faults, claims, run.unchecked),
+        plan=msgspec.to_builtins(plan.masked()),
+        repeat=run.repeat,
+        claims=claims,
+        blind_spots=run.blind_spots,
+        errors=errors if decision.outcome == "untested" else (),
+    )
 
 
 def with_failure(result: Result, failure: Failure | None) -> Result:
@@ -131,162 +137,41 @@ def with_failure(result: Result, failure: Failure | None) -> Result:
     return msgspec.structs.replace(result, outcome=outcome, headline="The run failed.", reason=reason)
 
 
-def read_failure(run: Run) -> Failure | None:
-    """Read from a stored run's verdict how the run failed; None if it did not fail, or has no verdict."""
-    try:
-        result = run.result()
-    except UsageError:
-        return None
-    if result.outcome == "violation" and result.reason:  # see `with_failure`
-        return Failure("infrastructure", result.reason)
-    if result.outcome in FAILED:
-        return Failure(result.outcome, result.reason)
-    return None
-
-
-def verify_certificates(
-    history: History, result: Result, checkers: Sequence[Checker], budget: Budget, verify: str = "quick"
+def with_promises(
+    history: History, result: Result, checkers: Sequence[Checker], budget: Budget, run: RunFacts
 ) -> Result:
-    """Verify the certificate of each verdict with its checker's independent verifier.
-
-    If a certificate is wrong, its checker has a bug, and the verdict becomes unknown. If only a part could be verified,
-    the verdict stays, and says so.
-
-    Args:
-        checkers: The checkers that gave the verdicts. A certificate whose checker is missing is not verified.
-        budget: The time for everything, reading included.
-        verify: "quick" takes at most as long as everything before it, plus QUICK_S. "all" takes as long as the budget
-            allows. "none" verifies nothing.
-    """
-    from splitbrain.checkers.core.protocol import RECHECK_ENDS
-    from splitbrain.checkers.core.recheck import recheck, skip_recheck
-
-    checkers_by_name = {checker.info.name: checker for checker in checkers}
-    allowed_s = budget.limit_s(RECHECK_ENDS)
-    began_ns = budget.now_ns()
-    if verify == "quick":
-        judging_s = (began_ns - budget.started_ns) / 1e9
-        allowed_s = min(allowed_s, judging_s + QUICK_S)
-
-    verdicts = []
-    refuted = False
-    for verdict in result.verdicts:
-        spent_s = (budget.now_ns() - began_ns) / 1e9
-        checker = checkers_by_name.get(verdict.checker)
-        if verify == "none":
-            problem, not_rechecked = skip_recheck(verdict, checker, "--verify none was given")
-        else:
-            problem, not_rechecked = recheck(history, verdict, checker, allowed_s - spent_s)
-        if problem:
-            refuted = True
-            verdict = withdraw_answer(verdict, f"its certificate was refuted: {problem}")
-        verdicts.append(msgspec.structs.replace(verdict, not_rechecked=not_rechecked))
-
-    result = msgspec.structs.replace(result, verdicts=tuple(verdicts))
-    if refuted and all(verdict.answer != "invalid" for verdict in verdicts):
-        result = msgspec.structs.replace(result, outcome="inconclusive", headline=REFUTED, reason=REFUTED)
-    return result
-
-
-def read_within(budget: Budget, path: Path, read: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Call `read` within the remaining `budget`; `path` names the file in the error message.
-
-    Raises:
-        BudgetError: It takes longer than the budget allows.
-    """
-    try:
-        with deadline_after(budget.left_s()):
-            return read(*args, **kwargs)
-    except TimeIsUp:
-        raise BudgetError(
-            f"{path}: reading it takes longer than the budget of {budget.seconds:g} s allows. Give it a larger one."
-        ) from None
-
-
-# ── promises, servers and logs ───────────────────────────────────────────────────────────────────────────────────────
-
-
-def with_promises(history: History, result: Result, test: Test, budget: Budget) -> Result:
     """If the system promises none of the guarantees that it broke, say so in the result's headline.
 
     Allowed stale reads can hide a real bug. So the history is first judged again without its reads.
     """
-    if result.outcome != "violation":
+    plan = run.plan
+    system = run.system
+    if result.outcome != "violation" or system is None:
         return result
-    plan = test.plan
-    promises = promises_of(plan, test.system)
+    promises = promises_of(plan, system)
     if promises is None:
         return result
     from splitbrain.harness.judging.without_reads import judge_updates
     from splitbrain.reports.levels import TRANSACTIONS, list_broken_promises
 
-    if _breaks_a_promise(test, result):
+    if _breaks_a_promise(run, result):
         return result
-    updates = judge_updates(history, test.checkers, budget, compares_by_reading=test.system.compares_by_reading)
+    updates = judge_updates(history, checkers, budget, compares_by_reading=system.compares_by_reading)
     if updates is not None:
         extended = msgspec.structs.replace(result, verdicts=(*result.verdicts, updates))
-        if _breaks_a_promise(test, extended):
+        if _breaks_a_promise(run, extended):
             return extended
 
-    settings = settings_of(plan, test.system)
+    settings = settings_of(plan, system)
     faults = frozenset(fault.kind for fault in result.faults)
     sentences = [result.headline]
     for guarantee in list_broken_promises(result.verdicts):
         if guarantee == TRANSACTIONS and plan.level:
             guarantee = plan.level
-        sentences.append(describe_unpromised(test.system.name, promises, settings, faults, guarantee))
+        sentences.append(describe_unpromised(system.name, promises, settings, faults, guarantee))
     headline = " ".join(sentence for sentence in sentences if sentence)
     return msgspec.structs.replace(result, headline=headline)
 
 
-def _breaks_a_promise(test: Test, result: Result) -> bool:
-    return any(classify_anomalies(test, result).values())
-
-
-def find_unchecked(test: Test) -> list[str]:
-    """Return the guarantees of the workload that the plan's own list of checkers or promises leaves out."""
-    if not test.plan.checkers and not test.plan.promises:
-        return []
-    covered = set(test.plan.promises)
-    for checker in test.checkers:
-        covered.update(checker.info.judged)
-    unchecked = []
-    for checker in test.workload.checkers(test.plan):
-        if checker.info.role == "guarantee":
-            unchecked += [name for name in checker.info.judged if name not in covered]
-    return unchecked
-
-
-def read_servers(run: Run, failure: Failure | None = None) -> Servers | None:
-    """Read what the harness saw of the servers; None if the file is missing or damaged."""
-    servers = parse_servers(run.read_optional(SERVERS_FILE))
-    if servers is not None and failure is not None and failure.outcome == "infrastructure":
-        return excuse_kills(servers)
-    return servers
-
-
-def find_log_checkers(run: Run, plan: Plan, system: System, history: History) -> tuple[list[Checker], list[str]]:
-    """Return the checker of the nodes' logs (an empty list if no node has logs), and the nodes whose log is missing.
-
-    Raises:
-        UsageError: One of the logs is a symbolic link, which could point outside the run directory.
-    """
-    from splitbrain.checkers.health.exits import find_excused_logs
-    from splitbrain.checkers.health.log_pattern import PATTERN, LogPattern
-
-    folder = run.file("nodes")
-    for path in folder.rglob("*"):
-        run.file(str(path.relative_to(run.path)))  # raises for a link
-    files_by_node = {}
-    for node in plan.node_names():
-        files_by_node[node] = {path.name for path in (folder / node).glob("*")}
-    unread = [node for node, files in files_by_node.items() if not files or MISSING_LOG in files]
-    if len(unread) == len(files_by_node):
-        return [], unread
-
-    pattern = f"{PATTERN}|{system.crash_log}" if system.crash_log else PATTERN
-    excused = find_excused_logs(read_servers(run), fault_windows(history.fault_events))
-    for node in files_by_node:
-        excused |= {f"{node}/{kept}" for kept in system.kept_folders}  # these hold data, not log lines
-    checker = LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log, excused=excused)
-    return [checker], unread
+def _breaks_a_promise(run: RunFacts, result: Result) -> bool:
+    return any(classify_anomalies(run, result).values())  # type: ignore[arg-type]  # it reads plan and system

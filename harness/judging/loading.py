@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, ParamSpec, TypeVar
 
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
+from splitbrain.harness.base.errors import BudgetError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.files import open_history, size_of
 from splitbrain.harness.history.infer_model import DRAIN
@@ -14,8 +17,26 @@ from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.models import with_usual_level_name
 from splitbrain.harness.judging.options import CheckOptions
 
+P = ParamSpec("P")
+T = TypeVar("T")
+
 LINE_BYTES_MAX: Final = 4 << 20
 """How much of a line is read to see what kind of history a file holds."""
+
+
+def read_within(budget: Budget, path: Path, read: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Call `read` within the remaining `budget`; `path` names the file in the error message.
+
+    Raises:
+        BudgetError: It takes longer than the budget allows.
+    """
+    try:
+        with deadline_after(budget.left_s()):
+            return read(*args, **kwargs)
+    except TimeIsUp:
+        raise BudgetError(
+            f"{path}: reading it takes longer than the budget of {budget.seconds:g} s allows. Give it a larger one."
+        ) from None
 
 
 def load_history(path: Path, options: CheckOptions, preferred: Sequence[str] = ()) -> History:

@@ -35,7 +35,7 @@ class CheckOptions:
         memory: MiB for each checker, or for each of its jobs, which then runs in a separate process; 0 for no limit.
         jobs: How many processes share the work.
         stream: Whether to judge event by event.
-        verify: How many certificates to verify: quick, all or none. See `judge.verify_certificates`.
+        verify: How many certificates to verify: quick, all or none. See `verifying.verify_certificates`.
     """
 
     path: Path

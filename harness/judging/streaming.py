@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from splitbrain.checkers.judge import build_unjudged_result
 from splitbrain.harness.history.files import size_of
 from splitbrain.harness.history.reader import read_header
 from splitbrain.harness.history.validate import MalformedError
 from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.result import make_inconclusive
 from splitbrain.harness.verdicts.result import Result
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ def try_streaming(options: CheckOptions, progress: Progress) -> Result | None:
         if not options.stream:
             return None
         reason = f"The history cannot be judged event by event, as {error}. Leave out --stream."
-        return make_inconclusive(options.path, reason).result
+        return build_unjudged_result(options.path.name, reason)
 
 
 def _is_large_session_history(path: Path, model: str | None) -> bool:

@@ -2,10 +2,9 @@
 
 Another tool's history may leave things open, so it may be judged several times. From the outermost step inwards:
 
-    _check_foreign_folder     once for each isolation level that a folder of Jepsen or Maelstrom asks for
+    _judge_foreign_folder     once for each isolation level that a folder of Jepsen or Maelstrom asks for
     _judge_from_any_start     again with other initial values, if its registers may not have started empty
-    _judge_with_ties          again with simultaneous events in another order
-    judge_once                runs the checkers, and verifies their certificates
+    judge_by_options          again with simultaneous events in another order
 """
 
 from __future__ import annotations
@@ -16,22 +15,18 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from splitbrain.checkers.core.equal_times import judge_with_ties
-from splitbrain.checkers.core.protocol import Budget, Checker
-from splitbrain.checkers.judge import judge_history, judge_run
-from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import HistoryError, UsageError
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.history import History
 from splitbrain.harness.history.reader import find_run_folder
-from splitbrain.harness.judging import judge
 from splitbrain.harness.judging.choosing import choose_checkers
-from splitbrain.harness.judging.loading import load_history
+from splitbrain.harness.judging.judge import judge
+from splitbrain.harness.judging.loading import load_history, read_within
 from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.result import REPORTS_END, CheckResult
-from splitbrain.harness.publishing import stories
+from splitbrain.harness.judging.verifying import REFUTED
 from splitbrain.harness.verdicts.result import Result
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.protocols import Progress
+    from splitbrain.harness.judging.run_facts import RunFacts
 
 
 NULL_MAY_BE_UNKNOWN: Final = (
@@ -40,43 +35,30 @@ NULL_MAY_BE_UNKNOWN: Final = (
 )
 
 
-def check_whole_history(options: CheckOptions, progress: Progress, run: Run | None = None) -> CheckResult:
-    """Judge the history at `options.path`. If that is a run directory, pass it as `run`."""
-    budget = options.new_budget(progress)
-    foreign_folder = find_run_folder(options.path) if run is None else None
+def judge_file(options: CheckOptions, budget: Budget) -> tuple[History, Result]:
+    """Judge the history file at `options.path`, or the run folder of Jepsen or Maelstrom there.
+
+    Returns:
+        The history, with simultaneous events in the order that the result refers to, and the result.
+
+    Raises:
+        UsageError, HistoryError: The options or the history are wrong.
+        BudgetError: Time ran out while reading the history.
+    """
+    foreign_folder = find_run_folder(options.path)
     if foreign_folder is not None:
-        history, result = _check_foreign_folder(foreign_folder, options, budget)
-    else:
-        file = options.path if run is None else run.history_path
-        history = judge.read_within(budget, file, load_history, file, options)
-        history, result = _judge_from_any_start(history, options, budget, run)
-
-    progress("looking for the simplest example")
-    story = stories.build_story_within(budget.limit_s(REPORTS_END), result, history)
-    return CheckResult(result=result, story=story, history=history)
+        return _judge_foreign_folder(foreign_folder, options, budget)
+    history = read_within(budget, options.path, load_history, options.path, options)
+    return _judge_from_any_start(history, options, budget)
 
 
-def check_for_page(path: Path, progress: Progress) -> CheckResult:
-    """Judge a history file for its page. If no checker applies, the page still gets a timeline."""
-    options = CheckOptions(path)
-    budget = options.new_budget(progress)
-    history = load_history(path, options)
-    try:
-        history, result = _judge_with_ties(history, options, budget)
-    except (HistoryError, UsageError) as error:
-        result = judge_history(history, [], budget, path.name)
-        result = msgspec.structs.replace(result, outcome="inconclusive", headline="Not judged.", reason=str(error))
-    story = stories.build_story_within(budget.limit_s(REPORTS_END), result, history)
-    return CheckResult(result=result, story=story, history=history)
-
-
-def _check_foreign_folder(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
+def _judge_foreign_folder(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
     """Judge the run folder of another tool by what its test asked for, unless the options say otherwise."""
     from splitbrain.harness.history.foreign.jepsen_folder import read_folder
     from splitbrain.harness.judging import foreign_runs
 
-    folder = judge.read_within(budget, path, read_folder, path)
-    history = judge.read_within(budget, options.path, load_history, options.path, options, folder.models)
+    folder = read_within(budget, path, read_folder, path)
+    history = read_within(budget, options.path, load_history, options.path, options, folder.models)
     histories = foreign_runs.apply_folder(history, folder, path)  # one for each isolation level
     judged = [_judge_from_any_start(variant, options, budget) for variant in histories]
     history, result = max(judged, key=_rank_by_severity)
@@ -89,13 +71,11 @@ def _rank_by_severity(judged: tuple[History, Result]) -> tuple[bool, bool]:
     return result.outcome == "violation", result.outcome != "valid"
 
 
-def _judge_from_any_start(
-    history: History, options: CheckOptions, budget: Budget, run: Run | None = None
-) -> tuple[History, Result]:
+def _judge_from_any_start(history: History, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
     """Judge a history. If another tool's registers show a violation, consider that they may not have started empty."""
 
     def judge_variant(variant: History) -> tuple[History, Result]:
-        return _judge_with_ties(variant, options, budget, run)
+        return judge_by_options(variant, options, budget)
 
     ordered, result = judge_variant(history)
     header = history.header
@@ -107,49 +87,23 @@ def _judge_from_any_start(
     return rejudge_if_not_empty(ordered, result, options.path, judge_variant)
 
 
-def _judge_with_ties(
-    history: History, options: CheckOptions, budget: Budget, run: Run | None = None
+def judge_by_options(
+    history: History, options: CheckOptions, budget: Budget, run: RunFacts | None = None
 ) -> tuple[History, Result]:
-    """Judge a history. Also returns it, with simultaneous events in the order that the result refers to."""
-    return judge_with_ties(history, lambda ordered: judge_once(ordered, options, budget, run), budget)
+    """Judge a history with the checkers that the options choose.
 
-
-def judge_once(history: History, options: CheckOptions, budget: Budget, run: Run | None = None) -> Result:
-    """Judge a history. If it belongs to a run, also check the logs and whether the run tested anything."""
-    checkers = choose_checkers(history, options)
-    if run is None:
-        result = judge_history(history, checkers, budget, options.path.name)
-    else:
-        result, checkers = _judge_with_logs(history, checkers, budget, run)
-    if not history.header.splitbrain and _blames_null(history, result):
-        result = msgspec.structs.replace(result, reason=NULL_MAY_BE_UNKNOWN)
-    return judge.verify_certificates(history, result, checkers, budget, options.verify)
-
-
-def _judge_with_logs(
-    history: History, checkers: list[Checker], budget: Budget, run: Run
-) -> tuple[Result, list[Checker]]:
-    """Judge a run's history with checkers that the options chose. Also returns all checkers, including the log checker.
-
-    The options ask a different question than the run did. So the run's workload need not be installed, and neither its
-    guarantees nor the system's promises are considered.
+    Returns:
+        The history, with simultaneous events in the order that the result refers to, and the result.
     """
-    from splitbrain.harness.runs.resolve import find_system
 
-    plan = run.plan()
-    log_checkers, unread_logs = judge.find_log_checkers(run, plan, find_system(plan.system), history)
-    checkers = [*checkers, *log_checkers]
-    failure = judge.read_failure(run)
-    result = judge_run(
-        history,
-        plan,
-        checkers,
-        budget,
-        repeat="",
-        servers=judge.read_servers(run, failure),
-        unread_logs=unread_logs,
-    )
-    return judge.with_failure(result, failure), checkers
+    def judge_in_order(ordered: History) -> Result:
+        checkers = choose_checkers(ordered, options)
+        result = judge(ordered, checkers, budget, run, title=options.path.name, verify=options.verify)
+        if not ordered.header.splitbrain and result.reason != REFUTED and _blames_null(ordered, result):
+            return msgspec.structs.replace(result, reason=NULL_MAY_BE_UNKNOWN)
+        return result
+
+    return judge_with_ties(history, judge_in_order, budget)
 
 
 def _blames_null(history: History, result: Result) -> bool:

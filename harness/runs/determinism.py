@@ -9,7 +9,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from splitbrain.harness.environments.simulation.compare import compare
-from splitbrain.harness.judging.judge import Failure, with_failure
+from splitbrain.harness.judging.judge import with_failure
+from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.verdicts.verdict import FAILED

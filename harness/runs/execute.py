@@ -30,7 +30,7 @@ from splitbrain.harness.environments.simulation.environment import SimEnvironmen
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.judging.judge import Failure, read_and_judge, result_of_failure
+from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs.client_logs import logging_to
@@ -39,6 +39,7 @@ from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly, limit_processor_time
 from splitbrain.harness.runs.promises import judges_sessions
+from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
 from splitbrain.harness.runs.resolve import Test
 
 Detail = Literal["nothing", "messages", "everything"]

@@ -5,7 +5,7 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.judging import judge
+from splitbrain.harness.judging.verifying import verify_certificates
 from splitbrain.harness.verdicts.result import Counts, Result
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
@@ -31,7 +31,7 @@ def verdict_of(*names):
 
 def recheck(result, *checkers):
     with gc_paused():  # a full collection would use up the budget
-        return judge.verify_certificates(EMPTY_HISTORY, result, checkers, Budget(0.2))
+        return verify_certificates(EMPTY_HISTORY, result, checkers, Budget(0.2))
 
 
 def confirms():

@@ -12,9 +12,10 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.judging.judge import find_log_checkers, judge, read_servers
+from splitbrain.harness.judging.run_facts import find_log_checkers, read_servers
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.promises import find_untested_promises
+from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve
 
 PLAN = {
@@ -192,7 +193,7 @@ DAMAGES = {
 def test_the_undamaged_run_shows_every_claim(valid_run, tmp_path):
     copy = RunCopy(valid_run, tmp_path / "run")
     copy.save()
-    result = judge(copy.test, copy.run.path)
+    _, result = read_and_judge(copy.test, copy.run.path)
     assert result.outcome == "valid"
     assert result.gaps == []
     assert result.claims == valid_run.result.claims
@@ -212,7 +213,7 @@ def test_a_claim_does_not_survive_the_loss_of_evidence_that_it_declares(valid_ru
     DAMAGES[need.__name__](copy)  # a KeyError means that a new need has no entry in DAMAGES yet
     copy.save()
     [gap, *_] = need(copy.evidence())
-    result = judge(copy.test, copy.run.path)
+    _, result = read_and_judge(copy.test, copy.run.path)
     [claim] = [claim for claim in result.claims if claim.name == name]
     assert not claim.shown
     assert gap in claim.gaps
@@ -231,7 +232,7 @@ def test_a_run_is_untested_without_a_readable_record_of_its_servers(valid_run, t
     file.unlink()
     if content is not None:
         file.write_bytes(content)
-    result = judge(copy.test, copy.run.path)
+    _, result = read_and_judge(copy.test, copy.run.path)
     assert result.outcome == "untested"
     assert "servers.json is missing or damaged" in result.reason
 
@@ -241,7 +242,8 @@ def test_a_run_is_untested_without_the_evidence_of_any_step_of_a_fault(valid_run
     copy = RunCopy(valid_run, tmp_path / "run")
     del copy.faults(f)[0]["proven"]
     copy.save()
-    assert judge(copy.test, copy.run.path).outcome == "untested"
+    _, result = read_and_judge(copy.test, copy.run.path)
+    assert result.outcome == "untested"
 
 
 @pytest.mark.parametrize("share", [0.01, 0.5, 0.9, 0.99])
@@ -249,4 +251,5 @@ def test_a_history_that_was_cut_off_at_the_end_of_a_line_is_not_valid(valid_run,
     copy = RunCopy(valid_run, tmp_path / "run")
     del copy.events[int(share * len(copy.events)) :]
     copy.save()
-    assert judge(copy.test, copy.run.path).outcome == "untested"
+    _, result = read_and_judge(copy.test, copy.run.path)
+    assert result.outcome == "untested"

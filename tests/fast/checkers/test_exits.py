@@ -7,8 +7,8 @@ import pytest
 from splitbrain.checkers.health.exits import check_servers
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.servers import NOT_LISTENING, ServerExit, Servers
-from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
@@ -104,7 +104,8 @@ def test_a_crash_is_a_finding_with_status_and_last_lines_also_when_judged_again(
     assert anomaly.name == "server-exit"
     assert anomaly.sentence.startswith("n3: the server exited with code 1 at ")
     assert anomaly.sentence.endswith("IndexError: list index out of range")
-    assert judge(finished.test, tmp_path).to_json() == finished.result.to_json()
+    _, result = read_and_judge(finished.test, tmp_path)
+    assert result.to_json() == finished.result.to_json()
 
 
 def test_a_kill_of_a_dead_server_is_not_proven_and_its_restart_hides_nothing(tmp_path):

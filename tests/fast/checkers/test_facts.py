@@ -11,12 +11,12 @@ from msgspec.structs import replace
 
 from splitbrain import Anomaly, AnomalyKind, Budget, CheckerInfo, Verdict
 from splitbrain.checkers.core.untimed import adapt_to_event_order
-from splitbrain.checkers.judge import judge_history
 from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.judging import judge, suites
+from splitbrain.harness.judging import suites
+from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import flatten_verdicts
 from splitbrain.reports.ci.junit import render_junit
@@ -121,7 +121,7 @@ def make_fake_checker(answer, **info):
 )
 def test_the_role_says_what_an_answer_means(role, valid_alone, unknown_beside_a_valid_one):
     def outcome(*checkers):
-        return judge_history(history_of("register", (0, "read", None, 1)), checkers, Budget(), "").outcome
+        return judge(history_of("register", (0, "read", None, 1)), checkers, Budget()).outcome
 
     assert outcome(make_fake_checker("valid", role=role)) == valid_alone
     assert outcome(make_fake_checker("unknown", role=role), NoSevens()) == unknown_beside_a_valid_one
@@ -186,8 +186,7 @@ class DisguisedChecker:
 def structure_of(history, checkers):
     """Return everything about a result and its reports except the wording."""
     checkers = [adapt_to_event_order(checker, history.header) for checker in checkers]
-    result = judge_history(history, checkers, Budget(), "")
-    result = judge.verify_certificates(history, result, checkers, Budget(), "all")
+    result = judge(history, checkers, Budget(), verify="all")
     story = build_story(result, StorySources(history))
     page = render_html(Content(result=result, story=story, history=history, trouble=""))
     page_without_scripts = re.sub(r"(?s)<script.*?</script>", "", page)

@@ -8,12 +8,14 @@ from msgspec.structs import replace
 from splitbrain.checkers.core.advisory import Extra
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.datatypes import SetFull
-from splitbrain.checkers.judge import build_failed_result, count_outcomes, judge_history, judge_run
+from splitbrain.checkers.judge import build_failed_result, count_outcomes
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.servers import Servers
+from splitbrain.harness.judging.judge import judge
+from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, Trigger
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
@@ -78,11 +80,11 @@ def judge_as_run(history, plan, checkers, repeat="", **options):
     if all(op.f != "final-reads" for op in events):
         events.append(Op(index=len(events), time=events[-1].time, process=NEMESIS, type="info", f="final-reads"))
     servers = Servers(exits=(), states=dict.fromkeys(plan.node_names(), "running"), events=len(events))
-    return judge_run(history_of(*events), plan, checkers, Budget(10), repeat, servers=servers, **options)
+    return judge(history_of(*events), checkers, Budget(10), RunFacts(plan, servers, repeat=repeat, **options))
 
 
-def judge(*checkers):
-    return judge_history(busy_history(), checkers, Budget(10), "a file")
+def judge_busy_history(*checkers):
+    return judge(busy_history(), checkers, Budget(10), title="a file")
 
 
 @pytest.mark.parametrize(
@@ -96,14 +98,14 @@ def judge(*checkers):
     ],
 )
 def test_the_worst_answer_decides(checkers, outcome, code):
-    result = judge(*checkers)
+    result = judge_busy_history(*checkers)
     assert result.outcome == outcome
     assert result.exit_code == code
 
 
 @pytest.mark.parametrize("checker", [VALID, UNKNOWN])
 def test_a_history_without_operations_judges_nothing(checker):
-    result = judge_history(history_of(), [checker], Budget(10), "a file")
+    result = judge(history_of(), [checker], Budget(10), title="a file")
     assert result.outcome == "untested"
     assert result.exit_code == 2
     assert result.reason.startswith("The history has no operation.")
@@ -116,11 +118,11 @@ def test_a_history_without_a_success_proves_nothing():
             events.append(op)
         else:
             events.append(op.fail("unreachable"))
-    result = judge_history(history_of(*events), [VALID], Budget(10), "a file")
+    result = judge(history_of(*events), [VALID], Budget(10), title="a file")
     assert result.outcome == "untested"
     assert result.exit_code == 2
     assert result.reason.startswith('None of the 20 operations succeeded. Commonest errors: "unreachable" (20).')
-    assert judge_history(history_of(*events), [INVALID], Budget(10), "a file").outcome == "violation"
+    assert judge(history_of(*events), [INVALID], Budget(10), title="a file").outcome == "violation"
 
 
 def test_an_element_that_nobody_read_afterwards_may_be_lost():
@@ -134,21 +136,21 @@ def test_an_element_that_nobody_read_afterwards_may_be_lost():
         Op(index=6, time=7, process=0, type="invoke", f="read", key="k"),
         Op(index=7, time=8, process=0, type="fail", f="read", key="k"),
     ]
-    result = judge_history(history_of(*events), [SetFull()], Budget(10), "a file")
+    result = judge(history_of(*events), [SetFull()], Budget(10), title="a file")
     assert result.outcome == "inconclusive"
     assert result.exit_code == 2
     assert "was not read after an acknowledged element" in result.reason
-    assert judge_history(history_of(*events[:4]), [SetFull()], Budget(10), "a file").outcome == "valid"
+    assert judge(history_of(*events[:4]), [SetFull()], Budget(10), title="a file").outcome == "valid"
 
 
 def test_the_headline_names_what_was_broken():
-    assert judge(INVALID).headline == "Linearizability was broken."
-    assert judge(INVALID, OTHER_INVALID).headline == "Linearizability and durability were broken."
-    assert judge(VALID).headline == "Says held."
+    assert judge_busy_history(INVALID).headline == "Linearizability was broken."
+    assert judge_busy_history(INVALID, OTHER_INVALID).headline == "Linearizability and durability were broken."
+    assert judge_busy_history(VALID).headline == "Says held."
 
 
 def test_an_undecided_check_says_why():
-    assert judge(UNKNOWN).reason == "doubts: out of time"
+    assert judge_busy_history(UNKNOWN).reason == "doubts: out of time"
 
 
 def test_a_run_without_its_faults_is_untested_not_valid():
@@ -254,7 +256,7 @@ def test_a_run_that_recorded_nothing_still_has_a_result():
 
 
 def test_judging_twice_gives_the_same_bytes():
-    assert judge(VALID, INVALID).to_json() == judge(VALID, INVALID).to_json()
+    assert judge_busy_history(VALID, INVALID).to_json() == judge_busy_history(VALID, INVALID).to_json()
 
 
 def test_an_interrupted_run_says_so():
@@ -280,20 +282,20 @@ def test_an_interrupted_run_says_so():
 
 
 def test_an_undecided_extra_checker_does_not_change_the_outcome():
-    result = judge(VALID, Extra(UNKNOWN))
+    result = judge_busy_history(VALID, Extra(UNKNOWN))
     assert result.outcome == "valid"
     assert result.exit_code == 0
     assert result.headline == "Says held."
     assert [verdict.answer for verdict in result.verdicts[:2]] == ["valid", "unknown"]
-    assert judge(VALID, Extra(INVALID)).outcome == "violation"
-    alone = judge(Extra(UNKNOWN))
+    assert judge_busy_history(VALID, Extra(INVALID)).outcome == "violation"
+    alone = judge_busy_history(Extra(UNKNOWN))
     assert alone.outcome == "untested"
     assert alone.headline == "No guarantee was checked."
 
 
 def test_staleness_is_a_measure_until_a_bound_is_asked_for():
-    assert judge(VALID, Staleness()).headline == "Says held."
-    assert judge(VALID, Staleness(k_max=9)).headline == "Says and staleness held."
+    assert judge_busy_history(VALID, Staleness()).headline == "Says held."
+    assert judge_busy_history(VALID, Staleness(k_max=9)).headline == "Says and staleness held."
 
 
 @pytest.mark.parametrize(("unknown", "outcome"), [((0,), "inconclusive"), ((), "violation")])
@@ -309,4 +311,4 @@ def test_a_write_of_an_unknown_value_may_explain_a_read_when_guarantees_are_judg
         for index, (process, kind, f, value) in enumerate(steps)
     ]
     history = History(Header(splitbrain=1, model="session"), events, unknown=unknown)
-    assert judge_history(history, [Sessions()], Budget(10), "a file").outcome == outcome
+    assert judge(history, [Sessions()], Budget(10), title="a file").outcome == outcome

@@ -19,7 +19,7 @@ from splitbrain.harness.history.operations import OK
 from splitbrain.harness.judging.loading import load_history
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.streaming import try_streaming
-from splitbrain.harness.judging.whole_history import judge_once
+from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.verdicts.result import Result
 from tests.support.oracle.spoiled_files import File, spoiled
 from tests.support.torture import some_and_many
@@ -47,7 +47,8 @@ def judge(history: History | Outcome, options: Any) -> Outcome:
     if not isinstance(history, History):
         return history
     try:
-        return list_answers(judge_once(history, options, options.new_budget(str)))
+        _, result = judge_by_options(history, options, options.new_budget(str))
+        return list_answers(result)
     except SplitbrainError as error:
         return "refused", str(error).removeprefix(str(options.path))
 

@@ -8,10 +8,10 @@ import pytest
 
 from splitbrain.checkers.core import equal_times
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.judge import judge_history
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.cli import main
 from splitbrain.harness.history import reader
+from splitbrain.harness.judging.judge import judge
 
 
 def make_log(process, *operations):
@@ -89,12 +89,12 @@ def test_a_stream_does_not_take_the_lines_for_the_order_of_equal_times(tmp_path)
     assert main(["check", str(path), "--stream", "--model", "register", "--json"]) == INCONCLUSIVE
 
 
-def judge(path, model, logs):
+def judge_logs(path, model, logs):
     write_events(path, chain(*logs))
     budget = Budget(600)
 
     def judge_order(history):
-        return judge_history(history, [Linearizability(model)], budget, "")
+        return judge(history, [Linearizability(model)], budget)
 
     history = reader.read_history(path, {"model": model})
     _, result = equal_times.judge_with_ties(history, judge_order, budget)
@@ -165,13 +165,13 @@ def test_the_verdict_agrees_with_brute_force_over_all_orders(model, change, trie
     seen = set()
     for seed in range(16):
         logs = draw_logs(random.Random(seed), change)
-        outcome = judge(path, model, logs)
+        outcome = judge_logs(path, model, logs)
         expected = "valid" if is_possible(logs, 0) else "violation"
         allowed = {expected, "untested"}
         if not tries_every_order:
             allowed.add("inconclusive")
         assert outcome in allowed, seed
-        assert judge(path, model, rename(logs)) == outcome, seed
+        assert judge_logs(path, model, rename(logs)) == outcome, seed
         seen.add(outcome)
     assert seen >= {"valid", "violation"}
 
@@ -185,13 +185,13 @@ def test_a_read_may_see_an_add_that_begins_when_it_ends(orders_max, has_invocati
         for events in logs:
             events[:] = [event for event in events if event["type"] == "ok"]
     for joined in (logs, rename(logs)):
-        assert judge(tmp_path / "history.jsonl", "counter", joined) == "valid"
+        assert judge_logs(tmp_path / "history.jsonl", "counter", joined) == "valid"
 
 
 def test_a_violation_that_needs_the_order_within_a_tie_is_inconclusive_among_many_orders(tmp_path, monkeypatch):
     monkeypatch.setattr(equal_times, "ORDERS_MAX", 0)
     logs, _ = CASES["own write, beside another tie"]
-    assert judge(tmp_path / "history.jsonl", "register", logs) == "inconclusive"
+    assert judge_logs(tmp_path / "history.jsonl", "register", logs) == "inconclusive"
 
 
 @pytest.mark.parametrize("ending", ["jsonl", "edn"])

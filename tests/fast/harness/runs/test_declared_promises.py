@@ -12,10 +12,10 @@ import pytest
 from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.judging import judge
 from splitbrain.harness.publishing import stories
 from splitbrain.harness.publishing.records import is_promised
 from splitbrain.harness.runs.promises import classify_anomalies, find_promised, find_untested_promises, may_kill_all
+from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
 
@@ -140,7 +140,7 @@ def test_a_stale_read_does_not_hide_a_bad_update_of_the_same_key(
         lines += [{"process": 0, "type": kind, "f": f, "key": "k", "value": value} for kind in ("invoke", "ok")]
     run = create_run(tmp_path, test.plan)
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
-    result = judge.judge(test, run.path)
+    _, result = read_and_judge(test, run.path)
     assert any(classify_anomalies(test, result).values()) is is_bug
     assert ("does not promise" in result.headline) is not is_bug
     why = stories.build_run_story(run, result).why
@@ -163,7 +163,7 @@ def test_a_stale_mismatch_is_a_stale_read_if_the_client_compares_by_reading(
     lines.append({**cas, "type": "fail", "value": [2, 3, 1], "error": "mismatch"})
     run = create_run(tmp_path, test.plan)
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
-    result = judge.judge(test, run.path)
+    _, result = read_and_judge(test, run.path)
     assert result.outcome == "violation"
     assert any(classify_anomalies(test, result).values()) is is_bug
 
@@ -207,7 +207,7 @@ def test_a_committed_append_must_be_in_a_final_read_if_durability_is_promised(
         lines.append({"process": 0, "type": "ok", "f": "txn", "value": [["r", "x", final]]})
     run = create_run(tmp_path, test.plan)
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
-    result = judge.judge(test, run.path)
+    _, result = read_and_judge(test, run.path)
     assert [verdict.answer for verdict in result.verdicts[:2]] == ["valid", answer]
     expected = {"lost-commit": True} if answer == "invalid" else {}
     assert classify_anomalies(test, result) == expected

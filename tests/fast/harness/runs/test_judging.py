@@ -9,10 +9,10 @@ from splitbrain.harness.archive.store import MISSING_LOG, create_run
 from splitbrain.harness.base import registry
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.judging import judge
-from splitbrain.harness.judging.judge import Failure
+from splitbrain.harness.judging.run_facts import Failure, find_log_checkers, read_failure
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing import keep, stories
+from splitbrain.harness.runs.read_back import find_unchecked, read_and_judge
 from splitbrain.harness.runs.resolve import resolve, resolve_stored
 
 EMPTY = History(Header(), ())
@@ -27,13 +27,13 @@ def test_a_node_without_a_log_is_named(run):
     for node, file in (("n1", "server.log"), ("n2", MISSING_LOG), ("n3", "server.log"), ("n3", MISSING_LOG)):
         (run.path / "nodes" / node).mkdir(parents=True, exist_ok=True)
         (run.path / "nodes" / node / file).write_text("hello\n")
-    checkers, unread = judge.find_log_checkers(run, Plan(nodes=4), System(), EMPTY)
+    checkers, unread = find_log_checkers(run, Plan(nodes=4), System(), EMPTY)
     assert len(checkers) == 1
     assert unread == ["n2", "n3", "n4"]
 
 
 def test_a_run_whose_logs_were_not_collected_has_no_checker_for_them(run):
-    assert judge.find_log_checkers(run, Plan(nodes=2), System(), EMPTY) == ([], ["n1", "n2"])
+    assert find_log_checkers(run, Plan(nodes=2), System(), EMPTY) == ([], ["n1", "n2"])
 
 
 @pytest.mark.parametrize(
@@ -51,7 +51,7 @@ def test_the_system_of_a_run_says_which_log_lines_mean_a_crash(run, system, line
         "Traceback (most recent call last):\nterminated by signal 6\npanic: runtime error: etcd is away\n"
     )
     system_class = type("Logging", (System,), system)
-    [checker], _ = judge.find_log_checkers(run, Plan(), system_class(), EMPTY)
+    [checker], _ = find_log_checkers(run, Plan(), system_class(), EMPTY)
     verdict = checker.check(History(Header(), ()), Budget(10))
     assert [anomaly.certificate["line"] for anomaly in verdict.anomalies] == lines
 
@@ -63,7 +63,7 @@ def test_a_folder_of_data_is_not_searched_for_crashes(run):
         path.write_text("panic: runtime error: index out of range\n")
     system = System()
     system.kept_folders = ("rollback",)
-    [checker], _ = judge.find_log_checkers(run, Plan(), system, EMPTY)
+    [checker], _ = find_log_checkers(run, Plan(), system, EMPTY)
     verdict = checker.check(EMPTY, Budget(10))
     assert [anomaly.certificate["file"] for anomaly in verdict.anomalies] == ["n1/rollback.log"]
 
@@ -71,13 +71,13 @@ def test_a_folder_of_data_is_not_searched_for_crashes(run):
 def test_a_plan_chooses_other_checkers_than_its_workload():
     test = resolve(Plan(workload="session"))
     defaults = test.checkers
-    left_out = judge.find_unchecked(test)
+    left_out = find_unchecked(test)
     assert [checker.info.name for checker in defaults[:2]] == ["sessions", "durability"]
     assert left_out == []
     plan = Plan(workload="session", checkers=("durability", "writes-follow-reads"))
     test = resolve(plan)
     chosen = test.checkers
-    left_out = judge.find_unchecked(test)
+    left_out = find_unchecked(test)
     assert [checker.info.name for checker in chosen] == ["durability", "writes-follow-reads"]
     assert left_out == ["read-your-writes", "monotonic-reads"], "staleness only measures"
 
@@ -100,19 +100,19 @@ STALE = """{"splitbrain":1,"model":"register"}
 )
 def test_a_failure_of_the_infrastructure_does_not_undo_a_violation(run, failure, outcome):
     run.history_path.write_text(STALE)
-    result = judge.judge(resolve_stored(run), run.path, failure=failure)
+    _, result = read_and_judge(resolve_stored(run), run.path, failure=failure)
     keep.write_result(run, result)
     assert result.outcome == outcome
     if failure is not None and outcome == "violation":
         assert result.headline.endswith(" Then the run failed.")
         assert result.reason == "n1 is gone."
-    assert judge.read_failure(run) == failure, "judged again, it is the same"
+    assert read_failure(run) == failure, "judged again, it is the same"
 
 
 def test_a_failure_of_the_infrastructure_is_no_verdict_where_nothing_was_violated(run):
     run.history_path.write_text(STALE.replace("null", "1"))
     failure = Failure("infrastructure", "n1 is gone.")
-    result = judge.judge(resolve_stored(run), run.path, failure=failure)
+    _, result = read_and_judge(resolve_stored(run), run.path, failure=failure)
     assert result.outcome == "infrastructure"
     assert result.exit_code == 255
     assert result.reason == "n1 is gone."
@@ -134,7 +134,7 @@ def test_a_broken_guarantee_that_was_not_promised_names_the_option_that_promises
 {"index":5,"time":50,"process":1,"type":"ok","f":"read","key":"k","value":1}
 """
     run.history_path.write_text(STALE + later_read)  # so the write is not lost
-    result = judge.judge(resolve_stored(run), run.path)
+    _, result = read_and_judge(resolve_stored(run), run.path)
     assert result.outcome == "violation"
     assert result.headline.partition("injected.")[2] == hint
 
@@ -148,7 +148,7 @@ def test_the_story_uses_the_option_of_the_system_if_the_workload_has_one_of_the_
         for kind in ("invoke", "ok"):
             events.append({"process": process, "type": kind, "f": f, "key": "k", "value": value})
     run.history_path.write_text("\n".join([STALE.splitlines()[0], *map(json.dumps, events)]) + "\n")
-    result = judge.judge(resolve_stored(run), run.path)
+    _, result = read_and_judge(resolve_stored(run), run.path)
     why = stories.build_run_story(run, result).why
     assert why is not None
     assert why.option == "--read follower"

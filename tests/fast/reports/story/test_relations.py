@@ -11,9 +11,9 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.judge import judge_history
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.suites import suite_of
 from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.story import StorySources, build_story
@@ -54,7 +54,7 @@ def record(operations: Sequence[Succeeded], model: str = "register") -> History:
 def story_steps(
     history: History, faults: Sequence[FaultEvidence] = (), events: Sequence[LogEvent] = (), **known: Any
 ) -> list[str]:
-    result = judge_history(history, suite_of(history.header), Budget(30.0), "made")
+    result = judge(history, suite_of(history.header), Budget(30.0), title="made")
     story = build_story(msgspec.structs.replace(result, faults=tuple(faults)), StorySources(history, events, **known))
     return [moment.text for moment in story.moments]
 
@@ -222,7 +222,7 @@ def test_a_later_read_of_the_newer_value_is_not_blamed_for_a_stale_one() -> None
             Succeeded(6, 7, "read", result=2, node="n2"),
         ]
     )
-    result = judge_history(history, suite_of(history.header), Budget(30.0), "made")
+    result = judge(history, suite_of(history.header), Budget(30.0), title="made")
     assert result.verdicts[0].anomalies[0].sentence.startswith("p2 read 1 ")
 
 

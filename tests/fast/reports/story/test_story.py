@@ -12,12 +12,12 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.judge import judge_history
 from splitbrain.checkers.sessions import Sequential
 from splitbrain.harness.faults.catalogue import summarize_own_faults
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.suites import suite_of
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
 from splitbrain.harness.verdicts.result import FaultEvidence, Result
@@ -56,12 +56,12 @@ def make_history(model: str, operations: Sequence[Operation], key: str | None = 
     return History(Header(model=model, **header), events)
 
 
-def judge(recorded: History) -> Result:
-    return judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+def judge_by_model(recorded: History) -> Result:
+    return judge(recorded, suite_of(recorded.header), Budget(30.0), title="made")
 
 
 def story_of(recorded: History) -> Story:
-    result = judge(recorded)
+    result = judge_by_model(recorded)
     return build_story(result, StorySources(recorded))
 
 
@@ -99,7 +99,7 @@ def test_a_kill_appears_between_the_write_that_it_lost_and_the_read(requested_ms
     kill = FaultEvidence(
         fault="kill-1", kind="kill", nodes=("n1",), start_ns=requested_ms * MS, stop_ns=38 * MS, proven=True
     )
-    result = judge(recorded)
+    result = judge_by_model(recorded)
     story = build_story(msgspec.structs.replace(result, faults=(kill,)), StorySources(recorded))
     assert steps_of(story)[:3] == ['p0 writes 2 to x. n1 says "done".', "n1 is killed.", "n1 starts again."]
 
@@ -369,7 +369,7 @@ def test_a_violation_of_sequential_consistency_has_a_story() -> None:
     writes: list[Operation] = [(0, "write", 1, None, "ok"), (1, "write", 2, None, "ok")]
     reads: list[Operation] = [(client, "read", None, value, "ok") for client, value in ((2, 1), (2, 2), (3, 2), (3, 1))]
     recorded = make_history("register", writes + reads)
-    result = judge_history(recorded, [Sequential()], Budget(30.0), "made")
+    result = judge(recorded, [Sequential()], Budget(30.0), title="made")
     assert result.verdicts[0].anomalies[0].certificate["edges"]
     assert "no order of the operations" in build_story(result, StorySources(recorded)).summary
 
@@ -391,7 +391,7 @@ def test_a_broken_promise_is_called_a_bug() -> None:
 
 def test_a_level_that_transactions_break_is_looked_up_as_a_promise_of_transactions() -> None:
     recorded = write_skew()
-    result = judge(recorded)
+    result = judge_by_model(recorded)
     options = {option.name: option.default for option in POSTGRES.options}
     sources = StorySources(recorded, promises=POSTGRES.promises, options=options | {"read": "primary"})
     reason = build_story(result, sources).why
@@ -444,7 +444,7 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
     ]
     named = make_history("kafka", operations, key=None)
     recorded = History(named.header, [msgspec.structs.replace(event, node=None) for event in named.events])
-    result = judge(recorded)
+    result = judge_by_model(recorded)
     assert steps_of(build_story(result, StorySources(recorded, [elected("n1", 0), elected("n2", 15)]))) == [
         "n2 is elected.",
         'p0 sends 2 to b at offset 0. The system says "done".',
@@ -454,7 +454,7 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
 
 def test_a_story_explains_a_products_own_fault_and_names_who_answered_an_increment() -> None:
     recorded = make_history("counter", [(0, "increment", 1, 1, "ok")] * 2)
-    result = judge(recorded)
+    result = judge_by_model(recorded)
     pause = FaultEvidence(fault="pause-1", kind="etcd-lock-pause", nodes=("n1",), start_ns=15 * MS, proven=True)
     summaries = summarize_own_faults({pause.kind, "latency", "not-installed"})
     assert list(summaries) == [pause.kind]
@@ -473,7 +473,7 @@ def test_a_node_loses_power_only_after_its_last_answer() -> None:
         "register", [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (0, "read", None, 1, "ok")]
     )
     power = FaultEvidence(fault="power-1", kind="power", nodes=("n1",), start_ns=19 * MS, stop_ns=38 * MS, proven=True)
-    result = judge(recorded)
+    result = judge_by_model(recorded)
     story = build_story(msgspec.structs.replace(result, faults=(power,)), StorySources(recorded, [elected("n1", 0)]))
     assert steps_of(story)[:2] == ['p0 writes 2 to x. n1 says "done".', "n1 loses power."]
 
@@ -505,7 +505,7 @@ def test_stale_reads_do_not_excuse_a_lost_element(read: str, fsync: str, expecte
         Break("durability linearizability", "nothing is synced", fsync=["never"]),
     )
     recorded = make_history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
-    result = judge(recorded)
+    result = judge_by_model(recorded)
     story = build_story(result, StorySources(recorded, promises=promises, options={"read": read, "fsync": fsync}))
     reason = story.why.text if story.why else None
     assert reason == expected
@@ -514,7 +514,7 @@ def test_stale_reads_do_not_excuse_a_lost_element(read: str, fsync: str, expecte
 def test_no_cause_is_named_that_the_example_contradicts() -> None:
     writes: list[Operation] = [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok")]
     recorded = make_history("register", [*writes, (1, "read", None, 1, "ok"), (0, "read", None, 1, "ok")])
-    result = judge(recorded)
+    result = judge_by_model(recorded)
     [named] = build_story(result, StorySources(recorded)).groups[0].ops
     # Event n happens at 10n ms, so the cut covers only the read that the checker names.
     cut = NodeRow(

@@ -32,7 +32,7 @@ def test_a_certificate_that_cannot_be_rechecked_changes_nothing(checkers, missin
 
 def test_reports_that_take_too_long_do_not_cost_the_verdict_of_a_stored_run(tmp_path, monkeypatch, capsys):
     assert main(["run", "--time-limit", "1", "--seed", "1", "--store", str(tmp_path), "--nemesis", "none"]) == 0
-    monkeypatch.setattr("splitbrain.harness.judging.stored_run.REPORTS_END", 0.0)
+    monkeypatch.setattr("splitbrain.harness.cli.check_run.REPORTS_END", 0.0)
     monkeypatch.setattr(keep, "write_reports", lambda run, result: endless(run))
     capsys.readouterr()
     assert main(["check", str(tmp_path / "latest")]) == 0

@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.judge import judge_run
 from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.history.op import FINAL_READS, NOT_WELL
@@ -16,7 +15,8 @@ from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.judging.judge import read_servers
+from splitbrain.harness.judging.judge import judge
+from splitbrain.harness.judging.run_facts import RunFacts, read_servers
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.observer import Observer
@@ -309,7 +309,7 @@ def test_a_cluster_that_answers_nothing_after_the_last_fault_was_not_tested(make
     controller.execute()
     plan = controller.plan
     history = read_history(controller.run.history_path)
-    result = judge_run(history, plan, [], Budget(10), "", servers=read_servers(controller.run))
+    result = judge(history, [], Budget(10), RunFacts(plan, read_servers(controller.run)))
     assert result.outcome == "untested"
     assert "final reads succeeded" in result.reason
 
@@ -333,7 +333,7 @@ def test_a_system_that_has_not_recovered_is_still_read_and_the_result_notes_it(m
     assert any(op.f == "read" and op.type == "ok" for op in history.events[index:])
     assert controller.observers[0].phases == PHASES
     plan = controller.plan
-    result = judge_run(history, plan, WORKLOAD.checkers(plan), Budget(10), "", servers=read_servers(controller.run))
+    result = judge(history, WORKLOAD.checkers(plan), Budget(10), RunFacts(plan, read_servers(controller.run)))
     assert result.outcome == "valid"
     assert "had not recovered when the final reads began" in result.truncated
     assert "n3 was still behind n1" in result.truncated

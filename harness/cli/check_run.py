@@ -12,13 +12,16 @@ from typing import TYPE_CHECKING
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import BudgetError, HistoryError, UsageError
-from splitbrain.harness.judging import judge
+from splitbrain.harness.cli.check_result import REPORTS_END, CheckResult, with_story
 from splitbrain.harness.judging.choosing import apply_process_options
+from splitbrain.harness.judging.loading import load_history, read_within
 from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.result import REPORTS_END, CheckResult
-from splitbrain.harness.judging.whole_history import check_whole_history
+from splitbrain.harness.judging.run_facts import read_failure, read_run_facts
+from splitbrain.harness.judging.verifying import REFUTED
+from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.publishing import keep, records, stories
-from splitbrain.harness.runs.resolve import Test, resolve_stored
+from splitbrain.harness.runs.read_back import read_and_judge
+from splitbrain.harness.runs.resolve import Test, find_system, resolve_stored
 from splitbrain.harness.verdicts.result import Result
 
 if TYPE_CHECKING:
@@ -29,11 +32,25 @@ def check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResul
     """Judge a stored run by its plan, or by the options if they change what its history means."""
     if not options.meaning_arguments():
         return _check_as_planned(run, options, progress)
-    checked = check_whole_history(options, progress, run)
+    checked = _check_by_options(run, options, progress)
     if checked.result.outcome != "violation" and _read_violation(run) is not None:
         warning = "These options differ from the run's, so its stored violation stands."
         return dataclasses.replace(checked, warning=warning)
     return checked
+
+
+def _check_by_options(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
+    """Judge a run's history and logs with the checkers that the options choose.
+
+    The options ask a different question than the run did. So the run's workload need not be installed, and neither its
+    guarantees nor the system's promises are considered.
+    """
+    budget = options.new_budget(progress)
+    history = read_within(budget, run.history_path, load_history, run.history_path, options)
+    plan = run.plan()
+    facts = read_run_facts(run, plan, find_system(plan.system), history, read_failure(run))
+    history, result = judge_by_options(history, options, budget, facts)
+    return with_story(history, result, budget, progress)
 
 
 def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
@@ -45,7 +62,7 @@ def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> Ch
     budget = options.new_budget(progress, default_s=plan.check_budget_s)
     stored = _read_violation(run)
     try:
-        result = judge.judge(test, run.path, budget, failure=judge.read_failure(run), verify=options.verify)
+        _, result = read_and_judge(test, run.path, budget, failure=read_failure(run), verify=options.verify)
     except BudgetError:
         if stored is None:
             raise
@@ -75,7 +92,7 @@ def _read_violation(run: Run) -> Result | None:
 
 def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
     """Whether a result may take the place of a stored violation: it must disprove it, or show at least as much."""
-    if result.outcome == "valid" or result.reason == judge.REFUTED:
+    if result.outcome == "valid" or result.reason == REFUTED:
         return True
     decided = {verdict.checker for verdict in result.verdicts if verdict.answer != "unknown"}
     broken = {verdict.checker for verdict in stored.verdicts if verdict.answer == "invalid"}

@@ -8,13 +8,14 @@ from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import History
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.publishing import stories
-from splitbrain.harness.verdicts.result import Counts, Result
+from splitbrain.harness.verdicts.result import Result
 
 if TYPE_CHECKING:
+    from splitbrain.checkers.core.protocol import Budget
+    from splitbrain.harness.interfaces.protocols import Progress
     from splitbrain.reports.story import Story
 
 
@@ -63,14 +64,13 @@ def validate_page(page: Path, history: Path) -> None:
         raise UsageError(f"{page}: the page cannot be written, since there is no folder {page.parent}.")
 
 
-def make_inconclusive(path: Path, reason: str) -> CheckResult:
-    """Return the inconclusive result for a history that could not be read or streamed."""
-    result = Result(
-        outcome="inconclusive",
-        headline="The history could not be judged.",
-        title=escape_unencodable(path.name),
-        counts=Counts(operations=0, ok=0, fail=0, info=0),
-        verdicts=(),
-        reason=escape_unencodable(reason),
-    )
+def with_story(history: History, result: Result, budget: Budget, progress: Progress) -> CheckResult:
+    """Add the story to the result of a history, in the time that the budget leaves for reports."""
+    progress("looking for the simplest example")
+    story = stories.build_story_within(budget.limit_s(REPORTS_END), result, history)
+    return CheckResult(result=result, story=story, history=history)
+
+
+def without_history(result: Result) -> CheckResult:
+    """Add a story that is built from the verdicts alone."""
     return CheckResult(result=result, story=stories.build_story_without_history(result))

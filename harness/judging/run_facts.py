@@ -1,0 +1,122 @@
+"""What the judge knows about one of our runs besides its history, and how that is read from the run's directory."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple
+
+from splitbrain.checkers.core.protocol import Checker
+from splitbrain.checkers.health.exits import find_excused_logs
+from splitbrain.checkers.health.log_pattern import PATTERN, LogPattern
+from splitbrain.harness.archive.store import MISSING_LOG, Run
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.history import History
+from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.servers import FILE as SERVERS_FILE
+from splitbrain.harness.history.servers import Servers, excuse_kills, parse_servers
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.verdicts.verdict import FAILED, Outcome
+
+if TYPE_CHECKING:
+    from splitbrain.harness.interfaces.system import System
+
+
+class Failure(NamedTuple):
+    """Says that a run itself failed, and why. The outcome is usually "infrastructure" or "harness"."""
+
+    outcome: Outcome
+    reason: str
+    exceeded_processor_limit: bool = False
+
+
+@dataclass(frozen=True)
+class RunFacts:
+    """What a run was meant to test, and what it recorded besides its history.
+
+    Attributes:
+        servers: What the harness saw of the servers; None if that is missing.
+        log_checkers: The checker of the nodes' logs; empty if no node has logs.
+        unread_logs: The nodes whose log could not be read.
+        failure: How the run itself failed, if it did.
+        system: Its promises say which anomalies are bugs; None to leave promises out.
+        repeat: The command that repeats the run.
+        unchecked: Guarantees that the workload is usually judged by, and this run is not.
+        untested_promises: Declared promises that no checker judges, each with the options that would test it.
+        blind_spots: The classes of bugs that the run's environment could not show, as sentences.
+    """
+
+    plan: Plan
+    servers: Servers | None = None
+    log_checkers: Sequence[Checker] = ()
+    unread_logs: Sequence[str] = ()
+    failure: Failure | None = None
+    system: System | None = None
+    repeat: str = ""
+    unchecked: Sequence[str] = ()
+    untested_promises: Mapping[str, str] = field(default_factory=dict)
+    blind_spots: tuple[str, ...] = ()
+
+
+def read_run_facts(run: Run, plan: Plan, system: System, history: History, failure: Failure | None) -> RunFacts:
+    """Read what a run recorded of its servers and their logs. The fields about promises are left empty.
+
+    Args:
+        system: Says which lines of a log show a crash.
+
+    Raises:
+        UsageError: One of the logs is a symbolic link.
+    """
+    log_checkers, unread_logs = find_log_checkers(run, plan, system, history)
+    return RunFacts(
+        plan=plan,
+        servers=read_servers(run, failure),
+        log_checkers=log_checkers,
+        unread_logs=unread_logs,
+        failure=failure,
+    )
+
+
+def read_failure(run: Run) -> Failure | None:
+    """Read from a stored run's verdict how the run failed; None if it did not fail, or has no verdict."""
+    try:
+        result = run.result()
+    except UsageError:
+        return None
+    if result.outcome == "violation" and result.reason:  # see `judge.with_failure`
+        return Failure("infrastructure", result.reason)
+    if result.outcome in FAILED:
+        return Failure(result.outcome, result.reason)
+    return None
+
+
+def read_servers(run: Run, failure: Failure | None = None) -> Servers | None:
+    """Read what the harness saw of the servers; None if the file is missing or damaged."""
+    servers = parse_servers(run.read_optional(SERVERS_FILE))
+    if servers is not None and failure is not None and failure.outcome == "infrastructure":
+        return excuse_kills(servers)
+    return servers
+
+
+def find_log_checkers(run: Run, plan: Plan, system: System, history: History) -> tuple[list[Checker], list[str]]:
+    """Return the checker of the nodes' logs (an empty list if no node has logs), and the nodes whose log is missing.
+
+    Raises:
+        UsageError: One of the logs is a symbolic link, which could point outside the run directory.
+    """
+    folder = run.file("nodes")
+    for path in folder.rglob("*"):
+        run.file(str(path.relative_to(run.path)))  # raises for a link
+    files_by_node = {}
+    for node in plan.node_names():
+        files_by_node[node] = {path.name for path in (folder / node).glob("*")}
+    unread = [node for node, files in files_by_node.items() if not files or MISSING_LOG in files]
+    if len(unread) == len(files_by_node):
+        return [], unread
+
+    pattern = f"{PATTERN}|{system.crash_log}" if system.crash_log else PATTERN
+    excused = find_excused_logs(read_servers(run), fault_windows(history.fault_events))
+    for node in files_by_node:
+        excused |= {f"{node}/{kept}" for kept in system.kept_folders}  # these hold data, not log lines
+    checker = LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log, excused=excused)
+    return [checker], unread

@@ -1,0 +1,61 @@
+"""Has each verdict re-checked by its checker's verifier, in the time that `--verify` allows."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
+from splitbrain.checkers.core.recheck import recheck, skip_recheck
+from splitbrain.harness.history import History
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import withdraw_answer
+
+QUICK_S: Final = 1.0
+"""Quick verification may take as long as reading and judging did, plus this."""
+REFUTED: Final = (
+    "A checker's proof failed verification. This is a bug in splitbrain: please report it and attach the history."
+)
+
+
+def verify_certificates(
+    history: History, result: Result, checkers: Sequence[Checker], budget: Budget, verify: str = "quick"
+) -> Result:
+    """Verify the certificate of each verdict with its checker's independent verifier.
+
+    If a certificate is wrong, its checker has a bug, and the verdict becomes unknown. If only a part could be verified,
+    the verdict stays, and says so.
+
+    Args:
+        checkers: The checkers that gave the verdicts. A certificate whose checker is missing is not verified.
+        budget: The time for everything, reading included.
+        verify: "quick" takes at most as long as everything before it, plus QUICK_S. "all" takes as long as the budget
+            allows. "none" verifies nothing.
+    """
+    checkers_by_name = {checker.info.name: checker for checker in checkers}
+    allowed_s = budget.limit_s(RECHECK_ENDS)
+    began_ns = budget.now_ns()
+    if verify == "quick":
+        judging_s = (began_ns - budget.started_ns) / 1e9
+        allowed_s = min(allowed_s, judging_s + QUICK_S)
+
+    verdicts = []
+    refuted = False
+    for verdict in result.verdicts:
+        spent_s = (budget.now_ns() - began_ns) / 1e9
+        checker = checkers_by_name.get(verdict.checker)
+        if verify == "none":
+            problem, not_rechecked = skip_recheck(verdict, checker, "--verify none was given")
+        else:
+            problem, not_rechecked = recheck(history, verdict, checker, allowed_s - spent_s)
+        if problem:
+            refuted = True
+            verdict = withdraw_answer(verdict, f"its certificate was refuted: {problem}")
+        verdicts.append(msgspec.structs.replace(verdict, not_rechecked=not_rechecked))
+
+    result = msgspec.structs.replace(result, verdicts=tuple(verdicts))
+    if refuted and all(verdict.answer != "invalid" for verdict in verdicts):
+        result = msgspec.structs.replace(result, outcome="inconclusive", headline=REFUTED, reason=REFUTED)
+    return result

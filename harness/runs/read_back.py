@@ -1,0 +1,77 @@
+"""Reads what a run recorded back from the disk, and has it judged. `execute` and `splitbrain check` both do so."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.judge import build_failed_result
+from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
+from splitbrain.harness.base.output import escape_unencodable
+from splitbrain.harness.history import History
+from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.judging.judge import judge
+from splitbrain.harness.judging.loading import read_within
+from splitbrain.harness.judging.run_facts import Failure, read_run_facts
+from splitbrain.harness.runs.promises import find_untested_promises
+from splitbrain.harness.runs.repeat_command import repeat_command
+from splitbrain.harness.runs.resolve import Test
+from splitbrain.harness.verdicts.result import Result
+
+
+def read_and_judge(
+    test: Test, folder: Path, budget: Budget | None = None, *, failure: Failure | None = None, verify: str = "quick"
+) -> tuple[History | None, Result]:
+    """Judge the history and the logs in a run directory, and write nothing.
+
+    Args:
+        folder: The run directory.
+        budget: The time for reading, judging and verifying; None for the plan's budget.
+        failure: How the run itself failed, if it did.
+        verify: As for `judge`.
+
+    Returns:
+        The history, which is None if the run recorded none, and the result.
+
+    Raises:
+        BudgetError: Reading the history used up the budget.
+        HistoryError: The history is malformed.
+    """
+    run = Run(folder)
+    if not run.history_path.exists():
+        failure = failure or Failure("harness", "The run recorded no history.")
+        return None, result_of_failure(test, failure)
+    budget = budget or Budget(test.plan.check_budget_s)
+    history = read_within(budget, run.history_path, read_history, run.history_path)
+    blind_spots = run.read_optional(BLIND_SPOTS_FILE).decode(errors="replace").splitlines()
+    facts = replace(
+        read_run_facts(run, test.plan, test.system, history, failure),
+        system=test.system,
+        repeat=repeat_command(test.plan),
+        unchecked=find_unchecked(test),
+        untested_promises=find_untested_promises(test),
+        blind_spots=tuple(blind_spots),
+    )
+    return history, judge(history, test.checkers, budget, facts, verify=verify)
+
+
+def result_of_failure(test: Test, failure: Failure) -> Result:
+    """Return the result of a run that left nothing to judge."""
+    return build_failed_result(
+        test.plan, failure.outcome, escape_unencodable(failure.reason), repeat_command(test.plan)
+    )
+
+
+def find_unchecked(test: Test) -> list[str]:
+    """Return the guarantees of the workload that the plan's own list of checkers or promises leaves out."""
+    if not test.plan.checkers and not test.plan.promises:
+        return []
+    covered = set(test.plan.promises)
+    for checker in test.checkers:
+        covered.update(checker.info.judged)
+    unchecked = []
+    for checker in test.workload.checkers(test.plan):
+        if checker.info.role == "guarantee":
+            unchecked += [name for name in checker.info.judged if name not in covered]
+    return unchecked
