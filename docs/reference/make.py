@@ -65,7 +65,7 @@ def describe_commands() -> Blocks:
         if name == "run":
             yield from _describe_run()
         elif name == "runs":
-            yield "List, compare and summarize stored runs. Without a further word, it lists them."
+            yield "List and summarize stored runs. Without a further word, it lists them."
             yield from _describe_subcommands(name, {word: runs.module_of(word) for word in runs.COMMANDS})
         else:
             yield from _describe_parser(import_module(cli.module_of(name)).build_parser())

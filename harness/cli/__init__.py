@@ -29,7 +29,7 @@ GROUPS: Final = {
         "show": "show a run in the terminal, in the browser, or as text",
         "replay": "repeat a simulated run and check that it is identical",
         "shrink": "reduce a failing run to the steps that matter, and write a test",
-        "runs": "list, compare and summarize stored runs, and mark known findings",
+        "runs": "list and summarize stored runs, and mark known findings",
     },
     "set up": {
         "demo": "see a valid run and a violation; published anomalies; planted bugs",
@@ -49,7 +49,6 @@ SUCCESSORS: Final = {
     "view": "show",
     "open": "show --web",
     "report": "show --format FORMAT",
-    "compare": "runs compare",
     "summary": "runs summary",
     "known": "runs known",
     "index": "runs index",

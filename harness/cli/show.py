@@ -14,7 +14,6 @@ from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli.check_result import validate_page
 from splitbrain.harness.cli.result_output import print_result
-from splitbrain.harness.cli.runs.compare import read_side
 from splitbrain.harness.cli.runs.index import write_index
 from splitbrain.harness.cli.runs.listing import print_runs
 from splitbrain.harness.cli.stored_runs import find_latest, find_run, read_hunt
@@ -200,13 +199,9 @@ def make_viewer(run: Path | None, store: Path, known: Path | None = None) -> Vie
     Raises:
         UsageError: There is no such run, or the store has none.
     """
-    from splitbrain.reports.comparison import Comparison, compare
     from splitbrain.reports.viewer.app import Commands, RunScreen, RunsScreen, Viewer
 
-    def compare_runs(first: Path, second: Path) -> Comparison:
-        return compare(read_side(first, Path()), read_side(second, Path()))
-
-    commands = Commands(load=load_run, compare=compare_runs, open_page=open_page)
+    commands = Commands(load=load_run, open_page=open_page)
     if run is not None:
         return Viewer(RunScreen(run, commands))
     triage = overview.triage_store(store, known)

@@ -47,7 +47,6 @@ def _describe_findings(summary: NightSummary) -> list[dict[str, Any]]:
             "interval": _draw_interval(finding.failed, finding.runs) if finding.anomaly else "",
             "story": story,
             "picture": draw_story(story) if story else None,
-            "compare": _format_comparison(summary.store, finding),
             "mark": shlex.join(["splitbrain", "runs", "known", finding.id, "REASON", *file_options]),
             "changes": _describe_changes(finding),
             "run": finding.example.run,
@@ -69,16 +68,6 @@ def _describe_changes(finding: TriagedFinding) -> str:
     if not changes:
         return ""
     return sanitize(f"Changed since the last good run: {'; '.join(changes)}.", SENTENCE_LIMIT)
-
-
-def _format_comparison(store: str, finding: TriagedFinding) -> str:
-    """Return the command that compares a finding's run with the last good one; "" unless both are stored runs."""
-    paths = []
-    for record in (finding.good, finding.example):
-        if record is None or not record.page or record.kind != "run":
-            return ""
-        paths.append(f"{store}/{record.run}")
-    return shlex.join(["splitbrain", "runs", "compare", *paths])
 
 
 def _describe_combination(combination: NightCombination) -> dict[str, Any]:

@@ -21,14 +21,12 @@ from splitbrain.harness.archive.triage import URGENT, Triage
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history.operations import OK
-from splitbrain.reports.comparison import Comparison
 from splitbrain.reports.html.page import FILTERS
 from splitbrain.reports.story.picture import draw_story
 from splitbrain.reports.summary import GLYPHS, format_outcome, list_facts
-from splitbrain.reports.terminal.comparison import format_comparison
 from splitbrain.reports.text import PARAGRAPH_LIMIT, format_name, sanitize
 from splitbrain.reports.viewer import tabs
-from splitbrain.reports.viewer.frame import WIDE, Sheet, TabScreen, bind, format_keys
+from splitbrain.reports.viewer.frame import WIDE, TabScreen, bind, format_keys
 from splitbrain.reports.viewer.loaded import LoadedRun
 from splitbrain.reports.viewer.timeline import Viewport, draw_clients, draw_nodes, draw_ruler
 
@@ -53,7 +51,6 @@ class Commands:
     """
 
     load: Callable[[Path], LoadedRun]
-    compare: Callable[[Path, Path], Comparison]
     open_page: Callable[[Path], Path]
 
 
@@ -62,8 +59,6 @@ class RunsScreen(TabScreen):
 
     BINDINGS: ClassVar[list[BindingType]] = [
         bind("enter", "open", "open the run"),
-        bind("x", "choose", "choose the run for a comparison"),
-        bind("c", "compare", "compare the two chosen runs"),
     ]
     FILTERS = (
         ("is:new|flaky", "state"),
@@ -78,7 +73,6 @@ class RunsScreen(TabScreen):
         self._triage = triage
         self._commands = commands
         self.tab, self._records = tabs.list_runs(triage)
-        self._chosen: list[Record] = []
 
     def redraw(self) -> None:
         super().redraw()
@@ -86,9 +80,8 @@ class RunsScreen(TabScreen):
         urgent = format_count(len(self._triage.of(*URGENT)), "finding needs", "findings need")
         self.fill("title", Text(f" splitbrain   {runs}, {urgent} a look   {sanitize(str(self._store))}"))
         self.fill("tabs")
-        chosen = [Text(sanitize(f" chosen: {record.headline}, {record.run}")) for record in self._chosen]
-        self.fill("picture", *chosen)
-        keys = {"j k": "move", "⏎": "open", "x": "choose", "c": "compare", "/": "filter", "?": "keys", "q": "quit"}
+        self.fill("picture")
+        keys = {"j k": "move", "⏎": "open", "/": "filter", "?": "keys", "q": "quit"}
         self.fill("keys", format_keys(keys.items()))
 
     def _find_run(self) -> Record | None:
@@ -110,28 +103,6 @@ class RunsScreen(TabScreen):
                 await self.app.push_screen(RunScreen(self._store / record.run, self._commands))
         except SplitbrainError as error:
             self.say(str(error))
-
-    def action_choose(self) -> None:
-        record = self._find_run()
-        if record is None:
-            return
-        if record in self._chosen:
-            self._chosen = [other for other in self._chosen if other is not record]
-        else:
-            self._chosen = [*self._chosen[-1:], record]  # a third run replaces the first
-        self.redraw()
-
-    def action_compare(self) -> None:
-        if len(self._chosen) < 2:
-            self.say("Choose two runs with x first.")
-            return
-        older, newer = sorted(self._chosen, key=lambda record: record.at)
-        try:
-            lines = format_comparison(self._commands.compare(self._store / older.run, self._store / newer.run))
-        except SplitbrainError as error:
-            self.say(str(error))
-        else:
-            self.app.push_screen(Sheet(Text("\n").join(lines)))
 
 
 class RunScreen(TabScreen):

@@ -74,7 +74,7 @@ class VisibleLines(Widget):
 
 
 class Sheet(ModalScreen[None]):
-    """Text over the whole screen: all keys, long details, or a comparison."""
+    """Text over the whole screen: all keys, or long details."""
 
     DEFAULT_CSS = "Sheet { background: $background; padding: 0 1 }"
     BINDINGS: ClassVar[list[BindingType]] = [bind("escape,q,question_mark,space,enter", "app.pop_screen")]

@@ -11,14 +11,13 @@ from splitbrain.harness.base.errors import UsageError, suggest_name
 
 COMMANDS: Final = {
     "list": "list the stored runs, newest last (the default)",
-    "compare": "compare two runs: findings, service, settings and versions",
     "summary": "write one summary over the runs of several CI jobs",
     "known": "list the findings of all runs, or mark one as known",
     "index": "write a page about all runs, with what is new since last night",
 }
 USAGE: Final = """usage: splitbrain runs [COMMAND] [OPTIONS]
 
-List, compare and summarize stored runs.
+List and summarize stored runs.
 
 commands:
 {commands}

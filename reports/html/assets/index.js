@@ -1,4 +1,4 @@
-// The index of all runs: its filters, its table, choosing two runs to compare, and marking findings as known.
+// The index of all runs: its filters, its table, and marking findings as known.
 //
 // A row of the table has `runs`, each as [name, sign, link]. The sign is "" unless the run failed.
 
@@ -16,7 +16,6 @@ const view = {
   fault: "",
   shown: PAGE_ROWS, // how many rows the table has at most
   at: -1, // the row that the keyboard is on
-  chosen: [], // the directories of up to two runs to compare
 };
 
 const FIELDS = {
@@ -62,25 +61,9 @@ function makeRunLinks(runs) {
   return links;
 }
 
-/** A checkbox that chooses the row's first failed run, or else its first run; "" if that has no report. */
-function makeCheckbox(row) {
-  const linked = row.runs.filter(([, , link]) => link);
-  const [, , link] = linked.find(([, sign]) => sign) ?? linked[0] ?? [];
-  if (!link?.endsWith("/report.html")) return "";
-  const path = link.replace(/\/report\.html$/, "");
-  const checkbox = make("input", {
-    type: "checkbox",
-    checked: view.chosen.includes(path),
-    ariaLabel: `Choose ${row.where}, ${row.fault}, ${row.night}`,
-  });
-  checkbox.addEventListener("change", () => choose(path, checkbox.checked));
-  return checkbox;
-}
-
 function makeTableRow(row, place) {
   const outage = row.out === null ? "" : `${row.out.toFixed(2)} s`;
   const cells = [
-    make("td", {}, makeCheckbox(row)),
     make("td", {}, make("span", { className: `tag ${row.state}` }, words[row.state])),
     make("td", {}, row.text),
     make("td", {}, row.where),
@@ -121,18 +104,6 @@ function changeFilters(changes) {
   draw();
 }
 
-/** Chooses a run for the comparison, or takes it out. A third run replaces the first. */
-function choose(path, isChosen) {
-  const chosen = view.chosen.filter((other) => other !== path);
-  if (isChosen) chosen.push(path);
-  view.chosen = chosen.slice(-2);
-  const hasBoth = view.chosen.length === 2;
-  byId("chosen").hidden = !view.chosen.length;
-  byId("chosen").firstElementChild.textContent = hasBoth ? "2 runs chosen" : "1 chosen, choose one more";
-  byId("compare").disabled = !hasBoth;
-  draw();
-}
-
 /** Quotes a word for a POSIX shell, as Python's shlex.quote does. */
 function quoteForShell(text) {
   if (/^[\w@%+=:,./-]+$/.test(text)) return text;
@@ -143,15 +114,6 @@ function copyCommand(button, command) {
   button.dataset.copy = command;
   copy(button);
   delete button.dataset.copy;
-}
-
-/** Copies the command that compares the chosen runs, the older one first. */
-function compareChosen() {
-  if (view.chosen.length < 2) return;
-  const nameOf = (path) => path.split("/").pop(); // it begins with the run's time
-  const [a, b] = [...view.chosen].sort((one, other) => nameOf(one).localeCompare(nameOf(other)));
-  const directories = [a, b].map((path) => quoteForShell(`${store}/${decodeURIComponent(path)}`));
-  copyCommand(byId("compare"), `splitbrain runs compare ${directories.join(" ")} --html compare.html`);
 }
 
 /** Copies the command that marks a finding as known. */
@@ -199,12 +161,6 @@ function wireButtons() {
     view.shown += PAGE_ROWS;
     draw();
   });
-  byId("compare").addEventListener("click", compareChosen);
-  byId("clear").addEventListener("click", () => {
-    view.chosen = [];
-    byId("chosen").hidden = true;
-    draw();
-  });
 
   let findingId = "";
   for (const button of document.querySelectorAll(".mark")) {
@@ -231,10 +187,6 @@ function onKey(event) {
     moveCursor(1);
   } else if (event.key === "k") {
     moveCursor(-1);
-  } else if (event.key === "x") {
-    row?.querySelector("input")?.click();
-  } else if (event.key === "c") {
-    compareChosen();
   } else if (event.key === "Enter" && event.target === document.body) {
     const link = row?.querySelector(".failed") ?? row?.querySelector("a");
     link?.click();

@@ -52,7 +52,6 @@ def test_an_old_name_is_refused_and_names_its_successor(old: str, capsys: Output
     ("words", "advice"),
     [
         ("shwo", "Did you mean 'show'?"),
-        ("comapre", "Did you mean 'runs compare'?"),
         ("etcd@3.5", "Did you mean `splitbrain run etcd@3.5`?"),
         ("xyzzy", "`splitbrain --help` lists the commands."),
         ("runs sumary", "Did you mean 'summary'?"),

@@ -69,14 +69,6 @@ def test_a_run_that_cannot_be_written_to_is_still_judged(run: Run, capsys: pytes
     )
 
 
-def test_a_violation_whose_history_is_damaged_is_not_compared(run: Run, capsys: pytest.CaptureFixture[str]) -> None:
-    command = ["runs", "compare", str(run.path), str(run.path)]
-    assert main(command) == 0
-    run.history_path.write_text("damaged\n" + LOST)
-    assert main(command) == 254
-    assert "cannot be compared without its history" in capsys.readouterr().err
-
-
 def test_a_run_of_a_system_that_is_not_installed_is_still_judged(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -85,7 +85,7 @@ def test_the_file_of_someone_elses_run_is_not_executed_until_the_user_runs_it(
     for words in (f"show {run}", f"check {run}"):
         assert main(words.split()) == 0
         assert "you have never run it here" in capsys.readouterr().err
-    for words in ("show --format files", "show store --web", "runs index --again", f"runs compare {run} {run}"):
+    for words in ("show --format files", "show store --web", "runs index --again"):
         assert main(words.split()) == 0
     for words in ("replay", "shrink", f"run {run}/plan.json --dry", f"run {run}/plan.json --help"):
         assert main(words.split()) == 254

@@ -59,11 +59,10 @@ def test_two_keys_lead_from_the_runs_to_the_log_line_that_explains_a_failure(
     assert dropped in (store / "latest" / file).read_text().splitlines()[int(line) - 1]
 
 
-def test_runs_are_filtered_and_compared(store: Path) -> None:
-    valid, compared = press(make_viewer(None, store), "/ i s : v enter", "escape x k x c")
+def test_runs_are_filtered(store: Path) -> None:
+    [valid] = press(make_viewer(None, store), "/ i s : v enter")
     assert "1 of 1" in valid
     assert "lost" not in valid
-    assert "new in B" in compared
 
 
 def test_keys_step_through_anomalies_and_filter_operations(store: Path) -> None:

@@ -60,11 +60,11 @@ def test_a_cell_a_word_and_a_chip_filter_the_table_and_the_address_keeps_them(op
     assert summary.inner_text().startswith("3 runs in 1 row")
 
 
-def test_keys_choose_two_runs_and_the_page_says_how_old_it_is(opened: Any) -> None:
+def test_keys_move_between_rows_and_the_page_says_how_old_it_is(opened: Any) -> None:
     assert "days old" in opened.locator("#stale").inner_text()
-    for key in "jxjx":
+    for key in "jjjk":
         opened.keyboard.press(key)
-    assert opened.locator("#chosen").inner_text().startswith("2 runs chosen")
+    assert opened.locator("#rows tr").nth(1).get_attribute("class") == "at"
     opened.locator(".mark").click()
     assert opened.locator("#marking").is_visible()
 
@@ -72,10 +72,10 @@ def test_keys_choose_two_runs_and_the_page_says_how_old_it_is(opened: Any) -> No
 def test_a_long_configuration_does_not_break_the_name_of_a_fault(opened: Any) -> None:
     lines = opened.locator("#rows tr").last.evaluate(
         """(row) => {
-            row.cells[3].textContent = "target leader, ".repeat(40);
-            row.cells[4].textContent = "partition";
+            row.cells[2].textContent = "target leader, ".repeat(40);
+            row.cells[3].textContent = "partition";
             const range = document.createRange();
-            range.selectNodeContents(row.cells[4]);
+            range.selectNodeContents(row.cells[3]);
             return range.getClientRects().length;
         }"""
     )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -26,9 +25,6 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
     assert run("nightly", "plan.toml", "-j", "1") == 0
     assert run("nightly", "plan.toml", "-j", "1", "--bug", "ack-before-fsync") == 1
-    page = (folder / "store/nights/latest.html").read_text()
-    offered = re.findall(r'data-copy="splitbrain (runs compare .*?)"', page)
-    assert run(*offered[0].split(), "--html", "store/compare.html") == 0
     return folder / "store"
 
 
@@ -51,7 +47,7 @@ def test_links_lead_from_the_index_to_the_logs_and_messages_of_what_is_new(watch
     assert 0 < stop - start < run_stop - run_start, "the whole run has too many messages, so the window moves to some"
 
 
-@pytest.mark.parametrize("name", ["index.html", "nights/latest.html", "compare.html", "latest/report.html"])
+@pytest.mark.parametrize("name", ["index.html", "nights/latest.html", "latest/report.html"])
 def test_axe_finds_nothing_and_nothing_scrolls_sideways(watched, store: Path, name: str) -> None:
     opened = watched()
     page = opened.open(store / name, timeline="report" in name)
