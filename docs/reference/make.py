@@ -55,7 +55,8 @@ def describe_commands() -> Blocks:
     yield "# Commands"
     yield (
         "`splitbrain COMMAND --help` prints the same in a terminal. Every command takes `--debug`, which shows the"
-        " traceback of an error. [Exit codes](exit-codes.md) has its own page."
+        " traceback of an error, and `--plugin FILE`, which loads [a plug-in](plugins.md)."
+        " [Exit codes](exit-codes.md) has its own page."
     )
     overview = [[f"[{name}](#splitbrain-{name})", escape(summary)] for name, summary in cli.COMMANDS.items()]
     yield format_table(["command", "what it does"], overview)

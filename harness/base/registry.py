@@ -1,6 +1,6 @@
 """Finds plug-ins by name. Systems, workloads, faults, checkers, models, reports and environments are entry points.
 
-A plug-in is one file and one line in its package's metadata:
+A plug-in is a file that the user names (see `plugin_files`), or one line in the metadata of an installed package:
 
     [project.entry-points."splitbrain.workloads"]
     bank = "my_package.bank:WORKLOAD"
@@ -13,7 +13,7 @@ from dataclasses import is_dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from splitbrain.harness.base import system_files
+from splitbrain.harness.base import plugin_files, system_files
 from splitbrain.harness.base.errors import MissingDriverError, PlanError, describe_installation, suggest_name
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ DRIVERS: Final = frozenset({"confluent_kafka", "kazoo", "nats", "pymongo", "pymy
 
 def names(group: str) -> list[str]:
     """Return all names in a group, sorted."""
-    return sorted(_entries(group))
+    return sorted([*_entries(group), *_read_files(group)])
 
 
 def load(group: str, name: str) -> Any:
@@ -42,10 +42,14 @@ def load(group: str, name: str) -> Any:
         system, _, version = name.partition("@")
         return load(group, system).at(version)
 
+    from_files = _read_files(group)
+    if name in from_files:
+        return from_files[name]
+
     entries = _entries(group)
     noun = group.removesuffix("s")
     if name not in entries:
-        raise PlanError(f"There is no {noun} {name!r}.{suggest_name(name, entries)}")
+        raise PlanError(f"There is no {noun} {name!r}.{suggest_name(name, names(group))}")
     entry = entries[name]
     try:
         return entry.load()
@@ -59,6 +63,20 @@ def load(group: str, name: str) -> Any:
         raise PlanError(f"The {noun} {name!r} ({entry.value}) cannot be loaded: {reason}.") from error
 
 
+def check_files() -> None:
+    """Load the user's plug-in files, so that a mistake in one is reported before anything starts.
+
+    Raises:
+        PlanError: A file cannot be loaded, adds nothing, or uses a name that is taken.
+    """
+    for file in plugin_files.list_files():
+        if not any(plugin_files.read_group(file, group) for group in GROUPS):
+            tables = ", ".join(group.upper() for group in GROUPS)
+            raise PlanError(f"{file} adds nothing. A plug-in file defines at least one of the dicts {tables}.")
+    for group in GROUPS:
+        _read_files(group)
+
+
 def summary(plugin: object) -> str:
     """Return a plug-in's `summary`, else the first paragraph of its docstring, on one line; "" if it has neither."""
     text = getattr(plugin, "summary", "")
@@ -69,6 +87,17 @@ def summary(plugin: object) -> str:
         if is_dataclass(plugin_class) and text.startswith(f"{plugin_class.__name__}("):  # a generated docstring
             return ""
     return " ".join(text.split())
+
+
+def _read_files(group: str) -> dict[str, Any]:
+    """Return what the user's plug-in files add to a group, by name."""
+    plugins: dict[str, Any] = {}
+    for file in plugin_files.list_files():
+        for name, plugin in plugin_files.read_group(file, group).items():
+            if name in plugins or name in _entries(group):
+                raise PlanError(f"{file}: there is a {group.removesuffix('s')} {name!r} already. Choose another name.")
+            plugins[name] = plugin
+    return plugins
 
 
 @cache  # reading the metadata of everything installed takes milliseconds, and a run asks several times

@@ -120,7 +120,7 @@ def _load_file(file: Path) -> Any:
     except (PlanError, KeyboardInterrupt):
         raise
     except BaseException as error:
-        raise PlanError(_describe_error(file, error)) from error
+        raise PlanError(describe_error(file, error)) from error
 
 
 def warn_unless_loaded(system: str) -> None:
@@ -137,7 +137,7 @@ def describe_failure(error: BaseException) -> str:
     files = {frame.f_code.co_filename for frame, _line in traceback.walk_tb(error.__traceback__)}
     for system in _loaded:
         if system in files:
-            return _describe_error(Path(system), error)
+            return describe_error(Path(system), error)
     return ""
 
 
@@ -152,8 +152,8 @@ def report_mistake(error: BaseException) -> None:
         logging.getLogger("system file").error("%s", sentence)
 
 
-class _SiblingFinder:
-    """Finds the modules beside a system's file, but only when that file or one of them imports them.
+class SiblingFinder:
+    """Finds the modules beside a user's file, but only when that file or one of them imports them.
 
     With the folder in `sys.path`, a library's optional import, such as `msvcrt`, would execute a stranger's file in it.
     """
@@ -192,7 +192,7 @@ def _execute(file: Path, source: bytes) -> ModuleType:
     sys.modules[package.__name__] = package
     sys.modules[module.__name__] = module
     # This finder comes last, so that a file named redis.py still imports the library of that name.
-    sys.meta_path.append(_SiblingFinder(file.parent, package.__name__))
+    sys.meta_path.append(SiblingFinder(file.parent, package.__name__))
     exec(compile(source, file, "exec", dont_inherit=True), vars(module))  # noqa: S102 - the user asked for it
     return module
 
@@ -230,7 +230,7 @@ def _is_system(value: object) -> bool:
     return hasattr(value, "operations") and hasattr(value, "wait_ready")
 
 
-def _describe_error(file: Path, error: BaseException) -> str:
+def describe_error(file: Path, error: BaseException) -> str:
     """Describe an error with the last line of the user's own code: in the file, or in a module in its folder."""
     place = str(file)
     for frame, line in traceback.walk_tb(error.__traceback__):

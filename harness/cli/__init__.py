@@ -99,16 +99,18 @@ def main(argv: Sequence[str] | None = None) -> int:
             return 0
         except (AttributeError, OSError):  # standard output is closed or full, which is handled below
             pass
-    from splitbrain.harness.base import output, shutdown
+    from splitbrain.harness.base import output, plugin_files, registry, shutdown
     from splitbrain.harness.base.errors import HelpShown
 
     debug = "--debug" in arguments
     arguments = [argument for argument in arguments if argument != "--debug"]
     shutdown.exit_code = 130  # the code after an interruption; a command sets it to 1 once it has found a violation
     try:
+        arguments, plugins = _split_off_plugins(arguments)
         if owns_process:
             _prepare_process(arguments)
-        with output.guarding_streams(), shutdown.sigterm_as_ctrl_c():
+        with output.guarding_streams(), shutdown.sigterm_as_ctrl_c(), plugin_files.using(plugins):
+            registry.check_files()
             return _dispatch(arguments)
     except HelpShown:
         return 0
@@ -122,6 +124,26 @@ def main(argv: Sequence[str] | None = None) -> int:
 def module_of(command: str) -> str:
     """The name of the module that implements one of `COMMANDS`."""
     return f"{__name__}.{MODULES.get(command, command)}"
+
+
+def _split_off_plugins(arguments: list[str]) -> tuple[list[str], list[str]]:
+    """Return the arguments without `--plugin FILE`, which every command takes, and those files."""
+    from splitbrain.harness.base.errors import UsageError
+
+    others = []
+    files = []
+    words = iter(arguments)
+    for word in words:
+        option, _, file = word.partition("=")
+        if option != "--plugin":
+            others.append(word)
+            continue
+        if word == option:
+            file = next(words, "")
+        if not file or file.startswith("--"):
+            raise UsageError("--plugin needs a Python file, as in `--plugin ./my_faults.py`.")
+        files.append(file)
+    return others, files
 
 
 def _report_error(error: BaseException, *, debug: bool) -> int:

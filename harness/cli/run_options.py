@@ -188,6 +188,7 @@ def _add_runs(parser: Parser) -> None:
     arguments.add_json(results)
     add("--twice", action="store_true", help="sim: repeat the run, and check that it is identical")
     add("--dry", action="store_true", help="check and print the plan; executes a .py system")
+    add("--plugin", metavar="FILE", help="load faults, models or checkers from a Python file")
     add("--debug", action="store_true", help="show the traceback of an error")
 
 

@@ -70,7 +70,7 @@ def options(tickets: Path) -> set[str]:
         [sys.executable, "-c", code, arguments], capture_output=True, text=True, timeout=COMMAND_S, env=environment
     )
     assert done.returncode == 0 and set(done.stdout.splitlines()[-1]) == {"0", " "}, done.stdout[-500:] + done.stderr
-    return {"--help", "--version", "--completion", "--debug"} | set(
+    return {"--help", "--version", "--completion", "--debug", "--plugin"} | set(
         re.findall(r"(?<![\w-])--[a-z][a-z_-]*", done.stdout)
     )
 
