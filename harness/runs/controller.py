@@ -40,16 +40,15 @@ from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_ca
 from splitbrain.harness.faults.fault import cancel_repeating_faults
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import HEAD_START_S, FaultNemesis
+from splitbrain.harness.faults.schedule.operations import build_final_script, build_main_script
 from splitbrain.harness.faults.schedule.overtime import WithOvertime
-from splitbrain.harness.faults.schedule.pacing import EpisodeScript
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.sampling import draw_faults
-from splitbrain.harness.faults.schedule.script import FaultScript, build_final_script, main_script
+from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.triggers import ELECTED, POLL_S, TriggerWatch
 from splitbrain.harness.faults.targets import needs_leader
-from splitbrain.harness.generator import Generator, clients, nemesis, phases, sleep, time_limit
+from splitbrain.harness.generator import Generator, clients, phases, sleep, time_limit
 from splitbrain.harness.generator import any_ as either
-from splitbrain.harness.generator.steering import HurriedFaults, PausableClients
 from splitbrain.harness.generator.timing import rush_at_faults
 from splitbrain.harness.history.answers import AnswerCheck
 from splitbrain.harness.history.holders import Holders
@@ -68,7 +67,7 @@ from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.default_faults import without_clock_faults
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.kept_files import copy_folders
-from splitbrain.harness.runs.observer import Observer, find_steering
+from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.quiet_period import ask_node, wait_until_caught_up
 from splitbrain.harness.runs.server_watch import ServerWatch
 from splitbrain.harness.runs.upgrade import RollingUpgrade
@@ -107,7 +106,7 @@ class _RunParts:
     """What the set-up phase creates, and the later phases work with."""
 
     cluster: Cluster
-    faults: Sequence[PlannedFault]
+    script: FaultScript
     leaders: Leaders
     nemesis: FaultNemesis
     recorder: Recorder
@@ -220,22 +219,23 @@ class Controller:
     async def _test_cluster(self, cluster: Cluster, streams: Streams, stop: asyncio.Event) -> None:
         """Run the phases from "set up" to "final reads"."""
         self._enter_phase("set up")
-        faults = draw_faults(self.plan, streams)
+        script = self._build_fault_script(streams)
         servers = ServerWatch(self.system, cluster)
-        election_pattern = self.system.events.get(ELECTED, "") if _has_episodes(faults) else ""
+        election_pattern = self.system.events.get(ELECTED, "") if script.follows_system else ""
         # This comes before the wait, so that it sees the first election in the logs.
         leaders = Leaders(cluster, servers.situation, election_pattern)
         await self._wait_until_ready(cluster)
 
         why_no_clocks = await self._skip_unreachable_clocks(cluster)
         if why_no_clocks:
-            faults = draw_faults(self.plan, Streams(self.plan.seed))  # the plan has changed
+            script = self._build_fault_script(Streams(self.plan.seed))  # the plan has changed
+        faults = script.faults
         self._write_blind_spots(why_no_clocks)
         for observer in self.observers:
             observer.on_cluster(cluster)
 
         holders = Holders(lambda process: _find_home_node(cluster, process % self.plan.concurrency))
-        head_start_s = HEAD_START_S if self._clients_rush_at_faults(faults) else 0.0
+        head_start_s = HEAD_START_S if self._clients_rush_at_faults(script) else 0.0
         fault_nemesis = FaultNemesis(self.plan, faults, cluster, leaders.situation, holders.node, head_start_s)
         first_leader = None
         if _has_triggers(faults):
@@ -251,7 +251,7 @@ class Controller:
         interpreter = self._create_interpreter(recorder, cluster, fault_nemesis, streams)
         parts = _RunParts(
             cluster=cluster,
-            faults=faults,
+            script=script,
             leaders=leaders,
             nemesis=fault_nemesis,
             recorder=recorder,
@@ -360,7 +360,7 @@ class Controller:
             self._watch_triggers(parts, first_leader) as triggers,
             upgrading,
         ):
-            generator = self._build_main_generator(parts.faults)
+            generator = self._build_main_generator(parts.script)
             await interpreter.run(generator, stop=stop, impatient=self.workload.roles(plan).impatient)
 
         self._enter_phase("heal")
@@ -426,27 +426,27 @@ class Controller:
 
         Episodes wait for elections. Other faults need it only if they aim at a leader that the system does not name.
         """
-        has_episodes = _has_episodes(parts.faults)
-        may_need_inference = self._is_real and any(needs_leader(fault) for fault in parts.faults)
-        if not has_episodes and not may_need_inference:
+        is_needed = parts.script.follows_system
+        may_need_inference = self._is_real and any(needs_leader(fault) for fault in parts.script.faults)
+        if not is_needed and not may_need_inference:
             return nullcontext()
 
         def record_leader(event: Op) -> None:
             parts.interpreter.announce(parts.recorder.record(event))
 
         parts.recorder.listeners.append(parts.leaders.on_event)
-        return parts.leaders.follow(record_leader, is_optional=not has_episodes)
+        return parts.leaders.follow(record_leader, is_optional=not is_needed)
 
     @asynccontextmanager
     async def _watch_triggers(self, parts: _RunParts, first_leader: str | None) -> AsyncIterator[TriggerWatch | None]:
         """Count file calls and the events that faults wait for. Yields None if the plan needs neither."""
-        if not _has_triggers(parts.faults) and not self.plan.watch_files:
+        if not _has_triggers(parts.script.faults) and not self.plan.watch_files:
             yield None
             return
         cluster = parts.cluster
         recorder = parts.recorder
         announce = parts.interpreter.announce
-        triggers = TriggerWatch(parts.faults, self.system.events, announce, recorder.elapsed_ns, first_leader)
+        triggers = TriggerWatch(parts.script.faults, self.system.events, announce, recorder.elapsed_ns, first_leader)
         recorder.listeners.append(triggers.on_history_event)
         triggers.begin(cluster)
 
@@ -466,7 +466,9 @@ class Controller:
                 if self.plan.traces_files:
                     await stack.enter_async_context(counting_file_calls(cluster, self.file_operations))
                 if cluster.files is not None:
-                    crash_points = CrashPoints(parts.faults, cluster.files, announce, recorder.elapsed_ns, find_leader)
+                    crash_points = CrashPoints(
+                        parts.script.faults, cluster.files, announce, recorder.elapsed_ns, find_leader
+                    )
                     recorder.listeners.append(crash_points.on_event)
                     await stack.enter_async_context(crash_points.armed(cluster.nodes))
                 yield triggers
@@ -480,60 +482,42 @@ class Controller:
 
     # ── the generators of the main phase ─────────────────────────────────────────────────────────────────────────────
 
-    def _build_main_generator(self, faults: Sequence[PlannedFault]) -> Generator:
+    def _build_main_generator(self, script: FaultScript) -> Generator:
         """Combine client operations and faults, which run side by side until the time limit."""
         plan = self.plan
-        client_generator = self._build_client_generator(faults)
-        fault_generator = self._build_fault_generator(faults)
-        steering = find_steering(self.observers)
-        if steering is not None:
-            client_generator = PausableClients(client_generator, steering)
-            fault_generator = HurriedFaults(fault_generator, steering) if fault_generator else None
-        if _has_episodes(faults):
-            # Healing must begin at the same time whether operations are drawn or listed, or the run would not repeat.
-            fault_generator = either(fault_generator, sleep(plan.time_limit_s))
-
         drawn_kinds: frozenset[str] = frozenset()
         if plan.faults is None:
-            drawn_kinds = frozenset(fault.kind for fault in faults if fault.is_timed)
+            drawn_kinds = frozenset(fault.kind for fault in script.faults if fault.is_timed)
         return WithOvertime(
-            limited=time_limit(plan.time_limit_s, either(client_generator, fault_generator)),
+            limited=time_limit(plan.time_limit_s, either(self._build_client_generator(script), script)),
             missing=drawn_kinds,
             awaits_injection=self._is_real,
             awaits_upgrade=bool(plan.upgrade_options),
         )
 
-    def _build_client_generator(self, faults: Sequence[PlannedFault]) -> Generator:
+    def _build_client_generator(self, script: FaultScript) -> Generator:
         plan = self.plan
         if plan.operations is not None:
-            listed = clients(main_script(plan.operations, plan.concurrency))
+            listed = clients(build_main_script(plan.operations, plan.concurrency))
             if self.workload.roles(plan).readers:
                 # Drawn readers go on until the time limit. Healing must not begin earlier just because they are listed.
                 return either(listed, sleep(plan.time_limit_s))
             return listed
         drawn = self.workload.without(self._find_unsupported_operations()).paced(plan)
-        if self._clients_rush_at_faults(faults):
+        if self._clients_rush_at_faults(script):
             return rush_at_faults(drawn)
         return drawn
 
-    def _clients_rush_at_faults(self, faults: Sequence[PlannedFault]) -> bool:
+    def _clients_rush_at_faults(self, script: FaultScript) -> bool:
         """Whether clients send a burst at each fault. A simulation needs none: its triggers can aim at a message."""
-        return self._is_real and self.plan.operations is None and _has_episodes(faults)
+        return self._is_real and self.plan.operations is None and script.follows_system
 
-    def _build_fault_generator(self, faults: Sequence[PlannedFault]) -> Generator:
-        if not faults:
-            return None
+    def _build_fault_script(self, streams: Streams) -> FaultScript:
         plan = self.plan
+        faults = draw_faults(plan, streams)
         # Only on real nodes does it take time to inject, prove and lift a fault.
         keeps_pauses = plan.faults is None and self._is_real
-        single_faults = FaultScript.of(faults, plan.combine, elect_s=self.patience.elect_s, keeps_pauses=keeps_pauses)
-        if not _has_episodes(faults):
-            return nemesis(single_faults)
-        # Episodes are not wrapped in `nemesis`, because they need to see the clients' events too.
-        episodes = EpisodeScript.of(faults, self.patience, plan.time_limit_s)
-        if all(fault.episode for fault in faults):
-            return episodes
-        return either(episodes, nemesis(single_faults))
+        return FaultScript.of(faults, self.patience, plan.time_limit_s, overlap=plan.combine, keeps_pauses=keeps_pauses)
 
     # ── recovery, final reads and logs ───────────────────────────────────────────────────────────────────────────────
 
@@ -696,10 +680,6 @@ class Controller:
         finally:
             for number, handler in previous_handlers.items():
                 signal.signal(number, handler)
-
-
-def _has_episodes(faults: Sequence[PlannedFault]) -> bool:
-    return any(fault.episode for fault in faults)
 
 
 def _has_triggers(faults: Sequence[PlannedFault]) -> bool:

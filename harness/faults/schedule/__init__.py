@@ -3,8 +3,9 @@
 - `sampling`   turns a plan that names kinds of faults into a list of faults
 - `episodes`   the table of short chains of aimed faults, from which the default run and hunts draw
 - `validation` checks the lists before the run
-- `script`     generators that execute the lists
-- `pacing`     the generator that executes episodes, at the pace of the system
+- `script`     the generator that executes a list of faults
+- `pacing`     measures how fast the system elects and recovers, which episodes wait for
+- `operations` the generator that executes a list of client operations
 - `triggers`   counts events of nodes and clients, and fires triggers
 - `overtime`   extends the main phase until every kind of fault has happened
 - `recording`  turns a finished run back into lists

@@ -1,39 +1,47 @@
-"""Generators that execute lists of operations and faults. Like all generators, they are immutable values.
+"""The generator that starts and stops the faults of a list. Like all generators, it is an immutable value.
 
-An operation starts at its planned time, or as soon as its worker is free. A fault starts at its planned time or when
-its trigger fires. It waits until no other fault is active or, if faults may overlap, none of the same kind. Its
-duration counts from the end of the injection.
+    waiting ──▶ starting ──▶ in force ──▶ stopping ──▶ over
+       ▲─refused───┤            ▲────refused──┘
+                   └──▶ given up
 
-If lifting fails, for example because another fault is in the way, it is retried. If a fault cannot start, for example
-because there is no leader, it is retried for as long as an election may take. The first fault of a kind is retried
-without limit. The history records each refusal.
+A fault waits for one of three things (`plan/script.py` explains the fields):
 
-The nemesis does one thing at a time, in chronological order. If several things are overdue, stops come first.
+    a time               `at_s`, from the beginning of the main phase
+    a trigger            `after`
+    the fault before it  `cue`, in an episode. An episode's first fault waits until the system serves again
 
-Faults that belong to an episode are left to `pacing.py`.
+The faults of an episode overlap as they are listed. Any other fault waits until none outside an episode is active or,
+if faults may overlap, none of its kind. A fault's duration counts from the end of its injection, or from its `until`.
+
+The nemesis does one thing at a time, in chronological order. If several things are overdue, stops come first. What it
+refuses, for example because there is no leader, is tried again. The history records each refusal.
 
 >>> from splitbrain.harness.generator.simulate import quick
->>> script = ClientScript.of([PlannedOp(at_s=0.5, f="read"), PlannedOp(at_s=0.2, f="write", value=1)], workers=1)
+>>> script = FaultScript.of([PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)], Patience(), time_limit_s=10)
 >>> [(op.f, op.time) for op in quick(script, concurrency=1) if op.type == "invoke"]
-[('write', 200000000), ('read', 500000000)]
+[('start-kill', 1000000000), ('stop-kill', 1500000000)]
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final, Literal, NamedTuple
+from collections.abc import Mapping, Sequence
+from itertools import groupby
+from typing import Any, Final, Literal
 
 import msgspec
 from msgspec.structs import replace
 
+from splitbrain.harness.faults.schedule.pacing import HIDDEN_ELECTION_SHARE, Pace, to_ns
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
+from splitbrain.harness.generator.timing import SECOND_NS
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
-from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.plan.script import PlannedFault, PlannedOp
+from splitbrain.harness.history.functions import may_write
+from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.harness.interfaces.product_protocol import Patience
+from splitbrain.harness.plan.script import PlannedFault
 
-SECOND_NS: Final = 1_000_000_000
-AWAITING_TRIGGER: Final = Pending(2**62)
-"""Waits for a trigger that may never fire; the phase's time limit ends the wait."""
+AWAITING_EVENT: Final = Pending(2**62)
+"""Waits for an event that may never come; the phase's time limit ends the wait."""
 RETRY_NS: Final = SECOND_NS // 2
 """Delay before retrying a fault that could not be injected or lifted."""
 TRIGGERED: Final = "trigger"
@@ -41,218 +49,352 @@ TRIGGERED: Final = "trigger"
 WITHDRAWN: Final = "trigger-withdrawn"
 """Likewise, for a crash point whose fault did not start in time. The fault waits for its trigger again."""
 
-Stage = Literal["waiting", "starting", "in force", "stopping", "over", "refused"]
+Stage = Literal["waiting", "starting", "in force", "stopping", "over", "given up"]
 
 
-class _QueuedOp(NamedTuple):
-    """A listed operation. These sort by time, and then by their position in the list."""
-
-    at_ns: int  # since the phase began
-    position: int
-    planned: PlannedOp
-
-
-class ClientScript(msgspec.Struct, frozen=True):
-    """Emits listed operations, each on its own worker. Build it with `of`.
+class FaultState(msgspec.Struct, frozen=True, kw_only=True):
+    """The progress of one fault. Times are on the history's clock; None means not yet.
 
     Attributes:
-        queues: For each worker, its operations in order.
-        cursors: For each worker, the index of its next operation in its queue.
-        start_ns: When the phase began; None until the script is first asked.
-    """
-
-    queues: tuple[tuple[_QueuedOp, ...], ...]
-    cursors: tuple[int, ...]
-    start_ns: int | None = None
-
-    @classmethod
-    def of(cls, ops: Sequence[PlannedOp], workers: int) -> ClientScript:
-        """Build the script, leaving out the operations of workers that do not exist."""
-        queues: list[list[_QueuedOp]] = [[] for _ in range(workers)]
-        for position, op in enumerate(ops):
-            if op.worker < workers:
-                queues[op.worker].append(_QueuedOp(at_ns=round(op.at_s * SECOND_NS), position=position, planned=op))
-        return cls(queues=tuple(tuple(sorted(queue)) for queue in queues), cursors=(0,) * workers)
-
-    def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
-        """Emit the earliest operation of any free worker."""
-        start_ns = ctx.time_ns if self.start_ns is None else self.start_ns
-        is_exhausted = True
-        candidates = []
-        for worker, queue in enumerate(self.queues):
-            cursor = self.cursors[worker]
-            if cursor < len(queue):
-                is_exhausted = False
-                if ctx.is_free(worker):
-                    candidates.append((queue[cursor], worker))
-        if is_exhausted:
-            return None
-        if not candidates:
-            return BUSY, ClientScript(self.queues, self.cursors, start_ns)
-
-        earliest, worker = min(candidates)
-        planned = earliest.planned
-        op = Op(
-            process=ctx.process(worker),
-            time=max(start_ns + earliest.at_ns, ctx.time_ns),
-            f=planned.f,
-            key=planned.key,
-            value=planned.value,
-            node=planned.node,
-        )
-        cursors = list(self.cursors)
-        cursors[worker] += 1
-        return op, ClientScript(self.queues, tuple(cursors), start_ns)
-
-    def update(self, ctx: Context, event: Op) -> Generator:
-        return self
-
-
-class FaultState(msgspec.Struct, frozen=True):
-    """The progress of one fault.
-
-    Attributes:
-        next_ns: The time of its next start or stop; None while that is unknown, or if there is none.
-        node: Where its trigger fired.
-        refusals: How often its start has failed.
+        previous: The index of the fault before it in its episode; None if there is none.
+        triggered_ns, trigger_node: When and where its trigger fired.
+        not_before_ns: Its next start or stop is not tried before this time.
+        tried_ns: The first attempt to start it.
+        refusals: How often its start was refused.
+        began_ns, ended_ns: When it took effect, and when it was lifted. Both are set when it is given up.
+        node: The first node that it hit.
+        leader: Who led when it took effect.
+        elected_ns, served_ns: When another leader was seen, and when a write was acknowledged after that.
     """
 
     stage: Stage = "waiting"
-    next_ns: int | None = None
-    node: str | None = None
+    previous: int | None = None
+    triggered_ns: int | None = None
+    trigger_node: str | None = None
+    not_before_ns: int = 0
+    tried_ns: int | None = None
     refusals: int = 0
+    began_ns: int | None = None
+    ended_ns: int | None = None
+    node: str | None = None
+    leader: str | None = None
+    elected_ns: int | None = None
+    served_ns: int | None = None
 
 
-class FaultScript(msgspec.Struct, frozen=True):
+class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     """Emits the starts and stops of listed faults, by the rules in the module docstring. Build it with `of`.
 
     Attributes:
-        overlap: Whether faults of different kinds may be active at the same time.
-        states: The progress of each fault.
-        refusals_max: How often a start is retried.
-        keeps_pauses: Whether a fault that ends late delays the next one by as much, once every kind has happened.
+        overlap, keeps_pauses: See `of`.
+        refusals_max: How many retries fit into the time that an election may take.
+        end_ns: When the main phase ends.
+        states: By index in `faults`, the progress of the current episode's faults, and of those outside episodes.
+        episode: The indexes of the current episode's faults; empty after the last episode.
+        later_episodes: Likewise, for each episode that has not begun.
+        follows_system: Whether some faults wait for elections and writes. The script then needs `LEADER_SEEN` events.
+        healed_ns: When the previous episode ended.
+        recovered_ns: When a write succeeded after that; None if none has.
+        leader: The leader that was seen last.
+        is_leader_hidden: Whether no leader can be seen in this system.
+        writers: The processes whose write began after an episode's last start or stop. Only their success shows that
+            the system serves now.
     """
 
     faults: tuple[PlannedFault, ...]
     overlap: bool
-    states: tuple[FaultState, ...]
-    refusals_max: int
     keeps_pauses: bool
+    refusals_max: int
+    end_ns: int
+    states: Mapping[int, FaultState]
+    episode: tuple[int, ...] = ()
+    later_episodes: tuple[tuple[int, ...], ...]
+    follows_system: bool
+    pace: Pace
+    healed_ns: int = 0
+    recovered_ns: int | None = None
+    leader: str | None = None
+    is_leader_hidden: bool = False
+    writers: frozenset[int | str] = frozenset()
 
     @classmethod
     def of(
-        cls, faults: Sequence[PlannedFault], overlap: bool, *, elect_s: float = 5.0, keeps_pauses: bool = False
+        cls,
+        faults: Sequence[PlannedFault],
+        patience: Patience,
+        time_limit_s: float,
+        *,
+        overlap: bool = False,
+        keeps_pauses: bool = False,
     ) -> FaultScript:
-        """Build the script. `elect_s` is how long an election may take."""
-        states = []
-        for fault in faults:
-            if fault.episode:
-                states.append(FaultState(stage="refused"))  # so that this script skips it: `EpisodeScript` runs it
-            elif fault.after is None:
-                states.append(FaultState(next_ns=round(fault.at_s * SECOND_NS)))
-            else:
-                states.append(FaultState())  # its trigger will set the time
-        return cls(
+        """Build the script for a system with this `patience`, and a main phase of this length.
+
+        Args:
+            overlap: Whether faults of different kinds may be active at the same time, outside episodes too.
+            keeps_pauses: Whether a timed fault that ends late delays the next by as much, once every kind has happened.
+        """
+        in_episodes = [index for index, fault in enumerate(faults) if fault.episode]
+        episodes = groupby(in_episodes, key=lambda index: faults[index].episode)
+        script = cls(
             faults=tuple(faults),
             overlap=overlap,
-            states=tuple(states),
-            refusals_max=round(elect_s * SECOND_NS / RETRY_NS),
             keeps_pauses=keeps_pauses,
+            refusals_max=round(patience.elect_s * SECOND_NS / RETRY_NS),
+            end_ns=to_ns(time_limit_s),
+            states={index: FaultState() for index, fault in enumerate(faults) if not fault.episode},
+            later_episodes=tuple(tuple(indexes) for _, indexes in episodes),
+            follows_system=bool(in_episodes),
+            pace=Pace.of(patience, time_limit_s),
         )
+        return script._begin_next_episode(0)
+
+    # ── what happens next ────────────────────────────────────────────────────────────────────────────────────────────
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
         """Emit the next start or stop."""
         if not ctx.is_free(NEMESIS):
             return BUSY, self
-        index = self._choose_next(ctx.time_ns)
-        if index is None:
-            if any(state.stage == "waiting" for state in self.states):
-                return AWAITING_TRIGGER, self
+        chosen = self._choose_next(ctx.time_ns)
+        if chosen is None:
+            # After the last episode, too, the phase goes on. Healing must begin at the same time whether the clients'
+            # operations are drawn or listed, or the run would not repeat.
+            if self.follows_system or any(state.stage == "waiting" for state in self.states.values()):
+                return AWAITING_EVENT, self
             return None
+        at_ns, index = chosen
+        if self.follows_system and at_ns > ctx.time_ns:
+            return Pending(at_ns), self  # an election or a write may still change the time
 
         state = self.states[index]
-        assert state.next_ns is not None
         kind = self.faults[index].kind
         if state.stage == "waiting":
-            f = f"start-{kind}"
-            next_state = replace(state, stage="starting", next_ns=None)
+            op = Op(process=NEMESIS, time=at_ns, f=f"start-{kind}", value=self._build_start_value(index))
+            tried_ns = at_ns if state.tried_ns is None else state.tried_ns
+            state = replace(state, stage="starting", tried_ns=tried_ns)
         else:
-            f = f"stop-{kind}"
-            next_state = replace(state, stage="stopping", next_ns=None)
-        value: dict[str, int | str] = {"planned": index}
-        if state.node is not None:
-            value["node"] = state.node
-        op = Op(process=NEMESIS, time=max(state.next_ns, ctx.time_ns), f=f, value=value)
-        return op, self._with_state(index, next_state)
+            op = Op(process=NEMESIS, time=at_ns, f=f"stop-{kind}", value={"planned": index})
+            state = replace(state, stage="stopping")
+        return op, self._with_state(index, state)
 
-    def update(self, ctx: Context, event: Op) -> Generator:
-        """Advance a fault's state when its trigger fires, or when its start or stop completes."""
-        if event.process != NEMESIS or event.type == "invoke" or not isinstance(event.value, dict):
-            return self
-        index = event.value.get("planned")
-        if not isinstance(index, int) or self.faults[index].episode:
-            return self
+    def _choose_next(self, now_ns: int) -> tuple[int, int] | None:
+        """Return the time of the next start or stop, and its fault's index; None if no fault has a time."""
+        active_kinds = self._find_kinds(("starting", "in force", "stopping"))
+        candidates = []
+        for index, state in self.states.items():
+            if state.stage == "in force":
+                due_ns = self._find_stop_ns(index)
+            elif state.stage == "waiting" and not self._is_blocked(index, active_kinds):
+                due_ns = self._find_start_ns(index)
+            else:
+                continue
+            if due_ns is None:
+                continue
+            due_ns = max(due_ns, state.not_before_ns)
+            # Everything overdue counts as due now. Then stops come first, because a start may need what they release.
+            is_start = state.stage == "waiting"
+            candidates.append((max(due_ns, now_ns), is_start, due_ns, index))
+        if not candidates:
+            return None
+        at_ns, _, _, index = min(candidates)
+        return at_ns, index
+
+    def _find_kinds(self, stages: Sequence[Stage]) -> set[str]:
+        """Return the kinds of the faults outside episodes that are in one of these stages."""
+        kinds = set()
+        for index, state in self.states.items():
+            if state.stage in stages and not self.faults[index].episode:
+                kinds.add(self.faults[index].kind)
+        return kinds
+
+    def _is_blocked(self, index: int, active_kinds: set[str]) -> bool:
+        """Whether another fault must end before this one starts. Two cuts, for example, cannot be told apart."""
+        fault = self.faults[index]
+        if fault.episode:
+            unfinished = [other for other in self.episode if other < index and self.states[other].ended_ns is None]
+            return any(self.faults[other].kind == fault.kind for other in unfinished)
+        if self.overlap:
+            return fault.kind in active_kinds
+        return bool(active_kinds)
+
+    def _find_start_ns(self, index: int) -> int | None:
+        """Return when a fault starts, unless an event changes that; None while it waits for an event."""
         fault = self.faults[index]
         state = self.states[index]
+        if fault.after is not None:
+            if state.triggered_ns is None:
+                return None
+            return state.triggered_ns + to_ns(fault.after.delay_s)
+        if state.previous is not None:
+            return self._find_start_after(self.states[state.previous], fault)
+        if fault.episode:
+            return self._find_start_after_recovery(fault)
+        return to_ns(fault.at_s)
+
+    def _find_start_after(self, previous: FaultState, fault: PlannedFault) -> int | None:
+        """Return the time `at_s` after a fault's cue, which is an event of the fault before it."""
+        delay_ns = to_ns(fault.at_s)
+        if fault.cue == "replaced":
+            if previous.served_ns is None:
+                # If the previous fault ends without a successor, this one is due at once, and is then given up.
+                return previous.ended_ns
+            start_ns = previous.served_ns + delay_ns
+            if fault.until and start_ns + self.pace.spare_ns > self.end_ns:
+                # The final heal would lift it before the election, and a store without a disk need not survive that.
+                return None
+            return start_ns
+        cue_ns = previous.began_ns if fault.cue == "started" else previous.ended_ns
+        if cue_ns is None:
+            return None
+        return cue_ns + delay_ns
+
+    def _find_start_after_recovery(self, fault: PlannedFault) -> int:
+        """Return when an episode begins: a pause after the system serves again, or after that wait times out."""
+        ready_ns = self.recovered_ns
+        if ready_ns is None:
+            ready_ns = self.healed_ns + self.pace.recover_ns
+        pause_ns = max(to_ns(fault.at_s), self.pace.rest_ns)
+        return ready_ns + min(pause_ns, self.pace.wait_max_ns)
+
+    def _find_stop_ns(self, index: int) -> int | None:
+        """Return when an active fault is lifted; None if it waits for another fault, or for the final heal."""
+        duration_s = self.faults[index].duration_s
+        until_ns = self._find_until_ns(index)
+        if duration_s is None or until_ns is None:
+            return None
+        return until_ns + to_ns(duration_s)
+
+    def _find_until_ns(self, index: int) -> int | None:
+        """Return when an active fault's `until` event happened, or when the wait for it times out."""
+        fault = self.faults[index]
+        state = self.states[index]
+        assert state.began_ns is not None
+        if not fault.until:
+            return state.began_ns
+        if fault.until == "last":
+            return self.states[self.episode[-1]].began_ns
+        # If no leader can be seen, an acknowledged write is the only sign of an election.
+        waits_for_election = fault.until == "elected" and not self.is_leader_hidden
+        happened_ns = state.elected_ns if waits_for_election else state.served_ns
+        if happened_ns is None:
+            return state.began_ns + self.pace.limit_wait_ns(fault)
+        if self.is_leader_hidden:
+            return max(happened_ns, state.began_ns + round(self.pace.elect_ns * HIDDEN_ELECTION_SHARE))
+        return happened_ns
+
+    def _build_start_value(self, index: int) -> dict[str, Any]:
+        """Return the value of the operation that starts a fault. `FaultNemesis` explains its fields."""
+        state = self.states[index]
+        value: dict[str, Any] = {"planned": index}
+        there = state.trigger_node if state.previous is None else self.states[state.previous].node
+        if there is not None:
+            value["node"] = there
+        if self._has_missed_its_cue(index):
+            value["missed"] = "no successor of the leader was seen"
+        return value
+
+    def _has_missed_its_cue(self, index: int) -> bool:
+        previous_index = self.states[index].previous
+        if previous_index is None or self.faults[index].cue != "replaced":
+            return False
+        previous = self.states[previous_index]
+        return previous.elected_ns is None or previous.served_ns is None
+
+    # ── what has happened to a fault ─────────────────────────────────────────────────────────────────────────────────
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        if event.process != NEMESIS:
+            return self._follow_write(event) if self.episode and may_write(event) else self
+        if event.type == "invoke" or not isinstance(event.value, dict):
+            return self
         now_ns = event.time or 0
+        if event.f == LEADER_SEEN:
+            return self._follow_leader(event.value["node"], now_ns)
+        index = event.value.get("planned")
+        if not isinstance(index, int) or index not in self.states:
+            return self
 
         if event.f == WITHDRAWN:
             return self._with_state(index, FaultState())
         if event.f == TRIGGERED:
-            if state.stage != "waiting" or fault.after is None:
+            if self.states[index].stage != "waiting":
                 return self
-            start_ns = now_ns + round(fault.after.delay_s * SECOND_NS)
-            return self._with_state(index, FaultState(stage="waiting", next_ns=start_ns, node=event.value.get("node")))
-        if event.type == "fail" and event.error != NOTHING_TO_LIFT:
-            return self._with_state(index, self._state_after_refusal(index, now_ns))
-        if state.stage == "starting":
-            stop_ns = None
-            if fault.duration_s is not None:
-                stop_ns = now_ns + round(fault.duration_s * SECOND_NS)
-            return self._with_state(index, FaultState(stage="in force", next_ns=stop_ns))
-        lifted = self._with_state(index, FaultState(stage="over"))
-        return lifted._keep_pause(index, now_ns)
+            return self._with_state(index, FaultState(triggered_ns=now_ns, trigger_node=event.value.get("node")))
+        script = self._with_state(index, self._find_state_after(index, event))
+        if self.faults[index].episode:
+            return script._advance_episode(index, now_ns)
+        if self.keeps_pauses and script.states[index].stage == "over":
+            return script._keep_pause(index, now_ns)
+        return script
 
-    def _choose_next(self, now_ns: int) -> int | None:
-        """Return the index of the fault to start or stop next; None if no fault has a time and is free to go."""
-        active_kinds = set()
-        for fault, state in zip(self.faults, self.states, strict=True):
-            if state.stage in ("starting", "in force", "stopping"):
-                active_kinds.add(fault.kind)
+    def _find_state_after(self, index: int, completion: Op) -> FaultState:
+        """Return a fault's state after the nemesis has answered its start or stop."""
+        state = self.states[index]
+        now_ns = completion.time or 0
+        if completion.type == "fail" and completion.error != NOTHING_TO_LIFT:
+            retry_ns = now_ns + RETRY_NS
+            if state.stage == "stopping":
+                return replace(state, stage="in force", not_before_ns=retry_ns)
+            if self._gives_up(index, now_ns):
+                return replace(state, stage="given up", began_ns=now_ns, ended_ns=now_ns)
+            return replace(state, stage="waiting", not_before_ns=retry_ns, refusals=state.refusals + 1)
+        if state.stage != "starting":
+            return replace(state, stage="over", ended_ns=now_ns)
 
-        candidates = []
-        for index, state in enumerate(self.states):
-            if state.next_ns is None:
-                continue
-            is_start = state.stage == "waiting"
-            is_blocked = self.faults[index].kind in active_kinds if self.overlap else bool(active_kinds)
-            if is_start and is_blocked:
-                continue
-            # Everything overdue counts as due now. Then stops come first, because a start may need what they release.
-            due_ns = max(state.next_ns, now_ns)
-            candidates.append((due_ns, is_start, state.next_ns, index))
-        if not candidates:
-            return None
-        *_, index = min(candidates)
-        return index
+        nodes = completion.value.get("nodes")
+        node = nodes[0] if nodes else None
+        # A successor may have been seen during the injection. Then the leader that was hit is already replaced.
+        has_hit_leader = completion.value.get("roles") == ["leader"]
+        leader = node if has_hit_leader else self.leader
+        state = replace(state, stage="in force", began_ns=now_ns, node=node, leader=leader)
+        if self.leader is not None and self.leader != leader:
+            return replace(state, elected_ns=now_ns)
+        return state
 
-    def _state_after_refusal(self, index: int, now_ns: int) -> FaultState:
-        """Decide whether to try again after the nemesis has refused to start or stop a fault."""
+    def _gives_up(self, index: int, now_ns: int) -> bool:
+        """Whether a start that was just refused is not tried again. It is tried for as long as an election may take."""
         fault = self.faults[index]
         state = self.states[index]
-        retry_ns = now_ns + RETRY_NS
-        if state.stage == "stopping":
-            return FaultState(stage="in force", next_ns=retry_ns, node=state.node)
+        if fault.episode:
+            trying_ns = now_ns - (state.tried_ns or 0)
+            return self._has_missed_its_cue(index) or trying_ns >= self.pace.elect_ns
+        if not self._was_injected(fault.kind):
+            return False  # a run that misses one of its kinds is untested
         is_crash_point = fault.after is not None and fault.after.is_file_call  # its moment has passed
-        has_no_tries_left = is_crash_point or state.refusals >= self.refusals_max
-        if has_no_tries_left and self._was_injected(fault.kind):
-            return FaultState(stage="refused")
-        return FaultState(stage="waiting", next_ns=retry_ns, node=state.node, refusals=state.refusals + 1)
+        return is_crash_point or state.refusals >= self.refusals_max
+
+    def _was_injected(self, kind: str) -> bool:
+        return kind in self._find_kinds(("in force", "stopping", "over"))
+
+    def _advance_episode(self, index: int, now_ns: int) -> FaultScript:
+        """Learn from a start or stop in the current episode. If that is over now, begin the next."""
+        state = self.states[index]
+        pace = self.pace
+        has_waited_in_vain = state.stage == "over" and self.faults[index].until == "served" and state.elected_ns is None
+        if has_waited_in_vain and not self.is_leader_hidden:
+            pace = pace.without_election()
+        script = replace(self, pace=pace, writers=frozenset())
+        if all(self.states[other].ended_ns is not None for other in self.episode):
+            return script._begin_next_episode(now_ns)
+        return script
+
+    def _begin_next_episode(self, now_ns: int) -> FaultScript:
+        states = {index: state for index, state in self.states.items() if index not in self.episode}
+        episode = self.later_episodes[0] if self.later_episodes else ()
+        previous = None
+        for index in episode:
+            states[index] = FaultState(previous=previous)
+            previous = index
+        return replace(
+            self,
+            states=states,
+            episode=episode,
+            later_episodes=self.later_episodes[1:],
+            healed_ns=now_ns,
+            recovered_ns=None,
+        )
 
     def _keep_pause(self, lifted_index: int, lifted_ns: int) -> FaultScript:
         """Delay the fault that follows the one just lifted, so that it gets its planned pause."""
-        if not self.keeps_pauses:
-            return self
         lifted = self.faults[lifted_index]
         successors = self._find_waiting_after(lifted_index)
         if not successors:
@@ -264,43 +406,58 @@ class FaultScript(msgspec.Struct, frozen=True):
             return self
 
         pause_s = self.faults[first].at_s - lifted.at_s - (lifted.duration_s or 0.0)
-        earliest_ns = lifted_ns + round(pause_s * SECOND_NS)
-        earliest_ns = max(earliest_ns, self.states[first].next_ns or 0)
+        earliest_ns = max(lifted_ns + to_ns(pause_s), self.states[first].not_before_ns)
         # Delay the later faults too where necessary, so that none overtakes the first.
-        states = list(self.states)
+        states = dict(self.states)
         for index in successors:
             state = states[index]
-            states[index] = replace(state, next_ns=max(state.next_ns or 0, earliest_ns))
-        return replace(self, states=tuple(states))
+            states[index] = replace(state, not_before_ns=max(state.not_before_ns, earliest_ns))
+        return replace(self, states=states)
 
     def _find_waiting_after(self, index: int) -> list[int]:
         """Return the later faults that wait for their time, and cannot be active together with this one."""
         kind = self.faults[index].kind
         indexes = []
         for later in range(index + 1, len(self.faults)):
-            state = self.states[later]
-            is_exclusive = not self.overlap or self.faults[later].kind == kind
-            if is_exclusive and state.stage == "waiting" and state.next_ns is not None:
+            fault = self.faults[later]
+            is_exclusive = not self.overlap or fault.kind == kind
+            if is_exclusive and fault.is_timed and self.states[later].stage == "waiting":
                 indexes.append(later)
         return indexes
 
-    def _was_injected(self, kind: str) -> bool:
-        for fault, state in zip(self.faults, self.states, strict=True):
-            if fault.kind == kind and state.stage in ("in force", "stopping", "over"):
-                return True
-        return False
-
     def _with_state(self, index: int, state: FaultState) -> FaultScript:
-        states = list(self.states)
-        states[index] = state
-        return replace(self, states=tuple(states))
+        return replace(self, states={**self.states, index: state})
 
+    # ── what the system has done ─────────────────────────────────────────────────────────────────────────────────────
 
-def main_script(ops: Sequence[PlannedOp], workers: int) -> Generator:
-    """Return the generator of the listed operations of the main phase."""
-    return ClientScript.of([op for op in ops if op.phase == "main"], workers)
+    def _follow_write(self, event: Op) -> FaultScript:
+        if event.type == "invoke":
+            return replace(self, writers=self.writers | {event.process})
+        if event.type != "ok":
+            return replace(self, writers=self.writers - {event.process})
+        now_ns = event.time or 0
+        pace = self.pace.with_write(now_ns)
+        if event.process not in self.writers:
+            return replace(self, pace=pace)
+        is_between_episodes = self.states[self.episode[0]].stage == "waiting"
+        if is_between_episodes and self.recovered_ns is None:
+            return replace(self, pace=pace.with_recovery(), recovered_ns=now_ns)
+        states = dict(self.states)
+        for index in self.episode:
+            state = states[index]
+            has_successor = state.elected_ns is not None or self.is_leader_hidden
+            if state.stage == "in force" and has_successor and state.served_ns is None:
+                states[index] = replace(state, served_ns=now_ns)
+        return replace(self, pace=pace, states=states)
 
-
-def build_final_script(ops: Sequence[PlannedOp], workers: int) -> Generator:
-    """Return the generator of the listed operations of the final phase."""
-    return ClientScript.of([op for op in ops if op.phase == "final"], workers)
+    def _follow_leader(self, leader: str | None, now_ns: int) -> FaultScript:
+        pace = self.pace
+        states = dict(self.states)
+        for index in self.episode:
+            state = states[index]
+            is_successor = leader is not None and leader != state.leader
+            if state.stage == "in force" and state.elected_ns is None and is_successor:
+                states[index] = replace(state, elected_ns=now_ns)
+                if state.began_ns is not None and self.faults[index].until in ("elected", "served"):
+                    pace = pace.with_election(now_ns - state.began_ns)
+        return replace(self, leader=leader, is_leader_hidden=leader is None, pace=pace, states=states)

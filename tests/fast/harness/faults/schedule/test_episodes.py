@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.schedule.episodes import EPISODES, draw_episodes, list_feasible
-from splitbrain.harness.faults.schedule.pacing import EpisodeScript
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
+from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.validation import check_lists
 from splitbrain.harness.generator.context import ThreadContext
 from splitbrain.harness.history.faults import fault_windows
@@ -38,7 +38,7 @@ class FakeCluster:
 
     def run(self, faults, length_s):
         """Play the faults against this cluster, one tick at a time. Returns their windows."""
-        script = EpisodeScript.of(faults, Patience(elects=self.elects), length_s)
+        script = FaultScript.of(faults, Patience(elects=self.elects), length_s)
         ctx = ThreadContext.start(1, Streams(0).stream("generator"), nemesis=True)
         generation = 0
         elected_s = 0.0  # when the election will end; None while there is a leader

@@ -2,14 +2,20 @@
 
 import pytest
 
+from splitbrain.harness.faults.schedule.operations import ClientScript
 from splitbrain.harness.faults.schedule.sampling import draw_faults
-from splitbrain.harness.faults.schedule.script import TRIGGERED, ClientScript, FaultScript
+from splitbrain.harness.faults.schedule.script import TRIGGERED, FaultScript
 from splitbrain.harness.generator import any_, clients, nemesis, time_limit
 from splitbrain.harness.generator.simulate import quick, simulate
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.interfaces.product_protocol import Patience
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, PlannedOp, Trigger
 from splitbrain.harness.randomness.streams import Streams
+
+
+def build_script(faults, elect_s=5.0, **options):
+    return FaultScript.of(faults, Patience(elect_s=elect_s), time_limit_s=30, **options)
 
 
 def invocations(generator, concurrency=2):
@@ -28,12 +34,12 @@ def test_operations_of_missing_workers_are_skipped():
 
 
 def test_a_fault_is_lifted_its_duration_after_it_took_hold():
-    script = FaultScript.of([PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)], overlap=False)
+    script = build_script([PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)])
     assert invocations(nemesis(script)) == [(1.0, NEMESIS, "start-kill"), (1.5, NEMESIS, "stop-kill")]
 
 
 def test_a_fault_without_duration_is_left_to_the_final_heal():
-    script = FaultScript.of([PlannedFault(kind="kill", at_s=1.0)], overlap=False)
+    script = build_script([PlannedFault(kind="kill", at_s=1.0)])
     assert invocations(nemesis(script)) == [(1.0, NEMESIS, "start-kill")]
 
 
@@ -44,15 +50,15 @@ OVERLAPPING_FAULTS = [
 
 
 def test_a_fault_waits_for_the_one_before_unless_they_may_overlap():
-    alone = [f for _, _, f in invocations(nemesis(FaultScript.of(OVERLAPPING_FAULTS, overlap=False)))]
+    alone = [f for _, _, f in invocations(nemesis(build_script(OVERLAPPING_FAULTS)))]
     assert alone == ["start-kill", "stop-kill", "start-pause", "stop-pause"]
-    together = [f for _, _, f in invocations(nemesis(FaultScript.of(OVERLAPPING_FAULTS, overlap=True)))]
+    together = [f for _, _, f in invocations(nemesis(build_script(OVERLAPPING_FAULTS, overlap=True)))]
     assert together == ["start-kill", "start-pause", "stop-pause", "stop-kill"]
 
 
 def test_a_triggered_fault_begins_after_its_delay_at_the_node_where_it_happened():
     fault = PlannedFault(kind="kill", after=Trigger("elected", delay_s=0.25), target="there")
-    script = FaultScript.of([fault], overlap=False)
+    script = build_script([fault])
     triggered = Op(process=NEMESIS, type="info", f=TRIGGERED, time=10**9, value={"planned": 0, "node": "n2"})
     script = script.update(None, triggered)
     (op,) = [op for op in quick(nemesis(script), concurrency=1) if op.type == "invoke"]
@@ -61,7 +67,29 @@ def test_a_triggered_fault_begins_after_its_delay_at_the_node_where_it_happened(
 
 def test_a_trigger_that_never_comes_ends_with_the_phase():
     fault = PlannedFault(kind="kill", after=Trigger("elected"))
-    assert invocations(time_limit(2, any_(nemesis(FaultScript.of([fault], overlap=False)), clients(None)))) == []
+    assert invocations(time_limit(2, any_(nemesis(build_script([fault])), clients(None)))) == []
+
+
+def test_one_list_may_hold_faults_that_wait_for_a_time_a_trigger_and_the_fault_before():
+    faults = [
+        PlannedFault(kind="clock", at_s=10.7, duration_s=0.1),
+        PlannedFault(kind="restart", after=Trigger("elected", delay_s=1.0), duration_s=0.5),
+        # No write is acknowledged, so the episode begins after a third of the run.
+        PlannedFault(kind="partition", episode="cut, then kill", at_s=0.5, duration_s=1.0),
+        PlannedFault(kind="kill", episode="cut, then kill", cue="lifted", at_s=0.25, duration_s=0.25),
+    ]
+    triggered = Op(process=NEMESIS, type="info", f=TRIGGERED, time=10**9, value={"planned": 1, "node": "n2"})
+    script = build_script(faults).update(None, triggered)
+    assert [(at_s, f) for at_s, _, f in invocations(time_limit(30, script))] == [
+        (2.0, "start-restart"),
+        (2.5, "stop-restart"),
+        (10.5, "start-partition"),
+        (10.7, "start-clock"),
+        (10.8, "stop-clock"),
+        (11.5, "stop-partition"),
+        (11.75, "start-kill"),
+        (12.0, "stop-kill"),
+    ]
 
 
 def test_drawn_faults_depend_only_on_the_seed():
@@ -88,7 +116,7 @@ def test_every_kind_is_drawn_however_short_the_run(combine, time_limit_s, interv
 )
 def test_a_refused_fault_operation_is_retried(verb, error):
     """A partition whose links have no power cannot be lifted; it must not stay for the rest of the run."""
-    script = FaultScript.of([PlannedFault(kind="partition", at_s=1.0, duration_s=1.0)], overlap=True)
+    script = build_script([PlannedFault(kind="partition", at_s=1.0, duration_s=1.0)], overlap=True)
     refusals = 2
     done = []
 
@@ -130,7 +158,7 @@ def test_an_overdue_start_waits_for_a_stop_that_is_due():
         PlannedFault(kind="kill", at_s=0.1),
         PlannedFault(kind="clock", at_s=0.2),
     ]
-    order = [f for _, f in play(FaultScript.of(faults, overlap=True), {"start-kill": 2.0})]
+    order = [f for _, f in play(build_script(faults, overlap=True), {"start-kill": 2.0})]
     assert order == ["start-pause", "start-kill", "stop-pause", "start-clock"]
 
 
@@ -138,12 +166,12 @@ KILLS = [PlannedFault(kind="kill", at_s=at_s, duration_s=1.0) for at_s in (1.0, 
 
 
 def test_a_slow_fault_does_not_shorten_the_pause_after_it():
-    starts = play(FaultScript.of(KILLS, overlap=False, keeps_pauses=True), {"start-kill": 4.0})[::2]
+    starts = play(build_script(KILLS, keeps_pauses=True), {"start-kill": 4.0})[::2]
     assert starts == [(1.0, "start-kill"), (7.0, "start-kill"), (13.0, "start-kill")]
 
 
 @pytest.mark.parametrize(("refusals", "stops"), [(2, 2), (3, 1)])
 def test_a_fault_without_a_target_waits_as_long_as_an_election_may_take(refusals, stops):
-    events = play(FaultScript.of(KILLS[:2], overlap=False, elect_s=1.0), {}, [1] * refusals)
+    events = play(build_script(KILLS[:2], elect_s=1.0), {}, [1] * refusals)
     assert [at_s for at_s, f in events if f == "start-kill"] == [1.0, 3.0, 3.5, 4.0]
     assert sum(f == "stop-kill" for _, f in events) == stops
