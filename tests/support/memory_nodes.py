@@ -17,8 +17,8 @@ from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import SHOW_ADDRESSES
 from splitbrain.harness.environments.docker.node_image import CHAIN, CONNECT, HEARD_FOLDER, TELL_LINKS
 from splitbrain.harness.environments.docker.rules import SAVE
-from splitbrain.harness.environments.ssh.connection import CompletedCommand
 from splitbrain.harness.environments.ssh.node import SERVER
+from splitbrain.harness.environments.ssh_connection import CompletedCommand
 
 
 class MemoryNodes:

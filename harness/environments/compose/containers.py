@@ -34,7 +34,7 @@ from splitbrain.harness.environments.docker.remotes import ThreadedRemote, run_w
 from splitbrain.harness.environments.docker.rules import LinkFaults
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, open_tunnel
-from splitbrain.harness.environments.ssh.connection import CompletedCommand
+from splitbrain.harness.environments.ssh_connection import CompletedCommand
 from splitbrain.harness.history.servers import KILLED, ServerExit
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.harness.interfaces.protocols import Cluster, Net, Processes, ProcessState

@@ -12,7 +12,7 @@ from typing import Final, Protocol, TypeVar
 
 from splitbrain.harness.base.clock import monotonic_ns
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.environments.ssh.connection import CompletedCommand
+from splitbrain.harness.environments.ssh_connection import CompletedCommand
 
 T = TypeVar("T")
 ATTEMPTS: Final = 5
@@ -23,7 +23,7 @@ WhyEnded = Callable[[str], Awaitable[str | None]]
 
 
 class Remote(Protocol):
-    """A way to run commands on one node, such as `harness.environments.ssh.connection.SshConnection`."""
+    """A way to run commands on one node, such as `harness.environments.ssh_connection.SshConnection`."""
 
     async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> CompletedCommand:
         """Run a command, and return its result even if it failed.

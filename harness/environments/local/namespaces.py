@@ -30,7 +30,7 @@ from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
 from splitbrain.harness.environments.docker.node_image import FOLDER as NODE_FOLDER
 from splitbrain.harness.environments.docker.remotes import ThreadedRemote
 from splitbrain.harness.environments.ledger import Ledger
-from splitbrain.harness.environments.ssh.connection import CompletedCommand
+from splitbrain.harness.environments.ssh_connection import CompletedCommand
 
 CHAINS: Final = {"filter": "INPUT", "raw": "PREROUTING"}
 """Tables of the packet filter that have our chain, and where it is called from."""

@@ -4,7 +4,7 @@
 
 - `environment`: the entry point and its options
 - `machines`: parses the list of machines
-- `login`, `connection`: keys, agent, jump host and known hosts; running commands
+- `login`: keys, agent, jump host and known hosts
 - `fleet`, `machine.sh`: prepare the machines, copy our helpers, and clean up
 - `node`: starts and signals the programs
 - `inspection`: the checks of `splitbrain doctor`

@@ -23,10 +23,10 @@ from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
 from splitbrain.harness.environments.docker.node_image import FOLDER as NODE_FOLDER
-from splitbrain.harness.environments.ssh.connection import SshConnection
 from splitbrain.harness.environments.ssh.login import SshSettings
 from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name
 from splitbrain.harness.environments.ssh.node import SshNode
+from splitbrain.harness.environments.ssh_connection import SshConnection
 from splitbrain.harness.environments.supervised import SupervisedCluster, start_nodes
 from splitbrain.harness.interfaces.system import System
 

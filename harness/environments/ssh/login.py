@@ -19,8 +19,8 @@ from typing import Any, Final
 import paramiko
 
 from splitbrain.harness.base.errors import InfrastructureError, UsageError
-from splitbrain.harness.environments.ssh.connection import open_socket
 from splitbrain.harness.environments.ssh.machines import SshMachine
+from splitbrain.harness.environments.ssh_connection import open_socket
 
 USUAL_KEYS: Final = ("id_ed25519", "id_ecdsa", "id_rsa")
 SSH_PORT: Final = 22
@@ -83,7 +83,7 @@ class SshSettings:
 
 @dataclass(frozen=True)
 class MachineLogin:
-    """Implements `harness.environments.ssh.connection.Login`."""
+    """Implements `harness.environments.ssh_connection.Login`."""
 
     settings: SshSettings
     machine: SshMachine

@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.environments.docker import availability, netem
 from splitbrain.harness.environments.docker.network import IptablesNet
-from splitbrain.harness.environments.ssh.connection import CompletedCommand
+from splitbrain.harness.environments.ssh_connection import CompletedCommand
 from splitbrain.harness.interfaces.protocols import LinkShape
 from tests.support.memory_nodes import MemoryNodes
 

@@ -10,7 +10,7 @@ import paramiko
 import pytest
 
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.environments.ssh import connection as ssh
+from splitbrain.harness.environments import ssh_connection as ssh
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import SshSettings
 from splitbrain.harness.environments.ssh.machines import SshMachine

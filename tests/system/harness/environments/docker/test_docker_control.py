@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.harness.environments import ssh_connection as ssh
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.environments.ssh import connection as ssh
 from tests.support.containers import Up, engine, made_by
 from tests.support.counting_system import CountingSystem
 

@@ -122,9 +122,9 @@ def test_machines_are_reached_through_a_jump_host(machines: Machines) -> None:
 def test_a_dead_machine_is_named_and_the_others_are_cleaned(
     machines: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("splitbrain.harness.environments.ssh.connection.BACKOFF_S", (0.0, 0.05))
+    monkeypatch.setattr("splitbrain.harness.environments.ssh_connection.BACKOFF_S", (0.0, 0.05))
     engine("pause", machines.names["n2"])
-    monkeypatch.setattr("splitbrain.harness.environments.ssh.connection.CONNECT_S", 2.0)
+    monkeypatch.setattr("splitbrain.harness.environments.ssh_connection.CONNECT_S", 2.0)
     try:
         with pytest.raises(InfrastructureError, match=rf"n2: .*cannot connect to {machines.addresses['n2']}:22"):
             with_cluster(machines, None)
@@ -239,7 +239,7 @@ def test_doctor_looks_at_each_machine_and_cleanup_cleans_what_a_killed_harness_l
 def test_a_machine_that_cannot_be_reached_any_more_is_named_and_cleaned_once_it_is_back(
     machines: Machines, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("splitbrain.harness.environments.ssh.connection.BACKOFF_S", (0.0, 0.05))
+    monkeypatch.setattr("splitbrain.harness.environments.ssh_connection.BACKOFF_S", (0.0, 0.05))
     # The open connection goes silent. New ones are refused, so that only one command waits for its deadline.
     to_sshd = ["INPUT", "-p", "tcp", "--dport", "22"]
     rules = [[*to_sshd, "-j", "REJECT"], [*to_sshd, "--syn", "-j", "REJECT", "--reject-with", "tcp-reset"]]
