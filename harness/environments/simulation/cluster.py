@@ -8,16 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks, SimDisks, SimNet, SimProcesses
+from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.node import SimNode
 from splitbrain.harness.history.servers import ServerExit
 from splitbrain.harness.interfaces.protocols import Clocks, Cluster, Cut, Disks, Net, Processes, Simulated
 from splitbrain.harness.interfaces.system import System
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.loop import SimLoop
 
 START_SPREAD_NS: Final = 20_000_000
 """Nodes start at random times within this interval."""

@@ -12,20 +12,22 @@ import asyncio
 import errno
 import os
 import zlib
-from contextvars import Context
-from typing import TYPE_CHECKING, Any, Final
+from contextvars import copy_context
+from typing import Any, Final
 
-from splitbrain.harness.environments.simulation.process import Killed, Process
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.network import Address, Network
+from splitbrain.harness.environments.simulation.base_loop import BaseLoop
+from splitbrain.harness.environments.simulation.process import CURRENT, Killed
+from splitbrain.harness.environments.simulation.topology import Address, Topology
 
 DATAGRAM_BYTES_MAX: Final = 65_507
 UNREAD_DATAGRAMS_MAX: Final = 256
 
 
 class SimDatagramTransport(asyncio.DatagramTransport):
-    """A bound datagram socket.
+    """A bound datagram socket, in the process and context that created it.
+
+    Args:
+        bound: All bound sockets, by address. This one removes itself when it closes.
 
     Attributes:
         sequence: Identifies the socket in the trace.
@@ -34,14 +36,21 @@ class SimDatagramTransport(asyncio.DatagramTransport):
     """
 
     def __init__(
-        self, network: Network, process: Process | None, context: Context, address: Address, peer: Address | None
+        self,
+        loop: BaseLoop,
+        topology: Topology,
+        bound: dict[Address, SimDatagramTransport],
+        address: Address,
+        peer: Address | None,
     ) -> None:
         super().__init__({"sockname": address, "peername": peer})
-        self.sequence = network.loop.next_sequence()
+        process = CURRENT.get()
+        self.sequence = loop.next_sequence()
         self.address = address
-        self.context = context
-        self._network = network
-        self._loop = network.loop
+        self.context = copy_context()
+        self._loop = loop
+        self._topology = topology
+        self._bound = bound
         self._process = process
         self._peer = peer
         self._protocol: Any = None
@@ -57,7 +66,7 @@ class SimDatagramTransport(asyncio.DatagramTransport):
             return
         target = self._peer
         if addr is not None:
-            target = (self._network.resolve_host(str(addr[0])), int(addr[1]))
+            target = (self._topology.resolve_host(str(addr[0])), int(addr[1]))
         if target is None:
             raise ValueError("A datagram socket that is not connected needs an address to send to.")
         payload = bytes(data)
@@ -84,7 +93,7 @@ class SimDatagramTransport(asyncio.DatagramTransport):
         target_host, target_port = target
         message = 0 if loop.recording is None else loop.recording.next_message()
         loop.note("send", host, "datagram", target_host, len(payload), message)
-        link = self._network.link(host, target_host)
+        link = self._topology.link(host, target_host)
         passage = link.passage(target_port)
         if passage == "silent":
             loop.note("drop", host, "datagram", target_host, len(payload), message)
@@ -97,7 +106,7 @@ class SimDatagramTransport(asyncio.DatagramTransport):
         )
 
     def _arrive(self, target: Address, payload: bytes, message: int) -> None:
-        socket = self._network.datagram_socket(target)
+        socket = self._bound.get(target)
         if socket is None:
             self._refused(target, payload, message)
         elif socket._unread < UNREAD_DATAGRAMS_MAX:
@@ -108,7 +117,7 @@ class SimDatagramTransport(asyncio.DatagramTransport):
         """Send "port unreachable" back. Only a connected socket reports it."""
         host, port = self.address
         target_host, _ = target
-        back = self._network.link(target_host, host)
+        back = self._topology.link(target_host, host)
         if self._peer is not None and back.passage(port) == "open":
             error = ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
             self._loop.call_at_ns(self._loop.now_ns() + back.delay_ns(), self._report, (error,), self.context)
@@ -147,7 +156,8 @@ class SimDatagramTransport(asyncio.DatagramTransport):
 
     def _unbind(self) -> None:
         self._closed = True
-        self._network.forget_datagrams(self)
+        if self._bound.get(self.address) is self:
+            del self._bound[self.address]
 
     def is_closing(self) -> bool:
         return self._closed or self._loop.is_closed()

@@ -17,15 +17,13 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, Literal, TypeVar, TypeVarTuple, get_args
+from typing import Final, Literal, TypeVar, TypeVarTuple, get_args
 
 from splitbrain.harness.environments.simulation.disk import SimDisk
+from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.process import Killed, Process
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.harness.randomness.streams import Random
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.loop import SimLoop
 
 Breakage = Literal["full", "read-only", "slow", "hung", "error", "lying-fsync"]
 BREAKAGES: Final[frozenset[str]] = frozenset(get_args(Breakage))

@@ -9,17 +9,15 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, Literal, get_args
+from typing import Final, Literal, get_args
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.disk_failures import BREAKAGES, Breakage
+from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.network import ROUND_TRIP_GAP_S
 from splitbrain.harness.environments.simulation.node import SimNode
 from splitbrain.harness.interfaces.protocols import Cut, LinkShape, ProcessState
 from splitbrain.harness.randomness.streams import Streams
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.loop import SimLoop
 
 DAMAGES: Final = ("truncate", "bitflip")
 

@@ -16,12 +16,9 @@ import asyncio
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from contextvars import Context, copy_context
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from splitbrain.harness.environments.simulation.process import CURRENT, Process
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.loop import SimLoop
 
 
 class SimHandle(asyncio.Handle):
@@ -51,19 +48,18 @@ class SimHandle(asyncio.Handle):
 class SimTimer(asyncio.TimerHandle):
     """A callback that is due at a virtual time, in nanoseconds."""
 
-    __slots__ = ("when_ns",)
+    __slots__ = ("_on_cancel", "when_ns")
     _callback: Any
     _args: Any
     _context: Context
     _cancelled: bool
-    _loop: Any
 
     def __init__(
         self,
         when_ns: int,
         callback: Callable[..., object],
         args: tuple[Any, ...],
-        loop: SimLoop,
+        on_cancel: Callable[[], None],
         context: Context | None,
     ) -> None:
         self.when_ns = when_ns
@@ -71,14 +67,14 @@ class SimTimer(asyncio.TimerHandle):
         self._args = args
         self._context = copy_context() if context is None else context
         self._cancelled = False
-        self._loop = loop
+        self._on_cancel = on_cancel
 
     def cancel(self) -> None:
         if not self._cancelled:
             self._cancelled = True
             self._callback = None
             self._args = None
-            self._loop.timer_cancelled()
+            self._on_cancel()
 
     def when(self) -> float:
         """The deadline in seconds, on the clock of the timer's process."""
@@ -108,12 +104,13 @@ class SimTask(asyncio.Task[Any]):
         self,
         coro: Coroutine[Any, Any, Any],
         *,
-        loop: SimLoop,
+        loop: asyncio.AbstractEventLoop,
+        sequence: int,
         name: str | None = None,
         context: Context | None = None,
         **options: Any,
     ) -> None:
-        self.sequence = loop.next_sequence()  # must be set before asyncio puts the task into its first set
+        self.sequence = sequence  # must be set before asyncio puts the task into its first set
         self.process = CURRENT.get() if context is None else context.get(CURRENT)
         super().__init__(coro, loop=loop, name=name or f"Task-{self.sequence}", context=context, **options)
 
@@ -129,7 +126,7 @@ class SimTask(asyncio.Task[Any]):
 
 
 class SimFuture(asyncio.Future[Any]):
-    """A future that hashes by the sequence number that `SimLoop.create_future` assigns."""
+    """A future that hashes by the sequence number that `BaseLoop.create_future` assigns."""
 
     sequence: int
 
@@ -141,14 +138,14 @@ class SimFuture(asyncio.Future[Any]):
 
 
 @contextmanager
-def numbered_gathers(loop: SimLoop) -> Iterator[None]:
+def numbered_gathers(next_sequence: Callable[[], int]) -> Iterator[None]:
     """Make the futures of `asyncio.gather` hash by sequence number, too."""
     gather_class: Any = asyncio.tasks._GatheringFuture  # type: ignore[attr-defined]  # it has no public name
     real_hash = gather_class.__hash__
 
     def hash_by_sequence(gather: Any) -> int:
         if not hasattr(gather, "sequence"):
-            gather.sequence = loop.next_sequence()
+            gather.sequence = next_sequence()
         sequence: int = gather.sequence
         return sequence
 

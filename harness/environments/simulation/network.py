@@ -1,13 +1,9 @@
-"""The simulated network: hosts, listeners, and the links between hosts.
-
-There is one `Link` for each ordered pair of hosts, so a cut applies equally to connections, handshakes, datagrams and
-probes. A cut drops messages that are sent while it is active; those already in flight arrive. Each link has its own
-random stream, so traffic on one link does not shift the delays of another.
+"""The simulated network: connections, datagrams and probes, on the hosts and links of `topology.py`.
 
 Handshakes work as in TCP: an unanswered SYN is retransmitted after 1, 2, 4, ... seconds, a host without a listener
 refuses the connection, and a host without power stays silent.
 
-Limits: one protocol family. A port cut affects traffic to the port, but not replies from it.
+Limits: one protocol family.
 """
 
 from __future__ import annotations
@@ -15,29 +11,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import itertools
 import os
 import socket
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any, Final, Literal
+from functools import partial
+from typing import Any, Final, Literal
 
+from splitbrain.harness.environments.simulation.base_loop import BaseLoop
 from splitbrain.harness.environments.simulation.datagram import SimDatagramTransport
-from splitbrain.harness.environments.simulation.link import PLAIN_SHAPE, Link
+from splitbrain.harness.environments.simulation.link import Link
 from splitbrain.harness.environments.simulation.pipe import Pipe
-from splitbrain.harness.environments.simulation.process import CONTROL, CURRENT, current_host
+from splitbrain.harness.environments.simulation.process import CURRENT, current_host
 from splitbrain.harness.environments.simulation.server import SimServer
+from splitbrain.harness.environments.simulation.topology import LOCAL_NAMES, Address, Topology
 from splitbrain.harness.environments.simulation.transport import SimTransport
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.interfaces.protocols import LinkShape
 from splitbrain.harness.randomness.streams import Streams
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.loop import SimLoop
-
-Address = tuple[str, int]
-HostPair = tuple[str, str]
-"""(source, destination)."""
 
 HANDSHAKE_WAITS_S: Final = (1, 2, 4, 8, 16, 32, 64)
 """Linux retransmits a SYN six times."""
@@ -52,114 +42,17 @@ BURST_WAIT_S: Final = 1.0
 ROUND_TRIP_GAP_S: Final = 0.01
 FIRST_EPHEMERAL_PORT: Final = 32768
 LAST_PORT: Final = 65535
-LOCAL_NAMES: Final = frozenset({"", "localhost", "127.0.0.1", "0.0.0.0", "::", "::1"})  # noqa: S104 - no real socket
 
 
-class Network:
+class Network(Topology):
     """Connects the hosts of one loop."""
 
-    def __init__(self, loop: SimLoop, streams: Streams, world: World) -> None:
+    def __init__(self, loop: BaseLoop, streams: Streams, world: World) -> None:
+        super().__init__(streams, world)
         self.loop = loop
-        self._streams = streams
-        self._world = world
-        self._links: dict[HostPair, Link] = {}
-        self._hosts = {CONTROL}
         self._listeners: dict[Address, SimServer] = {}
         self._datagrams: dict[Address, SimDatagramTransport] = {}
         self._next_ports: dict[str, int] = {}
-        self._dead_hosts: set[str] = set()  # hosts that are powered off or frozen
-        self._blocked_counts: dict[str, int] = {}  # by host, the number of blocked processes; never 0
-
-    # ── hosts and faults ─────────────────────────────────────────────────────────────────────────────────────────────
-
-    def add_host(self, name: str) -> None:
-        """Make a host name resolvable."""
-        self._hosts.add(name)
-
-    def link(self, source: str, destination: str) -> Link:
-        """Return the link from one host to another, creating it on first use."""
-        link = self._links.get((source, destination))
-        if link is None:
-            link = Link(source, destination, self._world, self._streams)
-            self._links[source, destination] = link
-            link.stalled = source in self._blocked_counts
-            link.refresh(has_dead_end=source in self._dead_hosts or destination in self._dead_hosts)
-        return link
-
-    def set_cuts(self, cuts: Iterable[HostPair]) -> None:
-        """Cut exactly these links."""
-        self._set_on_all_links("cut", dict.fromkeys(cuts, True), False)
-
-    def add_cuts(self, cuts: Iterable[HostPair]) -> None:
-        """Cut these links in addition, until the next `set_cuts`."""
-        for pair in cuts:
-            self.link(*pair).cut = True
-        self._refresh_links()
-
-    def set_resets(self, cuts: Iterable[HostPair]) -> None:
-        """Answer with a reset on exactly these links."""
-        self._set_on_all_links("reset", dict.fromkeys(cuts, True), False)
-
-    def set_clogs(self, pairs: Iterable[HostPair]) -> None:
-        """Clog exactly these links. Messages that were held on other links are released."""
-        self._set_on_all_links("clogged", dict.fromkeys(pairs, True), False)
-
-    def set_port_cuts(self, cuts: Iterable[HostPair], port: int, *, reset: bool) -> None:
-        """Block the destination's `port` on exactly the links in `cuts`, silently or with a `reset`."""
-        self._set_on_all_links("ports", {pair: {port: reset} for pair in cuts}, {})
-
-    def set_shapes(self, shapes: Mapping[HostPair, LinkShape]) -> None:
-        """Shape exactly these links."""
-        # Links compare their shape with PLAIN_SHAPE by identity.
-        wanted = dict(shapes)
-        for pair, shape in shapes.items():
-            if shape == PLAIN_SHAPE:
-                wanted[pair] = PLAIN_SHAPE
-        self._set_on_all_links("shape", wanted, PLAIN_SHAPE)
-
-    def _set_on_all_links(self, attribute: str, wanted: Mapping[HostPair, object], default: object) -> None:
-        """Set an attribute of every link: to its value in `wanted`, or else to `default`."""
-        for host in set(itertools.chain.from_iterable(wanted)):
-            if host == CONTROL or host not in self._hosts:
-                raise ValueError(f"{host!r} is no node whose links can be cut.")
-        for pair in wanted:
-            self.link(*pair)  # creates it if necessary
-        for pair, link in self._links.items():
-            setattr(link, attribute, wanted.get(pair, default))
-        self._refresh_links()
-
-    def set_power(self, host: str, on: bool) -> None:
-        """A host without power, or frozen, neither sends nor answers."""
-        is_on = host not in self._dead_hosts
-        if on == is_on:
-            return
-        if on:
-            self._dead_hosts.remove(host)
-        else:
-            self._dead_hosts.add(host)
-        self._refresh_links()
-
-    def set_stalled(self, host: str, on: bool) -> None:
-        """Take a host's links off the fast path while one of its processes is blocked. Calls must be paired."""
-        change = 1 if on else -1
-        self._blocked_counts[host] = self._blocked_counts.get(host, 0) + change
-        if not self._blocked_counts[host]:
-            del self._blocked_counts[host]
-        for (source, _), link in self._links.items():
-            link.stalled = source in self._blocked_counts
-        self._refresh_links()
-
-    def _refresh_links(self) -> None:
-        for (source, destination), link in self._links.items():
-            link.refresh(has_dead_end=source in self._dead_hosts or destination in self._dead_hosts)
-
-    def count_encounters(self) -> int:
-        """Count the messages that a link fault has affected so far."""
-        return sum(link.encounters for link in self._links.values())
-
-    def count_dropped_segments(self) -> int:
-        """Count the TCP segments that the current cuts have dropped. Probes are not counted."""
-        return sum(link.dropped for link in self._links.values())
 
     # ── probes ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -246,7 +139,7 @@ class Network:
         address = self._choose_local_address(host, port)
         if address in self._listeners:
             raise _make_os_error(errno.EADDRINUSE, address)
-        server = SimServer(self, address, protocol_factory)
+        server = SimServer(self.loop, address, protocol_factory, free_port=self._free_port)
         self._listeners[address] = server
         return server
 
@@ -256,7 +149,7 @@ class Network:
             raise _make_os_error(errno.EADDRNOTAVAIL, (host, port))
         return (here, port or self._take_ephemeral_port(here))
 
-    def forget(self, server: SimServer) -> None:
+    def _free_port(self, server: SimServer) -> None:
         """Free the port of a closed listener."""
         if self._listeners.get(server.address) is server:
             del self._listeners[server.address]
@@ -328,12 +221,14 @@ class Network:
             local=server.address,
             remote=local,
         )
-        client.attach(outgoing=Pipe(self, client, accepted), incoming=Pipe(self, accepted, client))
-        accepted.attach(outgoing=client.incoming, incoming=client.outgoing)
+        to_server = Pipe(self.loop, self, client, accepted)
+        to_client = Pipe(self.loop, self, accepted, client)
+        client.attach(outgoing=to_server, incoming=to_client)
+        accepted.attach(outgoing=to_client, incoming=to_server)
         protocol = protocol_factory()
         client.set_protocol(protocol)
         server.add_to_backlog()
-        client.outgoing.open(server)
+        to_server.open(partial(server.accept, accepted))
         protocol.connection_made(client)
         return client, protocol
 
@@ -357,35 +252,18 @@ class Network:
         peer = None
         if remote is not None:
             peer = (self.resolve_host(remote[0]), int(remote[1]))
-        transport = SimDatagramTransport(self, CURRENT.get(), copy_context(), address, peer)
+        transport = SimDatagramTransport(self.loop, self, self._datagrams, address, peer)
         self._datagrams[address] = transport
         protocol = protocol_factory()
         transport.set_protocol(protocol)
         self.loop.call_soon(protocol.connection_made, transport)
         return transport, protocol
 
-    def datagram_socket(self, address: Address) -> SimDatagramTransport | None:
-        """The socket that is bound to this address, if any."""
-        return self._datagrams.get(address)
-
-    def forget_datagrams(self, transport: SimDatagramTransport) -> None:
-        """Free the port of a closed socket."""
-        if self._datagrams.get(transport.address) is transport:
-            del self._datagrams[transport.address]
-
     # ── names ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def resolve(self, host: str, port: int) -> list[Any]:
         """Like `socket.getaddrinfo`."""
         return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (self.resolve_host(host), port))]
-
-    def resolve_host(self, name: str) -> str:
-        """Resolve a name, such as "localhost", from the caller's host; raises gaierror if it is unknown."""
-        if name in LOCAL_NAMES:
-            return current_host()
-        if name not in self._hosts:
-            raise socket.gaierror(socket.EAI_NONAME, f"{name!r} is no host of this simulation")
-        return name
 
     def _take_ephemeral_port(self, host: str) -> int:
         port = self._next_ports.get(host, FIRST_EPHEMERAL_PORT)

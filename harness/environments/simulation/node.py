@@ -15,19 +15,17 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from splitbrain.harness.environments.simulation.clock import MonotonicClock, WallClock
 from splitbrain.harness.environments.simulation.disk import SimDisk
 from splitbrain.harness.environments.simulation.disk_failures import DiskFailures, MachineDisk
 from splitbrain.harness.environments.simulation.handles import SimTask
+from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.process import CURRENT, Process, When
 from splitbrain.harness.history.servers import LAST_LINES, ServerExit, quote_log
 from splitbrain.harness.interfaces.protocols import Disk, Machine, ProcessState
 from splitbrain.harness.randomness.streams import Random
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.loop import SimLoop
 
 STRIKE_AT_EFFECT_SHARE: Final = 0.5
 STRIKE_WAIT_S: Final = 0.05

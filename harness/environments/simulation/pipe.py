@@ -19,15 +19,15 @@ from __future__ import annotations
 
 import errno
 from collections import deque
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Callable
+from contextvars import Context
+from typing import Final, Literal, Protocol
 
+from splitbrain.harness.environments.simulation.base_loop import BaseLoop
+from splitbrain.harness.environments.simulation.handles import SimTimer
 from splitbrain.harness.environments.simulation.link import RETRANSMIT_MIN_NS
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.handles import SimTimer
-    from splitbrain.harness.environments.simulation.network import Network
-    from splitbrain.harness.environments.simulation.server import SimServer
-    from splitbrain.harness.environments.simulation.transport import SimTransport
+from splitbrain.harness.environments.simulation.process import Process
+from splitbrain.harness.environments.simulation.topology import Topology
 
 RETRANSMIT_MAX_NS: Final = 120_000_000_000
 RETRANSMISSIONS_MAX: Final = 15
@@ -47,17 +47,36 @@ class Segment:
         parts: The data, one element per write.
         sent_ns: The virtual time of sending.
         message: The segment's number in the recording.
-        server: The listener that receives an "open".
+        accept: For an "open": makes the listener accept the connection.
     """
 
-    __slots__ = ("kind", "message", "parts", "sent_ns", "server")
+    __slots__ = ("accept", "kind", "message", "parts", "sent_ns")
 
-    def __init__(self, kind: SegmentKind, parts: list[bytes], sent_ns: int, server: SimServer | None = None) -> None:
+    def __init__(
+        self, kind: SegmentKind, parts: list[bytes], sent_ns: int, accept: Callable[[], None] | None = None
+    ) -> None:
         self.kind = kind
         self.parts = parts
         self.sent_ns = sent_ns
-        self.server = server
+        self.accept = accept
         self.message = 0
+
+
+class Endpoint(Protocol):
+    """What a pipe needs of the socket at either end. `SimTransport` explains each member."""
+
+    host: str
+    port: int
+    process: Process | None
+    context: Context
+    gone: bool
+    writing_paused: bool
+
+    def receive(self, segment: Segment) -> None: ...
+
+    def resume_if_drained(self) -> None: ...
+
+    def kernel_lost(self, error: int) -> None: ...
 
 
 class Pipe:
@@ -72,15 +91,15 @@ class Pipe:
         "_retransmissions", "_sender", "_stalled", "_tail", "_timeout_ns", "_timer", "queued_bytes",
     )  # fmt: skip
 
-    def __init__(self, network: Network, sender: SimTransport, receiver: SimTransport) -> None:
+    def __init__(self, loop: BaseLoop, topology: Topology, sender: Endpoint, receiver: Endpoint) -> None:
         self.queued_bytes = 0
-        self._loop = network.loop
+        self._loop = loop
         self._sender = sender
         self._receiver = receiver
         self._process = sender.process
         self._port = receiver.port
-        self._forward = network.link(sender.host, receiver.host)
-        self._back = network.link(receiver.host, sender.host)
+        self._forward = topology.link(sender.host, receiver.host)
+        self._back = topology.link(receiver.host, sender.host)
         self._delay_ns = self._forward.delay_ns
         self._arrival_ns = 0  # when the latest segment arrives; no later one may arrive before that
         self._tail: Segment | None = None  # the latest data segment, which further writes of its instant join
@@ -97,9 +116,9 @@ class Pipe:
 
     # ── the sender's side ────────────────────────────────────────────────────────────────────────────────────────────
 
-    def open(self, server: SimServer) -> None:
-        """Send the last message of the handshake, which makes the server accept the connection."""
-        self._send(Segment("open", parts=[], sent_ns=self._loop.virtual_ns, server=server))
+    def open(self, accept: Callable[[], None]) -> None:
+        """Send the last message of the handshake, whose arrival calls `accept`."""
+        self._send(Segment("open", parts=[], sent_ns=self._loop.virtual_ns, accept=accept))
 
     def write(self, data: bytes) -> None:
         """Send bytes."""

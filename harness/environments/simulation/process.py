@@ -6,22 +6,19 @@ process, and run on the host `CONTROL`. Each start of a server creates a new `Pr
     running ──pause──▶ paused ──resume──▶ running ──kill──▶ dead
        └─ free ◀─▶ blocked: waits in a system call, for example on a hung disk
 
-The callbacks of a paused or blocked process are held, and run in order when it continues. So are the messages that it
-sent after it blocked. The callbacks of a dead process are dropped: as after a SIGKILL, its `finally` blocks have no
-effect.
+The loop holds the callbacks of a paused or blocked process, and runs them in order when it continues. So it does with
+the messages that it sent after it blocked. The callbacks of a dead process are dropped: as after a SIGKILL, its
+`finally` blocks have no effect.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final, Literal, Protocol
+from typing import Final, Literal, Protocol
 
+from splitbrain.harness.environments.simulation.clock import MonotonicClock
 from splitbrain.harness.randomness.streams import Random
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.clock import MonotonicClock
-    from splitbrain.harness.environments.simulation.handles import ReadyHandle
 
 CONTROL: Final = "control"
 """The host of everything that is not a node."""
@@ -51,7 +48,6 @@ class Process:
         free: Whether its callbacks may run: it is running and not blocked.
         blocked, blocked_until_ns: Whether it waits in a system call, and until when if that is known.
         throttled: Whether it is blocked because it used up its CPU quota.
-        held: Callbacks that wait until it is free.
         outbox: Sends that wait until it is free.
         sockets: Its open sockets, by sequence number.
         log: Writes one log line. Uncaught errors go there.
@@ -61,7 +57,7 @@ class Process:
     """
 
     __slots__ = (
-        "blocked", "blocked_until_ns", "effect_hook", "free", "held", "host", "log", "monotonic", "number", "outbox",
+        "blocked", "blocked_until_ns", "effect_hook", "free", "host", "log", "monotonic", "number", "outbox",
         "random", "sockets", "state", "throttled", "wall_ns",
     )  # fmt: skip
 
@@ -80,7 +76,6 @@ class Process:
         self.free = True
         self.blocked = False
         self.blocked_until_ns = 0
-        self.held: list[ReadyHandle] = []
         self.outbox: list[Callable[[], None]] = []
         self.sockets: dict[int, Socket] = {}
         self.log = log
@@ -94,11 +89,6 @@ class Process:
         """Pass a disk call or a send to the `EffectHook`, if there is one."""
         if self.effect_hook is not None and self.state != "dead":
             self.effect_hook(what, when, target)
-
-    def hold(self, handle: ReadyHandle) -> None:
-        """Keep a callback for later, or drop it if the process is dead."""
-        if self.state != "dead":
-            self.held.append(handle)
 
     def pause(self) -> None:
         """SIGSTOP."""
@@ -116,7 +106,6 @@ class Process:
         """Kill the process, and close its sockets in the order in which they were opened."""
         self.state = "dead"
         self.free = False
-        self.held.clear()
         self.outbox.clear()
         for socket in list(self.sockets.values()):
             socket.owner_died(quietly)

@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from splitbrain.harness.environments.simulation.base_loop import BaseLoop
 from splitbrain.harness.environments.simulation.process import CURRENT
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.network import Address, Network
-    from splitbrain.harness.environments.simulation.transport import SimTransport
+from splitbrain.harness.environments.simulation.topology import Address
+from splitbrain.harness.environments.simulation.transport import SimTransport
 
 BACKLOG: Final = 100
 """Maximum number of connections that wait to be accepted. The backlog of a paused process fills up."""
@@ -30,16 +29,23 @@ class ListeningSocket:
 class SimServer(asyncio.AbstractServer):
     """Accepts connections in the process and context that created it."""
 
-    def __init__(self, network: Network, address: Address, protocol_factory: Callable[[], Any]) -> None:
+    def __init__(
+        self,
+        loop: BaseLoop,
+        address: Address,
+        protocol_factory: Callable[[], Any],
+        free_port: Callable[[SimServer], None],
+    ) -> None:
         self.address = address
         self.process = CURRENT.get()
         self.context = copy_context()
-        self._network = network
+        self._loop = loop
+        self._free_port = free_port
         self._protocol_factory = protocol_factory
         self._backlog_size = 0
         self._serving = True
-        self._closed = network.loop.create_future()
-        self._number = network.loop.next_sequence()
+        self._closed = loop.create_future()
+        self._number = loop.next_sequence()
         if self.process is not None:
             self.process.sockets[self._number] = self
 
@@ -71,7 +77,7 @@ class SimServer(asyncio.AbstractServer):
         if not self._serving:
             return
         self._serving = False
-        self._network.forget(self)
+        self._free_port(self)
         if self.process is not None:
             self.process.sockets.pop(self._number, None)
         if not self._closed.done():
@@ -79,14 +85,14 @@ class SimServer(asyncio.AbstractServer):
 
     def owner_died(self, quietly: bool) -> None:
         self._serving = False
-        self._network.forget(self)
+        self._free_port(self)
 
     async def wait_closed(self) -> None:
         if self._serving:
             await asyncio.shield(self._closed)
 
     def get_loop(self) -> asyncio.AbstractEventLoop:
-        return self._network.loop
+        return self._loop
 
     def is_serving(self) -> bool:
         return self._serving

@@ -7,12 +7,10 @@ from __future__ import annotations
 
 from array import array
 from heapq import heapify, heappop, heappush
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from splitbrain.harness.environments.simulation.handles import SimTimer
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.scheduling import ReadyQueue
+from splitbrain.harness.environments.simulation.scheduling import ReadyQueue
 
 SWEEP_MIN: Final = 100
 """Up to this many cancelled timers are not worth rebuilding the heap."""

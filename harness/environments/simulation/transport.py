@@ -14,14 +14,12 @@ import os
 import zlib
 from collections import deque
 from contextvars import Context
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from splitbrain.harness.environments.simulation.base_loop import BaseLoop
 from splitbrain.harness.environments.simulation.pipe import Pipe, Segment
 from splitbrain.harness.environments.simulation.process import Killed, Process
 from splitbrain.harness.environments.simulation.refusals import refuse
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.loop import SimLoop
 
 KERNEL_BUFFER_BYTES: Final = 256 * 1024
 """Combined size of both kernels' socket buffers, which fill up before the transport's own buffer."""
@@ -46,7 +44,7 @@ class SimTransport(asyncio.Transport):
 
     def __init__(
         self,
-        loop: SimLoop,
+        loop: BaseLoop,
         sequence: int,
         process: Process | None,
         context: Context,
@@ -100,8 +98,8 @@ class SimTransport(asyncio.Transport):
             elif segment.kind == "end":
                 if not self._protocol.eof_received():
                     self.close()
-            elif segment.server is not None:  # "open"
-                segment.server.accept(self)
+            elif segment.accept is not None:  # "open"
+                segment.accept()
             else:  # "reset"
                 self._lose(ConnectionResetError(errno.ECONNRESET, os.strerror(errno.ECONNRESET)))
         except Exception as error:

@@ -218,7 +218,7 @@ def test_cleanup_code_runs_after_a_deadlock():
 
 
 def test_polling_without_sleeping_is_an_error(monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.environments.simulation.loop.SPIN_CALLBACKS", 1000)
+    monkeypatch.setattr("splitbrain.harness.environments.simulation.base_loop.SPIN_CALLBACKS", 1000)
 
     async def main(loop):
         while True:  # noqa: ASYNC110 - it is what must not hang
