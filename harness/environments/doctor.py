@@ -127,7 +127,6 @@ def examine_docker(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
             return [
                 *_check_engine(client),
                 _check_base_image(client, DockerEnvironment(None).base_image),
-                _check_netem(client),
                 *_check_faults(DockerEnvironment(None), {"disk": "loop"}),
             ]
     except InfrastructureError as error:
@@ -189,20 +188,6 @@ def _check_connection(client: DockerClient) -> Diagnosis:
 def _diagnose_not_tried(capability: str) -> Diagnosis:
     remedy = "ask again after a run, which builds the image for that"
     return Diagnosis("docker", capability, available=False, detail="not tried yet", remedy=remedy, kind="extra")
-
-
-def _check_netem(client: DockerClient) -> Diagnosis:
-    from splitbrain.harness.environments.docker.availability import find_option_problem
-    from splitbrain.harness.environments.docker.trials import find_node_image
-
-    name = "--links netem"
-    if find_node_image(client) is None:
-        return _diagnose_not_tried(name)
-    reason = find_option_problem({"links": "netem"})
-    if not reason:
-        return Diagnosis("docker", name, available=True, detail="the kernel can shape links", kind="extra")
-    problem, _, remedy = reason.removeprefix(f"{name}: ").partition("; ")
-    return Diagnosis("docker", name, available=False, detail=problem, remedy=remedy, kind="extra")
 
 
 def _check_base_image(client: DockerClient, chosen: str | None) -> Diagnosis:

@@ -70,6 +70,8 @@ POSITIVE_FIELDS: Final = (
     "duration_s",
     "check_budget_s",
 )
+RETIRED_SETTINGS: Final = (("links", "queue"), ("links", "netem"), ("control", "nsenter"))
+"""Stored plans may have these settings of the docker environment. It no longer has them, so they are ignored."""
 
 
 @dataclass(frozen=True)
@@ -322,6 +324,8 @@ def fill_in_options(selection: Selection) -> dict[str, Setting]:
     known = {option.name: option for option in selection.options}
     settings = {name: option.default for name, option in known.items()}
     for name, value in selection.plan.options.items():
+        if (name, value) in RETIRED_SETTINGS:
+            continue
         if name in known:
             settings[name] = _check_option(known[name], value)
         elif not find_environments_with(name):  # one plan file may have options for several environments

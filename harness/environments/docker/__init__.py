@@ -6,6 +6,6 @@
 - `provision`, `containers`, `node`, `cluster`, `kept_log`: the containers of a run
 - `access` (with `loopback`, `tunnel`, `relay`): reaching nodes, with or without a route
 - `control`, `remotes`, `host`: running commands on nodes
-- `network` (with `rules`, `netem`), `processes`, `clocks`, `disks` (with `volume`): the fault interfaces
+- `network` (with `rules`), `processes`, `clocks`, `disks` (with `volume`): the fault interfaces
 - `leftovers`, `owner`: cleaning up after a killed harness
 """

@@ -21,14 +21,13 @@ from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, X86_64, 
 from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import find_machine
 from splitbrain.harness.environments.docker.host import MINIMAL_ENVIRONMENT, why_no_host_access
-from splitbrain.harness.environments.docker.netem import why_no_netem
 from splitbrain.harness.environments.docker.trials import fails_on_engine
 from splitbrain.harness.environments.docker.volume import why_no_loop_device
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import System
 
 OPTIONS: Final = (
-    Option("control", default="ssh", help="docker: how commands reach the nodes", choices=("ssh", "exec", "nsenter")),
+    Option("control", default="ssh", help="docker: how commands reach the nodes", choices=("ssh", "exec")),
     Option(
         "disk",
         default="image",
@@ -37,12 +36,6 @@ OPTIONS: Final = (
     ),
     Option("clocks", default="wall", help="docker: which clocks are affected by clock faults", choices=("wall", "all")),
     CLOCK_METHOD,
-    Option(
-        "links",
-        default="queue",
-        help="docker: how links are slowed down; netem needs the kernel module sch_netem",
-        choices=("queue", "netem"),
-    ),
     Option(
         "port",
         default="",
@@ -59,10 +52,18 @@ OPTIONS: Final = (
 )
 """The environment's options."""
 LOOP_DISK_FAULTS: Final = ("power", "disk-full", "disk-read-only", "disk-slow", "disk-hung")
-SHAPE_FAULTS: Final = ("packet", "latency", "loss", "bandwidth", "packet-reorder", "packet-duplicate", "packet-corrupt")
-CLOG_FAULTS: Final = ("clog", "swizzle")
-QUEUE_FAULTS: Final = SHAPE_FAULTS + CLOG_FAULTS
-"""The faults that need the packet queue. With `--links netem`, only CLOG_FAULTS do."""
+QUEUE_FAULTS: Final = (
+    "packet",
+    "latency",
+    "loss",
+    "bandwidth",
+    "packet-reorder",
+    "packet-duplicate",
+    "packet-corrupt",
+    "clog",
+    "swizzle",
+)
+"""The faults that need the packet queue."""
 QUEUE_TRIAL: Final = "import sys; sys.path.insert(0, sys.argv[1]); import link_queue; link_queue.bind(7)"
 """Tries to bind a packet queue. Runs in a temporary network namespace."""
 NO_QUEUE: Final = "does not queue packets; load its module nfnetlink_queue"
@@ -75,8 +76,7 @@ def find_lacking_faults(options: Mapping[str, Any], system: System | None = None
         reasons |= dict.fromkeys(LOOP_DISK_FAULTS, reason)
     reasons |= find_lacking_clocks(options, find_architecture(), system)
     if reason := _why_no_queue_on_engine():
-        faults = CLOG_FAULTS if options.get("links") == "netem" else QUEUE_FAULTS
-        reasons |= dict.fromkeys(faults, reason)
+        reasons |= dict.fromkeys(QUEUE_FAULTS, reason)
     if "disk-slow" not in reasons and not _can_throttle_disks():
         reasons["disk-slow"] = "this kernel has no control group that throttles disks; boot one with blkio or io"
     return reasons
@@ -92,10 +92,6 @@ def find_option_problem(options: Mapping[str, Any]) -> str | None:
     """Why these options don't work on this machine; None if they do."""
     if options.get("disk") == "loop" and (reason := why_no_loop_disks(options)):
         return f"--disk loop: {reason}"
-    if options.get("links") == "netem" and (reason := why_no_netem()):
-        return f"--links netem: {reason}"
-    if options.get("control") == "nsenter" and (reason := why_no_host_access()):
-        return f"--control nsenter: {reason}"
     return None
 
 

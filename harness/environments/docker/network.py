@@ -1,9 +1,8 @@
 """Network faults: cuts are packet filter rules on each node, and shapes and clogs use a packet queue.
 
 `rules.py` translates faults into rules. For slow, lossy and clogged links, the receiving node's filter hands packets to
-`link_queue.py`; with `--links netem`, the sending node's kernel shapes them (`netem.py`). Only traffic between nodes is
-affected, so clients and the harness always reach every node. Rules belong to the node, and survive restarts of its
-server.
+`link_queue.py`. Only traffic between nodes is affected, so clients and the harness always reach every node. Rules
+belong to the node, and survive restarts of its server.
 
 A probe is a single datagram. The destination reports its arrival over the control connection, so a probe tests only one
 direction.
@@ -26,7 +25,6 @@ from typing import Any, Final, Literal
 import msgspec
 
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.environments.docker import netem
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node_image import CONNECT, HEARD_FOLDER, PROBE_PORT, TELL_LINKS
 from splitbrain.harness.environments.docker.rules import (
@@ -62,22 +60,19 @@ class IptablesNet(CountsPackets):
     Args:
         control: Runs commands on the nodes.
         ports: TCP ports on which the product listens; a link that is cut is probed there, too.
-        by_netem: Whether the sending node's kernel makes links slow, instead of the queue.
 
     Attributes:
         renumbered: By node and usual number of a port, the number that it has on that node.
     """
 
-    def __init__(self, control: Control, ports: Sequence[int] = (), *, by_netem: bool = False) -> None:
+    def __init__(self, control: Control, ports: Sequence[int] = ()) -> None:
         self._control = control
         self._ports = tuple(ports)
-        self._by_netem = by_netem
         self.renumbered: dict[tuple[str, int], int] = {}
         self._addresses: dict[str, tuple[str, ...]] = {}
         self._faults = LinkFaults()
         self._shapes: dict[Cut, LinkShape] = {}
         self._clogged: frozenset[Cut] = frozenset()
-        self._netem_links: frozenset[Cut] = frozenset()
 
     async def cut(self, cuts: Iterable[Cut]) -> None:
         """Replace the cuts on every node.
@@ -104,10 +99,7 @@ class IptablesNet(CountsPackets):
 
     async def shape(self, links: Mapping[Cut, LinkShape]) -> None:
         shapes = {cut: shape for cut, shape in links.items() if shape != UNSHAPED}
-        if self._by_netem:
-            await self._apply_netem(shapes)
-        else:
-            await self._apply_queue_faults(shapes, self._clogged)
+        await self._apply_queue_faults(shapes, self._clogged)
 
     async def clog(self, links: Iterable[Cut]) -> None:
         await self._apply_queue_faults(self._shapes, frozenset(links))
@@ -232,18 +224,6 @@ class IptablesNet(CountsPackets):
     async def count_connection_packets(self) -> int:
         outputs = await self._check_on_all(self._control.nodes, SAVE)
         return sum(map(count_established_packets, outputs))
-
-    async def _apply_netem(self, shapes: dict[Cut, LinkShape]) -> None:
-        """Replace the netem shapes on all affected senders."""
-        senders = sorted({source for source, _ in {*shapes, *self._netem_links}})
-        for node in senders:
-            peers = {}
-            for (source, destination), shape in shapes.items():
-                if source == node:
-                    peers[self._control.addresses[destination]] = shape
-            await self._control.run(node, netem.DROP_ALL, repeatable=True)
-            await self._control.check(node, netem.BATCH, stdin=netem.format_batch(peers))
-        self._netem_links = frozenset(shapes)
 
     async def _apply_queue_faults(self, shapes: dict[Cut, LinkShape], clogged: frozenset[Cut]) -> None:
         """Configure the queue daemons first, and only then route packets to them."""

@@ -29,14 +29,13 @@ from splitbrain.harness.environments.docker.containers import (
 from splitbrain.harness.environments.docker.control import Control, Remote
 from splitbrain.harness.environments.docker.disks import DockerDisks
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
-from splitbrain.harness.environments.docker.host import ContainerOnHost
 from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node import DockerNode, RunContext
 from splitbrain.harness.environments.docker.node_image import CAPTURE, FILE_CALLS, LOG_FOLDER, TRACER_STATE
 from splitbrain.harness.environments.docker.owner import identify_this_process
 from splitbrain.harness.environments.docker.processes import DockerProcesses
-from splitbrain.harness.environments.docker.remotes import ThreadedRemote, run_with_exec, run_with_nsenter
+from splitbrain.harness.environments.docker.remotes import ThreadedRemote, run_with_exec
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import Volume, plan_volumes, thaw_disks
 from splitbrain.harness.environments.ledger import Ledger
@@ -119,7 +118,7 @@ class Provision:
         if own_options.get("capture"):
             start_capture = ["sh", "-c", START_CAPTURE, "capture", *CAPTURE]
             await control.everywhere(nodes, lambda node: control.check(node, start_capture))
-        net = self._make_net(control, product, by_netem=own_options.get("links") == "netem")
+        net = self._make_net(control, product)
 
         members = await self._supervision.enter_async_context(start_nodes(list(self._nodes.values())))
         cluster = DockerCluster(self._nodes, members, image, net, self._read_logs)
@@ -167,8 +166,8 @@ class Provision:
         if failed_tunnel:
             raise InfrastructureError(failed_tunnel)
 
-    def _make_net(self, control: Control, product: System, *, by_netem: bool) -> IptablesNet:
-        net = IptablesNet(control, tuple(product.ports.values()), by_netem=by_netem)
+    def _make_net(self, control: Control, product: System) -> IptablesNet:
+        net = IptablesNet(control, tuple(product.ports.values()))
         for node, endpoint in self._endpoints.items():
             for port_name, number in endpoint.ports.items():
                 net.renumbered[node, product.ports[port_name]] = number
@@ -208,7 +207,7 @@ class Provision:
 
     def _connect(self, containers: Sequence[NodeContainer], method: str) -> Control:
         """Connect to each node with the method that `--control` selects."""
-        methods = {"ssh": self._connect_by_ssh, "exec": self._connect_by_exec, "nsenter": self._connect_by_nsenter}
+        methods = {"ssh": self._connect_by_ssh, "exec": self._connect_by_exec}
         connect = methods[method]
         remotes = {container.node: connect(container) for container in containers}
         addresses = {container.node: container.address for container in containers}
@@ -223,10 +222,6 @@ class Provision:
     def _connect_by_exec(self, node: NodeContainer) -> Remote:
         run = partial(run_with_exec, self._client, node.node, node.container)
         return ThreadedRemote(node.node, run, self._threads.pool)
-
-    def _connect_by_nsenter(self, node: NodeContainer) -> Remote:
-        container = ContainerOnHost(node=node.node, container=node.container, pid=node.pid)
-        return ThreadedRemote(node.node, partial(run_with_nsenter, container), self._threads.pool)
 
     async def _ask_tracer(self, node: str, verb: str, question: bytes) -> str:
         assert self._control is not None

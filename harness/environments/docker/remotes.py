@@ -1,7 +1,8 @@
 """Two alternatives to SSH for running commands on a node: Docker's exec, and nsenter.
 
-Exec needs only the engine, and takes about 50 ms per command. nsenter takes about 2 ms, but needs root on the engine's
-machine. In both cases the command joins the container's control groups, so the container's limits apply.
+Exec is `--control exec`. It needs only the engine, and takes about 50 ms per command. nsenter takes about 2 ms, but
+needs root on the engine's machine; the probes of disks and the environment `compose` use it. In both cases the command
+joins the container's control groups, so the container's limits apply.
 
 Limits: with exec, a command that times out keeps running on the node.
 """

@@ -254,3 +254,12 @@ def test_an_invalid_threshold_is_refused(tmp_path, toml, complaint):
 def test_the_printed_command_keeps_an_option_whose_default_depends_on_the_client():
     plan = parse_plan("--server", "serve", "--client", "ask", "--cas", "true", "--nemesis", "kill")
     assert parse_plan(*shlex.split(repeat_command(plan))[2:]) == plan
+
+
+@pytest.mark.parametrize("links", ["queue", "netem"])
+def test_a_stored_plan_with_settings_that_docker_no_longer_has_gets_the_defaults(tmp_path, links):
+    file = tmp_path / "plan.toml"
+    file.write_text(f"on = 'docker'\n[options]\nlinks = '{links}'\ncontrol = 'nsenter'\n")
+    options = parse_plan(str(file)).options
+    assert options["control"] == "ssh"
+    assert "links" not in options

@@ -14,7 +14,7 @@ from splitbrain.reports.terminal.doctor import print_details, print_overview
 
 DOCKER = [
     Diagnosis("docker", "engine", available=True, detail="Docker 28"),
-    Diagnosis("docker", "netem", available=False, detail="no netem", remedy="load it", kind="extra"),
+    Diagnosis("docker", "ports", available=False, detail="no ports", remedy="load it", kind="extra"),
     Diagnosis("docker", "freeze", available=False, detail="not possible", remedy="use pause", kind="fault"),
     Diagnosis("docker", "kill", available=True, detail="", kind="fault"),
     Diagnosis("docker", "power", available=True, detail="with --disk loop", kind="fault"),
@@ -48,7 +48,7 @@ def test_the_details_put_faults_into_one_row_if_the_same_holds_for_them(capsys: 
     assert main(["doctor", "docker"]) == 0
     assert capsys.readouterr().out.splitlines() == [
         "✓ engine  Docker 28",
-        "✗ netem   no netem",
+        "✗ ports   no ports",
         "          → load it",
         "✓ faults  kill, pause",
         "✓ faults  power: with --disk loop",

@@ -13,17 +13,10 @@ import pytest
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments import doctor
-from splitbrain.harness.environments.docker.availability import find_option_problem
 from splitbrain.harness.environments.docker.engine import EngineMachine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.images import DEFAULT_BASE, MADE_BASE
 from splitbrain.harness.faults.catalogue import general_faults
-
-
-def refused_switches() -> list[str]:
-    """The options, other than faults, that this machine does not support."""
-    switches = {"--clock-by vdso": {"clock_by": "vdso"}, "--links netem": {"links": "netem"}}
-    return [words for words, switch in switches.items() if find_option_problem(switch) is not None]
 
 
 def lacking_with_loop() -> dict[str, str]:
@@ -64,7 +57,6 @@ def examine(monkeypatch: pytest.MonkeyPatch, engine: FakeEngine) -> dict[str, do
     node_image = None if engine.way == "no image" else "sha256:2"
     monkeypatch.setattr("splitbrain.harness.environments.docker.trials.find_node_image", lambda _client: node_image)
     monkeypatch.setattr("splitbrain.harness.environments.docker.environment.try_connection", try_connection)
-    monkeypatch.setattr("splitbrain.harness.environments.docker.availability.why_no_netem", lambda: "no netem; load it")
     monkeypatch.setattr("splitbrain.harness.environments.docker.availability._try_queue_in_container", lambda: None)
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine.connect", connect)
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine._ask_machine", lambda _host: engine.machine)
@@ -128,10 +120,7 @@ def test_a_good_machine_can_do_all_that_the_environment_offers(monkeypatch: pyte
     assert findings["base image"].detail == f"{MADE_BASE} is on this machine"
     lacking = lacking_with_loop()
     assert findings.keys() >= general_faults().keys()
-    assert {capability for capability, finding in findings.items() if not finding.available} == {
-        *lacking,
-        *refused_switches(),
-    }
+    assert {capability for capability, finding in findings.items() if not finding.available} == set(lacking)
 
 
 def test_every_missing_capability_has_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -139,7 +128,7 @@ def test_every_missing_capability_has_a_remedy(monkeypatch: pytest.MonkeyPatch) 
     findings = examine(monkeypatch, FakeEngine(way="no image"))
     lacking = [capability for capability, finding in findings.items() if not finding.available]
     faults = [kind for kind in general_faults() if kind in lacking_with_loop()]
-    assert lacking == ["way to containers", "base image", *refused_switches(), *faults]
+    assert lacking == ["way to containers", "base image", *faults]
     assert all(findings[capability].remedy for capability in lacking)
     assert findings["base image"].remedy.startswith(f"docker pull {DEFAULT_BASE}")
 

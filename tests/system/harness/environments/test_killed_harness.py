@@ -193,7 +193,7 @@ def test_a_harness_on_docker_that_is_killed_leaves_nothing_behind(tmp_path: Path
 @pytest.mark.loop
 @pytest.mark.real_time
 def test_a_harness_on_docker_with_disks_that_is_killed_leaves_no_loop_device(tmp_path: Path) -> None:
-    kill_at_moments(tmp_path, 3, 18.0, 13, "docker", "--disk", "loop", "--control", "nsenter")
+    kill_at_moments(tmp_path, 3, 18.0, 13, "docker", "--disk", "loop")
 
 
 @pytest.mark.torture

@@ -113,12 +113,11 @@ def test_a_dead_container_is_named_and_its_logs_are_kept(tmp_path: Path) -> None
     assert made_by(run_id) == []
 
 
-@pytest.mark.parametrize("way", ["exec", pytest.param("nsenter", marks=pytest.mark.loop)])
-def test_nodes_are_reached_by_other_ways_than_ssh(way: str) -> None:
-    run_id = f"test-{way}-{os.getpid()}"
+def test_nodes_are_reached_by_exec_instead_of_ssh() -> None:
+    run_id = f"test-exec-{os.getpid()}"
 
     async def scenario() -> None:
-        options = {"control": way}
+        options = {"control": "exec"}
         async with DockerEnvironment(None).cluster(CountingSystem(), ("n1", "n2"), options, run_id) as cluster:
             await CountingSystem().wait_ready(cluster, {}, 60.0)
             control = cluster.net._control
