@@ -19,15 +19,15 @@ import msgspec
 import numpy as np
 
 from splitbrain.checkers.health.availability import measure_faults
-from splitbrain.checkers.health.coverage import Activity, Coverage, find_commonest, write_reason
+from splitbrain.checkers.health.coverage import Coverage, write_reason
 from splitbrain.checkers.health.evidence import RecordedRun
 from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import format_count, join_words
 from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import count_hits, list_circumstances
-from splitbrain.harness.history.faults import FaultWindow, fault_windows, name_fault
-from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED, Op
+from splitbrain.harness.history.faults import FaultWindow, name_fault
+from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.verdicts.result import Claim, Counts, ErrorCount, FaultEvidence, FaultHits, Result
@@ -50,39 +50,6 @@ class Decision(NamedTuple):
     outcome: Outcome
     clause: str
     reason: str = ""
-
-
-def build_stream_result(
-    verdicts: Sequence[Verdict],
-    title: str,
-    counts: Counts,
-    faults: Sequence[Op],
-    *,
-    activity: Activity,
-    duration_ns: int,
-    truncated: str,
-) -> Result:
-    """Build the result of a history that was judged event by event.
-
-    Args:
-        faults: The events of the nemesis.
-        duration_ns: The time of the last event.
-        truncated: Why the history is incomplete, or "".
-    """
-    gaps = list(activity.find_gaps())
-    why_untested = write_reason(gaps, find_commonest(activity.errors)) if gaps else ""
-    decision = decide_outcome(verdicts, why_untested)
-    return Result(
-        outcome=decision.outcome,
-        headline=f"{decision.clause}.",
-        title=escape_unencodable(title),
-        counts=counts,
-        verdicts=tuple(verdicts),
-        reason=decision.reason,
-        duration_ns=duration_ns,
-        faults=_list_fault_evidence(fault_windows(faults)),
-        truncated=truncated,
-    )
 
 
 def build_failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Result:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Protocol, Self, runtime_checkable
+from typing import TYPE_CHECKING, Self
 
 from splitbrain.harness.generator import Generator, clients, stagger
 from splitbrain.harness.history import Header
@@ -16,15 +16,6 @@ from splitbrain.workloads.roles import Roles
 
 if TYPE_CHECKING:  # `run --help` loads a workload, and must not wait for the checkers
     from splitbrain.checkers.core.protocol import Checker
-    from splitbrain.checkers.streaming import StreamingChecker
-
-
-@runtime_checkable
-class Streamed(Protocol):
-    """A workload that can be judged while it runs."""
-
-    def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
-        """Create new streaming checkers for one run."""
 
 
 class Workload:

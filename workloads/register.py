@@ -34,7 +34,6 @@ from splitbrain.workloads.roles import Roles, assign_roles
 
 if TYPE_CHECKING:  # `splitbrain run --help` loads this workload, and should not wait for NumPy and the checkers
     from splitbrain.checkers.core.protocol import Checker
-    from splitbrain.checkers.streaming import StreamingChecker
 
 WRITE_ONCE: Final = "w"
 """The prefix of write-once keys."""
@@ -211,11 +210,6 @@ class RegisterWorkload(Workload):
         if not environment_traits(plan.on).is_simulated:
             questions += _list_refused(events)
         return read_back(plan, questions)
-
-    def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
-        from splitbrain.checkers.streaming import StreamingRegister
-
-        return (StreamingRegister(self.header(plan)),)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         """Durability follows from linearizability, but its checker names and counts the lost writes."""

@@ -21,9 +21,7 @@ from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.sessions import Sessions, Token
 from splitbrain.checkers.sessions.definition import MR, RYW
-from splitbrain.checkers.sessions.stream_by_time import StreamingSessionsByTime
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.checkers.streaming import StreamingChecker, StreamingSessions
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
@@ -152,12 +150,6 @@ class SessionWorkload(Workload):
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Read every key that was written from every node."""
         return ask_every_node(plan, list_reads(events, ("write",)))
-
-    def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
-        """Check the two guarantees by versions, and by real time for systems that report no versions."""
-        header = self.header(plan)
-        by_time = [StreamingSessionsByTime(header, guarantee) for guarantee in GUARANTEES]
-        return (StreamingSessions(header, GUARANTEES), *by_time)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (Sessions(GUARANTEES), Durability(), Extra(Token()), Extra(Staleness()))

@@ -15,9 +15,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from splitbrain.checkers.core.protocol import Checker
-from splitbrain.checkers.streaming import StreamingChecker
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.checkers.transactions.stream import StreamingTransactions
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -134,9 +132,6 @@ class TxnWorkload(Workload):
                 written_keys.update(step[1] for step in op.value if step[0] in WRITES)  # a step is [f, key, value]
         reads = [Op(f="txn", value=[["r", key, None]]) for key in sort_naturally(written_keys)]
         return ask_every_node(plan, reads)
-
-    def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
-        return (StreamingTransactions(self.header(plan)),)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (Transactions(),)

@@ -1,9 +1,7 @@
-"""Measure the session, staleness and streaming checkers.
+"""Measure the session and staleness checkers.
 
     python benchmarks/checkers/sessions.py                     each checker on 100,000 operations
     python benchmarks/checkers/sessions.py 1000000             another length; no re-check above 100,000
-    python benchmarks/checkers/sessions.py write FILE 1000000  only write a history of that length
-    python benchmarks/checkers/sessions.py stream FILE         stream it, and print the time and peak memory
     python benchmarks/checkers/sessions.py values 100000       a grid of histories without versions
     python benchmarks/checkers/sessions.py apart 100000        replicas that apply writes in different orders
 
@@ -15,7 +13,6 @@ different order than they complete. Times are processor seconds and exclude gene
 from __future__ import annotations
 
 import gc
-import resource
 import sys
 import tempfile
 import time
@@ -34,8 +31,6 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.checkers.streaming import StreamingRegister, StreamingSessions
-from splitbrain.checkers.streaming.files import check_stream
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.reader import read_history
@@ -158,17 +153,6 @@ def generate_without_versions(operations: int) -> Iterator[Op]:
     """Yield the history of `generate`, without its versions."""
     for op in generate(operations):
         yield msgspec.structs.replace(op, version=None)
-
-
-def generate_linearizable(operations: int) -> Iterator[Op]:
-    """Yield the history of `generate`, changed so that every read returns the value of the latest write."""
-    latest: dict[str, int] = {}
-    for op in generate(operations):
-        if op.type == "ok" and op.f == "write":
-            latest[op.key] = op.value
-        if op.type == "ok" and op.f == "read":
-            op = msgspec.structs.replace(op, value=latest.get(op.key))
-        yield op
 
 
 def write_file(path: Path, operations: int) -> None:
@@ -355,14 +339,6 @@ def print_row(name: str, history: History, checker: Any) -> None:
     print(f"{name:<{NAME_WIDTH}}{check_s:>8.2f}{rate:>12,.0f}{recheck:>10}  {verdict.answer}", flush=True)
 
 
-def print_streaming_row(checker: Any, events: Sequence[Op], operations: int) -> None:
-    """Measure one streaming checker and print its row of the main table."""
-    _, seconds = time_call(lambda: [checker.event(op) for op in events])
-    answers = ", ".join({verdict.answer for verdict in checker.verdicts()})
-    name = f"streaming {checker.info.name}, {checker.held():,} entries in memory"
-    print(f"{name:<{NAME_WIDTH}}{seconds:>8.2f}{operations / seconds:>12,.0f}{'':>10}  {answers}", flush=True)
-
-
 def print_main_table(path: Path, operations: int) -> None:
     """Write a history to `path` and measure every checker. Events are loaded from that file on demand."""
     write_file(path, operations)
@@ -390,10 +366,6 @@ def print_main_table(path: Path, operations: int) -> None:
     hundredth = operations // 100
     shortest = History(HEADER, list(generate_without_versions(hundredth)))
     print_row(f"sequential, {hundredth:,} operations", shortest, Sequential())
-
-    print_streaming_row(StreamingSessions(HEADER), history.events, operations)
-    register_header = Header(splitbrain=1, model="register")
-    print_streaming_row(StreamingRegister(register_header), list(generate_linearizable(operations)), operations)
 
 
 def measure_cells(history: History, checkers: Sequence[Any]) -> str:
@@ -429,16 +401,6 @@ def print_causal_grid(operations: int) -> None:
         print(f"| {sessions} sessions, {keys} keys | {measure_cells(history, [Causal()])} |", flush=True)
 
 
-def measure_stream(path: Path) -> None:
-    """Check a file as a stream and print the time, peak memory and verdicts."""
-    result, seconds = time_call(check_stream, path)
-    peak_mib = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
-    operations = result.counts.operations
-    print(f"{operations:,} operations in {seconds:.1f} s CPU, {operations / seconds:,.0f}/s, peak {peak_mib:,.0f} MiB")
-    for verdict in result.verdicts:
-        print(f"  {verdict.checker}: {verdict.answer}. {verdict.summary} {verdict.reason}")
-
-
 def parse_length(words: Sequence[str]) -> int:
     """Return the number of operations that the first word gives, or the default."""
     return int(words[0]) if words else DEFAULT_LENGTH
@@ -447,10 +409,6 @@ def parse_length(words: Sequence[str]) -> int:
 def main(words: Sequence[str]) -> None:
     """Run the measurement that the command line selects."""
     match words:
-        case ["write", path, operations]:
-            write_file(Path(path), int(operations))
-        case ["stream", path]:
-            measure_stream(Path(path))
         case ["apart", *rest]:
             print_causal_grid(parse_length(rest))
         case ["values", *rest]:

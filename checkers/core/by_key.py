@@ -14,10 +14,10 @@ Limits: sending a part to its worker costs about a microsecond per event. A sing
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Executor, Future, as_completed
 from dataclasses import dataclass
-from typing import Any, Final, Protocol, overload, runtime_checkable
+from typing import Any, Final, Protocol, runtime_checkable
 
 import numpy as np
 
@@ -28,6 +28,7 @@ from splitbrain.checkers.core.verdict_facts import build_failure_verdict, with_f
 from splitbrain.checkers.core.wording import format_key
 from splitbrain.harness.base.workers import open_pool
 from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.events import EventSubset
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Verdict, pick_worst_answer
 
@@ -36,31 +37,6 @@ PARTS: Final = 16
 ANOMALIES_MAX: Final = 100
 KEYS_NAMED_MAX: Final = 3
 """A reason names at most this many undecided keys."""
-
-
-class EventSubset(Sequence[Op]):
-    """A subset of a history's events that keeps their original indices. Iteration skips the missing ones."""
-
-    def __init__(self, events: Mapping[int, Op], length: int) -> None:
-        self._events = dict(sorted(events.items()))
-        self._length = length
-
-    def __len__(self) -> int:
-        return self._length
-
-    @overload
-    def __getitem__(self, index: int) -> Op: ...
-    @overload
-    def __getitem__(self, index: slice) -> list[Op]: ...
-    def __getitem__(self, index: int | slice) -> Op | list[Op]:
-        if isinstance(index, slice):
-            return [self._events[i] for i in range(*index.indices(self._length)) if i in self._events]
-        if index < 0:
-            index += self._length
-        return self._events[index]
-
-    def __iter__(self) -> Iterator[Op]:
-        return iter(self._events.values())
 
 
 @runtime_checkable

@@ -91,6 +91,9 @@ class CheckerInfo:
         polls_budget: Whether it always ends soon after `Budget.spent` becomes true. If not, it runs in a separate
             process, which is killed when the time is up.
         per_key: Whether it judges each key by itself, and reports at most one anomaly for each.
+        judges_prefixes: Whether a violation at the start of a history is one of the whole, whatever follows.
+            Operations that are still open count as indeterminate, and versions are left out. If so, the checker can
+            stop a run: see `checkers.core.watching`.
         models: The models of histories that it understands; () for all.
         unsupported: Functions of these models that it cannot judge.
         cost: Its running time, for `splitbrain list checkers`. n is the number of operations, s that of sessions, and k
@@ -107,6 +110,7 @@ class CheckerInfo:
     needs_real_time: bool = True
     polls_budget: bool = False
     per_key: bool = False
+    judges_prefixes: bool = False
     models: tuple[str, ...] = ()
     unsupported: tuple[str, ...] = ()
     cost: str = ""

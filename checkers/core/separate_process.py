@@ -21,19 +21,20 @@ from __future__ import annotations
 
 import atexit
 import importlib.util
+import math
 import os
 import pickle
 import resource
 import signal
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.machinery import ModuleSpec
 from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 import cloudpickle
 
@@ -50,6 +51,7 @@ from splitbrain.harness.verdicts.verdict import Verdict
 START_S: Final = 30.0
 """The process may take this long to start and to import the checker, however little is left of the budget."""
 WATCH_S: Final = 0.01
+LOW_PRIORITY: Final = 10
 _STATUS: Final = Path("/proc/self/status")
 
 T = TypeVar("T")
@@ -118,12 +120,7 @@ def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float)
         TimeIsUp: The process was killed at the hard limit.
         ProcessError: The function cannot be copied, needs too much memory, or ends the process.
     """
-    try:
-        task = cloudpickle.dumps(function)
-    except Exception as error:
-        raise ProcessError(
-            f"it cannot be copied to another process ({error}): let it poll its budget, and set polls_budget"
-        ) from error
+    task = _pickle_task(function)
     process = _take_process()
     try:
         result: T = process.call(task, budget, times)
@@ -137,21 +134,73 @@ def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float)
     return result
 
 
+def _pickle_task(function: Callable[[Budget], Any]) -> bytes:
+    try:
+        task: bytes = cloudpickle.dumps(function)
+    except Exception as error:
+        raise ProcessError(
+            f"it cannot be copied to another process ({error}): let it poll its budget, and set polls_budget"
+        ) from error
+    return task
+
+
+class BackgroundCall(Generic[T]):
+    """Calls a function in a process of its own, at a low priority and without limits. The caller must `kill` it."""
+
+    def __init__(self, function: Callable[[Budget], T]) -> None:
+        task = _pickle_task(function)
+        self._process = _CheckerProcess()
+        self._result: T | None = None
+        with suppress(OSError):  # `poll` reports a process that has ended
+            os.setpriority(os.PRIO_PROCESS, self._process.process.pid, LOW_PRIORITY)
+        with suppress(ConnectionError):
+            self._process.send_task(task)
+            self._process.send_limits(seconds=math.inf, spent_s=0.0, mebibytes=0)
+
+    def poll(self) -> T | None:
+        """Return the result, or None if the function is still running. This does not wait.
+
+        Raises:
+            ProcessError: The function has failed, or its process has ended.
+        """
+        connection = self._process.connection
+        while self._result is None and connection.poll():
+            try:
+                kind, content = connection.recv()
+            except (EOFError, ConnectionError):
+                raise ProcessError("its process ended before it had a result") from None
+            if kind == "error":
+                raise ProcessError(content)
+            if kind == "result":
+                self._result = content
+        return self._result
+
+    def kill(self) -> None:
+        """End the process, whether or not it has a result."""
+        self._process.kill()
+
+
 class _CheckerProcess(ChildProcess):
     """A process that runs `serve`."""
 
     def __init__(self) -> None:
         super().__init__(f"{__name__}:serve")
 
+    def send_task(self, task: bytes) -> None:
+        self.connection.send((sys.path, Path.cwd(), _list_source_files(), task))
+
+    def send_limits(self, seconds: float, spent_s: float, mebibytes: int) -> None:
+        self.connection.send((seconds, spent_s, mebibytes))
+
     def call(self, task: bytes, budget: Budget, times: float) -> Any:
         """Send a task, and relay its progress until it has a result."""
         try:
-            self.connection.send((sys.path, Path.cwd(), _list_source_files(), task))
+            self.send_task(task)
             start_limit = Budget(seconds=max(START_S, budget.limit_s(times)), now_ns=clock.monotonic_ns)
             self._receive(start_limit)  # "loaded"
 
             spent_s = budget.seconds - budget.left_s()
-            self.connection.send((budget.seconds, spent_s, budget.mebibytes))
+            self.send_limits(budget.seconds, spent_s, budget.mebibytes)
             limit = Budget(seconds=budget.limit_s(times), now_ns=clock.monotonic_ns)
             while True:
                 kind, content = self._receive(limit)

@@ -38,10 +38,10 @@ class Untimed:
         return self.checker.info
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        return weaken_verdict(self.checker.check(history, budget))
+        return _weaken_verdict(self.checker.check(history, budget))
 
 
-def weaken_verdict(verdict: Verdict) -> Verdict:
+def _weaken_verdict(verdict: Verdict) -> Verdict:
     """Weaken a verdict that relies on real time, for a history that has none."""
     if verdict.answer == "valid":
         summary = f"{verdict.summary} That is, if events happened in the order of the file."

@@ -10,7 +10,7 @@
     adds of one amount return nothing         `_UnnumberedCounter`: only how many were counted matters. Exact.
     anything else                             Numbers must lie within `Bounds`. Then a search decides (NP-hard).
 
-`CounterBounds` checks only the bounds, like the counter test of Jepsen. `counter_stream` judges during a run.
+`CounterBounds` checks only the bounds, like the counter test of Jepsen.
 """
 
 from __future__ import annotations

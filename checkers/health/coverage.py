@@ -20,11 +20,10 @@ from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.functions import READING_STEPS, READS, WRITES, list_steps
-from splitbrain.harness.history.operations import FAIL, INFO, OK
+from splitbrain.harness.history.operations import OK
 from splitbrain.harness.verdicts.result import ErrorCount, Gap
 from splitbrain.harness.verdicts.verdict import Verdict
 
-STATUSES: Final = {"ok": OK, "fail": FAIL, "info": INFO}
 MISMATCH: Final = "mismatch"
 ERRORS_QUOTED: Final = 3
 ERROR_LENGTH_MAX: Final = 100
@@ -33,7 +32,7 @@ FIX_ERRORS: Final = "Remove the cause of the errors."
 
 @dataclass
 class Activity:
-    """What the operations of a history tried and achieved. It takes them one by one, so a stream can use it too.
+    """What the operations of a history tried and achieved.
 
     Attributes:
         initial: The state of an object before its first operation.

@@ -6,7 +6,6 @@ The definition is from Herlihy and Wing, "Linearizability: A Correctness Conditi
 | the object | is decided by | cost for n operations |
 |---|---|---|
 | a register whose written values all differ | `zone_arrays`, then `zones` | O(n log n) |
-| the same, while the history still grows | `register_stream` | per event, linear in the values still remembered |
 | any other register | `by_register`: `stale`, then `search` | O(n log n), then exponential at worst |
 | an object of another model | a rule of `checkers.datatypes`, else `by_model`: `search` | exponential at worst |
 

@@ -109,6 +109,7 @@ class _ObjectTally:
 _INFO: Final = CheckerInfo(
     name="linearizability",
     per_key=True,
+    judges_prefixes=True,
     polls_budget=True,
     cost="O(n log n) for unambiguous values; else search",
     source=(

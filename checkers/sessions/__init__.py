@@ -8,7 +8,6 @@ The session guarantees, PRAM and causal consistency:
     likely_order               the fast path, which decides most histories
     exact, arrange             the exact decision: what each read has to see, and an order of writes that allows it
     paths, explain, kinds      violations, in words and as certificates
-    stream, stream_by_time     judging event by event, with and without versions
 
 Sequential consistency:
 

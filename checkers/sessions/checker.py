@@ -68,6 +68,7 @@ _INFO: Final = CheckerInfo(
     kinds=KINDS,
     needs_real_time=False,
     polls_budget=True,
+    judges_prefixes=True,
     models=REGISTER_MODELS,
     cost="O(n log n) for most histories; else O(n s)",
     source="Terry et al., PDIS 1994; AWDIT, PLDI 2025",

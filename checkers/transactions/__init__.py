@@ -9,7 +9,7 @@ Start at `checker`. The other modules are, by stage:
     order, repeated values        registers; it uses possible_writers, precedence, inference, ordering, visibility,
                                   conditions, clause_learning and clingo_search
     explain a violation           wording, witness, witness_wording, kinds
-    check during a run            stream
+    check during a run            window
 
 `bank`, `comments` and `long_fork` each check one invariant of a special workload. `durability` finds
 lost appends, which most levels allow.

@@ -41,6 +41,7 @@ from splitbrain.checkers.transactions.strong import StrongJudge, StrongResult
 from splitbrain.checkers.transactions.table import Ints, TransactionTable, tabulate_history
 from splitbrain.checkers.transactions.uncommitted import UncommittedOrder
 from splitbrain.checkers.transactions.weak import WeakJudge, WeakResult
+from splitbrain.checkers.transactions.window import TransactionWindow
 from splitbrain.checkers.transactions.witness import WitnessShrinker
 from splitbrain.checkers.transactions.witness_wording import WitnessWriter
 from splitbrain.checkers.transactions.wording import PHANTOM, AnomalyWriter
@@ -120,6 +121,11 @@ class Transactions:
         source="Adya 1999; Elle, VLDB 2020; Biswas, Enea, OOPSLA 2019; AWDIT, PLDI 2025",
     )
     verify = staticmethod(verify_transactions)
+
+    def watch(self, header: Header) -> TransactionWindow:
+        """See `checkers.core.watching`."""
+        keeps_real_time = self.choose_level(header).order == REAL_TIME and header.order != "session"
+        return TransactionWindow(self, header, keeps_real_time=keeps_real_time)
 
     def check(self, history: History, budget: Budget) -> Verdict:
         level = self.choose_level(history.header)

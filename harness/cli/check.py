@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.checkers.judge import build_unjudged_result
 from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.base import system_files
-from splitbrain.harness.base.errors import BudgetError, HistoryError, UsageError
+from splitbrain.harness.base.errors import BudgetError, HistoryError
 from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.cli import convert
 from splitbrain.harness.cli.check_result import CheckResult, validate_page, with_story, without_history
@@ -21,7 +21,6 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.options import CheckOptions, refuse_conflicting_options
-from splitbrain.harness.judging.streaming import try_streaming
 from splitbrain.harness.judging.whole_history import judge_file
 from splitbrain.harness.publishing.progress import show_progress
 
@@ -65,7 +64,6 @@ def build_parser() -> Parser:
     )
     add("--memory", type=arguments.count, default=0, help="MiB for each checker, which runs in its own process")
     add("--jobs", type=arguments.jobs, default=1, help="number of processes that divide the work by key")
-    add("--stream", action="store_true", help="judge event by event, in limited memory")
     add(
         "--verify",
         choices=("quick", "all", "none"),
@@ -132,15 +130,7 @@ def _check(options: CheckOptions, progress: Progress) -> CheckResult:
     path = options.path
     refuse_conflicting_options(options)
     run = open_run(path) if (path / "plan.json").is_file() else None
-    if run is not None and options.stream:
-        raise UsageError(
-            f"{path} is a run, which is judged together with its plan and logs: leave out --stream, or name"
-            f" {run.history_path}."
-        )
     try:
-        streamed = try_streaming(options, progress)
-        if streamed is not None:
-            return without_history(streamed)
         if run is not None:
             from splitbrain.harness.cli.check_run import check_run  # it loads what runs need
 

@@ -30,7 +30,7 @@ class CheckResult:
     Attributes:
         result, story: The verdict, and what happened.
         run: The run directory, if it was judged as a whole.
-        history: None if it was streamed, or is in the run directory.
+        history: None if it could not be read, or is in the run directory.
         warning: A sentence for the user if a stored violation stands in spite of this check; otherwise "".
     """
 

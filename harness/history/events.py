@@ -1,10 +1,10 @@
-"""Reads the events of a long history from its file on demand."""
+"""Sequences of events that are not all in memory: a file that is read on demand, and a subset of a history."""
 
 from __future__ import annotations
 
 import os
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, BinaryIO, Final, overload
 from weakref import finalize
@@ -94,3 +94,28 @@ class Events(Sequence[Op]):
     def _read_stamp(self) -> tuple[int, int]:
         stat = os.fstat(self._descriptor)
         return stat.st_size, stat.st_mtime_ns
+
+
+class EventSubset(Sequence[Op]):
+    """A subset of a history's events that keeps their original indices. Iteration skips the missing ones."""
+
+    def __init__(self, events: Mapping[int, Op], length: int) -> None:
+        self._events = dict(sorted(events.items()))
+        self._length = length
+
+    def __len__(self) -> int:
+        return self._length
+
+    @overload
+    def __getitem__(self, index: int) -> Op: ...
+    @overload
+    def __getitem__(self, index: slice) -> list[Op]: ...
+    def __getitem__(self, index: int | slice) -> Op | list[Op]:
+        if isinstance(index, slice):
+            return [self._events[i] for i in range(*index.indices(self._length)) if i in self._events]
+        if index < 0:
+            index += self._length
+        return self._events[index]
+
+    def __iter__(self) -> Iterator[Op]:
+        return iter(self._events.values())

@@ -34,7 +34,6 @@ class CheckOptions:
         budget: Seconds; None for BUDGET_S, or for the plan's budget if a run is judged as a whole.
         memory: MiB for each checker, or for each of its jobs, which then runs in a separate process; 0 for no limit.
         jobs: How many processes share the work.
-        stream: Whether to judge event by event.
         verify: How many certificates to verify: quick, all or none. See `verifying.verify_certificates`.
     """
 
@@ -49,7 +48,6 @@ class CheckOptions:
     budget: float | None = None
     memory: int = 0
     jobs: int = 1
-    stream: bool = False
     verify: str = "quick"
 
     @classmethod
@@ -92,14 +90,6 @@ def refuse_conflicting_options(options: CheckOptions) -> None:
     """Raise UsageError for mistakes in the options that show before anything is read."""
     if options.sessions:
         parse_session_definition(options.sessions)
-    if options.stream and (options.sessions or options.checkers):
-        flag = "--sessions" if options.sessions else "--checkers"
-        raise UsageError(f"--stream always uses the same checkers and definitions: leave out {flag}, or --stream.")
-    if options.stream and options.verify == "all":
-        raise UsageError("--stream does not keep the events that a re-check needs: leave out --verify, or --stream.")
-    if options.stream and (options.memory or options.jobs > 1):
-        flag = "--memory" if options.memory else "--jobs"
-        raise UsageError(f"--stream judges in this process, and starts no other: leave out {flag}, or --stream.")
 
 
 def parse_session_definition(words: Sequence[str]) -> Definition:

@@ -89,7 +89,7 @@ def write_history_page(
 
     Args:
         arguments: What follows `splitbrain check` to get this result again.
-        history: None if it was streamed.
+        history: None if it does not fit into memory.
 
     Raises:
         StoreError: The page cannot be written.

@@ -71,7 +71,7 @@ def build_story_within(limit_s: float | None, result: Result, history: History |
 
     Args:
         limit_s: The time for finding an example; None for no limit.
-        history: None if it was streamed or cannot be read.
+        history: None if it cannot be read.
     """
     from splitbrain.reports.story import StorySources, build_story
 

@@ -141,7 +141,7 @@ class Controller:
     system: System
     workload: Workload
     observers: Sequence[Observer] = ()
-    find_violation: Callable[[Op], str | None] | None = None
+    find_violation: Callable[[Op], str] | None = None
     judges_sessions: bool = False
     may_skip_clocks: bool = False
 
@@ -397,7 +397,7 @@ class Controller:
         if self.find_violation is None or stop.is_set():
             return
         try:
-            self.violation = self.find_violation(op) or ""
+            self.violation = self.find_violation(op)
         except Exception as error:
             self.find_violation = None
             problem = f"The watch for violations failed: {type(error).__name__}: {error}"

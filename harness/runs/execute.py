@@ -13,7 +13,7 @@ Limits: `execute` must run in the main thread of a process, because it handles C
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -29,12 +29,12 @@ from splitbrain.harness.environments.ledger import temporary_folder
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.history.files import digest_of
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.harness.runs.controller import Controller, UnreachableClockError
+from splitbrain.harness.runs.early_stop import watch_for_violation
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quietly, limit_processor_time
@@ -87,11 +87,11 @@ def execute(
         system=test.system,
         workload=test.workload,
         observers=observers,
-        find_violation=_build_violation_finder(test),
         judges_sessions=judges_sessions(test),
         may_skip_clocks=test.may_skip_clocks,
     )
-    with _hiding_passwords(test, run):
+    with _hiding_passwords(test, run), watch_for_violation(test, run.history_path) as find_violation:
+        controller.find_violation = find_violation
         failure = _run_controller(controller, processor_limit_s)
     test = replace(test, plan=controller.plan)  # the controller may have removed clock faults
     interrupted = controller.interrupt_count > 0
@@ -140,21 +140,6 @@ def scratch_folder(*, in_memory: bool = True) -> AbstractContextManager[Path]:
     if in_memory and os.access(shared_memory, os.W_OK) and not os.environ.get("TMPDIR"):
         return temporary_folder(shared_memory)
     return temporary_folder()
-
-
-def _build_violation_finder(test: Test) -> Callable[[Op], str | None] | None:
-    """Return a function that looks for a violation in every event; None unless the plan stops at the first one."""
-    if not test.plan.stop_on_violation:
-        return None
-    from splitbrain.checkers.streaming import StreamMonitor
-    from splitbrain.workloads.protocol import Streamed
-
-    assert isinstance(test.workload, Streamed), "resolve refuses other workloads"
-    streaming = test.workload.streaming(test.plan)
-    if test.plan.promises:
-        judged = {name for checker in test.checkers for name in checker.info.judged}
-        streaming = [checker for checker in streaming if judged.issuperset(checker.info.judged)]
-    return StreamMonitor(streaming).event
 
 
 @contextmanager

@@ -363,6 +363,14 @@ def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
     return system
 
 
+def can_stop_early(test: Test) -> bool:
+    """Whether a checker of the test can find a violation during the run, as --stop-on-violation needs."""
+    from splitbrain.checkers.core.watching import can_watch  # it loads NumPy, which `run --help` does not need
+
+    header = test.workload.header(test.plan)
+    return any(can_watch(checker, header) for checker in test.checkers)
+
+
 def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
     """Return the checkers that the plan names. If it names none, its promises decide, or else its workload."""
     if plan.promises and not plan.checkers:
@@ -444,16 +452,14 @@ def find_misfit(plan: Plan, system: System, workload: Workload) -> str:
 
 def _check_fit(test: Test) -> None:
     """Refuse a test whose system, workload, checkers and faults don't go together."""
-    from splitbrain.workloads.protocol import Streamed
 
     plan = test.plan
     workload = test.workload
     if misfit := find_misfit(plan, test.system, workload):
         raise PlanError(misfit)
-    if plan.stop_on_violation and not isinstance(workload, Streamed):
-        raise PlanError(f"The {plan.workload} workload is only judged after the run: leave out --stop-on-violation.")
-    if plan.stop_on_violation and plan.checkers:
-        raise PlanError("--stop-on-violation watches the workload's own guarantees: leave out --checkers.")
+    if plan.stop_on_violation and not can_stop_early(test):
+        names = ", ".join(checker.info.name for checker in test.checkers)
+        raise PlanError(f"The checkers of this run ({names}) judge only a finished run: leave out --stop-on-violation.")
     if plan.checkers:
         suites.require_fit(suites.create_checkers(plan.checkers), workload.header(plan).model, workload.operations)
     test.system.check_plan(plan)

@@ -42,9 +42,8 @@ from splitbrain.harness.randomness.streams import Random, Streams
 from splitbrain.harness.runs.default_faults import FIRST_EPISODES, KINDS, drop_unasked_kills
 from splitbrain.harness.runs.promises import find_judged, find_promised, may_kill_all
 from splitbrain.harness.runs.repeat_command import format_value
-from splitbrain.harness.runs.resolve import Test, resolve, select
+from splitbrain.harness.runs.resolve import Test, can_stop_early, resolve, select
 from splitbrain.harness.verdicts.hunt import Column
-from splitbrain.workloads.protocol import Streamed
 
 WORKLOADS: Final = {
     "register": 4.0,
@@ -385,7 +384,7 @@ class Swarm:
 
     def _may_stop(self, test: Test, plan: Plan, fault_names: Sequence[str], crashes: Sequence[Crash]) -> bool:
         """Whether a real round may end at its first violation. That requires every violation to be a finding."""
-        if not self._may_stop_early or not isinstance(test.workload, Streamed) or plan.checkers or plan.promises:
+        if not self._may_stop_early or not can_stop_early(test) or plan.checkers or plan.promises:
             return False
         kinds = {crash.kind for crash in crashes}
         for name in fault_names:

@@ -1,4 +1,4 @@
-"""A history has one verdict, whether it is JSON lines, an array or EDN, short or long, read whole or streamed."""
+"""A history has one verdict, whether it is JSON lines, an array or EDN, short or long, read whole or divided."""
 
 from __future__ import annotations
 
@@ -15,10 +15,8 @@ from splitbrain.checkers.transactions import column_reader
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.cli import check as command
 from splitbrain.harness.history import History, columnar, reader
-from splitbrain.harness.history.operations import OK
 from splitbrain.harness.judging.loading import load_history
 from splitbrain.harness.judging.options import CheckOptions
-from splitbrain.harness.judging.streaming import try_streaming
 from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.verdicts.result import Result
 from tests.support.oracle.spoiled_files import File, spoiled
@@ -53,17 +51,6 @@ def judge(history: History | Outcome, options: Any) -> Outcome:
         return "refused", str(error).removeprefix(str(options.path))
 
 
-def judge_streamed(path: Path, text: str, options: Any) -> Outcome:
-    """Return the outcome of `splitbrain check --stream`."""
-    path.write_text(text, encoding="utf-8")
-    try:
-        result = try_streaming(options, str)
-        assert result is not None
-        return list_answers(result)
-    except SplitbrainError as error:
-        return "refused", str(error).removeprefix(str(path))
-
-
 def list_answers(result: Result) -> Outcome:
     reasons = [verdict.reason for verdict in result.verdicts]
     assert not any("the checker failed" in reason for reason in reasons), reasons
@@ -95,10 +82,7 @@ def reverse_fields(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def compare_formats(file: File, path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[str, str]:
-    """Return the outcome of a file, and a description of the first format that disagrees, or "".
-
-    The outcome ends with ", streamed" if the streaming check reached it as well.
-    """
+    """Return the outcome of a file, and a description of the first format that disagrees, or ""."""
     arguments = [str(path), *file.options]
     options = parse_options(arguments)
     plain = read(path, file.lines(), options)
@@ -127,15 +111,6 @@ def compare_formats(file: File, path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     divided = judge(plain, parse_options([*arguments, "--jobs", "2"]))
     if divided != verdict:
         return outcome, f"two jobs: {divided}, one: {verdict}"
-
-    # A stream may be inconclusive. It may also decide an inconclusive history in which nothing succeeded.
-    stream_verdict = judge_streamed(path, file.lines(), parse_options([*arguments, "--stream"]))
-    stream_outcome, _ = stream_verdict
-    if stream_outcome == outcome:
-        return f"{outcome}, streamed", ""
-    has_success = isinstance(plain, History) and bool((plain.operations.status == OK).any())
-    if stream_outcome != "inconclusive" and (has_success or outcome != "inconclusive"):
-        return outcome, f"streamed: {stream_verdict}, whole: {verdict}"
     return outcome, ""
 
 
@@ -150,7 +125,7 @@ def test_a_history_has_one_verdict_whatever_its_form(tmp_path, monkeypatch, seed
         assert not wrong, (seed, wrong)
         outcomes.update(outcome.split(", "))
     seeds.note(outcomes["violation"])
-    assert min(outcomes[name] for name in ("valid", "violation", "refused", "streamed")) > len(seeds) / 50, outcomes
+    assert min(outcomes[name] for name in ("valid", "violation", "refused")) > len(seeds) / 50, outcomes
 
 
 def call(number: int, f: str, argument: Any, result: Any) -> list[dict[str, Any]]:
@@ -188,4 +163,4 @@ def test_an_initial_state_that_the_guessed_model_cannot_have_is_refused(tmp_path
 
 @pytest.mark.parametrize(("file", "outcome"), ODD_COUNTERS.values(), ids=ODD_COUNTERS.keys())
 def test_a_counter_without_numbers_has_one_verdict(tmp_path, monkeypatch, file, outcome):
-    assert compare_formats(file, tmp_path / "history", monkeypatch) == (f"{outcome}, streamed", "")
+    assert compare_formats(file, tmp_path / "history", monkeypatch) == (outcome, "")

@@ -1,4 +1,4 @@
-"""Hand-written and larger histories whose values repeat: levels, witnesses, the budget and the streaming checker."""
+"""Hand-written and larger histories whose values repeat: levels, witnesses, the budget and the window during a run."""
 
 import re
 from itertools import count
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.verdict_facts import with_facts
-from splitbrain.checkers.transactions import Transactions, clingo_search, conditions, registers, stream
+from splitbrain.checkers.transactions import Transactions, clingo_search, conditions, registers, window
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.table import tabulate_history
 from splitbrain.harness.history import Header, History
@@ -372,12 +372,12 @@ def test_the_search_looks_at_the_clock_after_each_read_that_it_constrains():
 
 @pytest.fixture
 def watch(monkeypatch):
-    """Return a function that streams events through a window of 20 transactions, and returns the anomalies."""
+    """Return a function that passes events through a window of 20 transactions, and returns the anomalies."""
     for name, value in {"WINDOW": 20, "EVERY": 5, "CHECK_S": 60}.items():
-        monkeypatch.setattr(stream, name, value)
+        monkeypatch.setattr(window, name, value)
 
     def run(events):
-        checker = stream.StreamingTransactions(HEADER)
+        checker = Transactions().watch(HEADER)
         anomalies = [anomaly for op in events for anomaly in checker.event(op)]
         assert checker.held() <= 40
         return anomalies
@@ -398,16 +398,16 @@ def test_a_single_write_counts_as_a_transaction_during_a_run(watch, seen, is_vio
 
 
 @pytest.mark.parametrize("indeterminate", [0, 0.05, 0.3])
-def test_streaming_accepts_a_correct_store_whose_keys_outlive_the_window(watch, indeterminate):
+def test_the_window_accepts_a_correct_store_whose_keys_outlive_the_window(watch, indeterminate):
     assert watch(simulate(1, 150, indeterminate)) == []
 
 
-def test_streaming_accepts_an_indeterminate_write_that_takes_effect_after_the_window(watch):
+def test_the_window_accepts_an_indeterminate_write_that_takes_effect_after_the_window(watch):
     assert watch(parse("1 info wx9;" + "0 ok wx1;" * 48 + "0 ok rx9")) == []
 
 
 @pytest.mark.parametrize("read", [["r", "x", None], ["rr", ["a", "z"], {}], ["rp", [">", 0], {}]])
-def test_streaming_finds_a_stale_read_of_a_key_that_outlives_the_window(watch, read):
+def test_the_window_finds_a_stale_read_of_a_key_that_outlives_the_window(watch, read):
     events = parse("0 ok wx1; 0 ok rx1;" * 24 + "0 ok wx2; 1 ok rx")
     events[-2:] = [replace(op, value=[read]) for op in events[-2:]]
     (early,) = watch(events)

@@ -67,9 +67,3 @@ def test_a_stored_run_is_judged_with_the_memory_limit(stored_run, memory_limits)
 def test_a_stored_run_is_divided_among_the_jobs(stored_run, pool_sizes):
     assert main(["check", stored_run, "--jobs", "3"]) == 0
     assert pool_sizes == [3]
-
-
-@pytest.mark.parametrize("flag", ["--memory", "--jobs"])
-def test_a_stream_refuses_options_that_need_other_processes(tmp_path, capsys, flag):
-    assert main(["check", write_history(tmp_path, 1), "--stream", flag, "2"]) == 254
-    assert f"leave out {flag}, or --stream" in capsys.readouterr().err

@@ -287,12 +287,9 @@ def test_a_history_without_real_time_is_judged_by_session_order(tmp_path, capsys
         header = format_lines({"splitbrain": 1, "model": model, "order": "session"})
         assert main(["check", str(save(tmp_path, header + text)), "--json"]) == 0
         assert json.loads(capsys.readouterr().out)["headline"] == headline
-        assert main(["check", str(tmp_path / "history.jsonl"), "--stream", "--json"]) in (0, 2)
-        streamed = json.loads(capsys.readouterr().out)
-        assert streamed["outcome"] == "inconclusive" or streamed["headline"] == headline
 
 
-@pytest.mark.parametrize("options", [("--stream",), ("--checkers", "linearizability"), ()])
+@pytest.mark.parametrize("options", [("--checkers", "linearizability"), ()])
 def test_real_time_checkers_are_inconclusive_without_real_time(options, tmp_path, capsys):
     text = format_sequential([(0, "add", 1, 1), (1, "read", None, 0)])
     for order, code in (("", 1), ("session", 2)):

@@ -116,7 +116,6 @@ def test_a_read_of_null_can_be_declared_unknown(tmp_path):
     path.write_text(format_lines(events))
     assert main(["check", str(path)]) == 1
     assert main(["check", str(path), "--nil-reads", "unknown"]) == 0
-    assert main(["check", str(path), "--nil-reads", "unknown", "--stream", "--model", "register"]) == 0
 
 
 def test_conversion_keeps_an_explicit_null(tmp_path):
@@ -142,8 +141,3 @@ def test_a_violation_of_each_guarantee_can_be_reported(checker, tmp_path, capsys
     argv += ["--html", str(tmp_path / "page.html")]
     assert main(argv) == 1
     assert "VIOLATION" in capsys.readouterr().out
-
-
-def test_streaming_refuses_a_choice_of_checkers(tmp_path, capsys):
-    assert main(["check", str(tmp_path / "history.jsonl"), "--stream", "--checkers", "sequential"]) == 254
-    assert "leave out --checkers" in capsys.readouterr().err

@@ -1,16 +1,9 @@
 """What a re-check of certificates may change, and that reading, judging and re-checking end in time."""
 
-from pathlib import Path
-
-import msgspec
 import pytest
 
-from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.streaming.files import check_stream
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.result_output import print_result
-from splitbrain.harness.history import Header
-from splitbrain.harness.history.op import Op
 from splitbrain.harness.publishing import stories
 from tests.support.fake_verifiers import EMPTY_HISTORY, FakeChecker, confirms, endless, gives_up, recheck, verdict_of
 
@@ -53,17 +46,6 @@ def test_the_command_rechecks_as_much_as_it_is_asked_to(tmp_path, monkeypatch, c
     assert ("Not re-checked: --verify none" in " ".join(capsys.readouterr().out.split())) == (extent == "none")
 
 
-def test_a_history_is_not_streamed_if_all_of_it_is_to_be_rechecked(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr("splitbrain.harness.judging.streaming.STREAM_THRESHOLD_BYTES", 0)
-    monkeypatch.setattr("splitbrain.checkers.streaming.files.check_stream", lambda *_: pytest.fail("it was streamed"))
-    path = tmp_path / "history.jsonl"
-    path.write_text('{"process":0,"f":"read"}\n{"process":0,"type":"ok","f":"read","value":7}\n')
-    command = ["check", str(path), "--model", "session", "--verify", "all"]
-    assert main(command) == 1
-    assert main([*command, "--stream"]) == 254
-    assert "leave out --verify, or --stream" in capsys.readouterr().err
-
-
 # ── reading ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -73,24 +55,3 @@ def test_a_file_that_takes_too_long_to_read_is_inconclusive(tmp_path, monkeypatc
     monkeypatch.setattr("splitbrain.harness.judging.whole_history.load_history", lambda path, given: endless(path))
     assert main(["check", str(path), "--model", "register", "--budget", "0.1"]) == 2
     assert "takes longer than the budget of 0.1 s" in capsys.readouterr().err
-
-
-@pytest.mark.parametrize(("value", "answer"), [(1, "unknown"), (7, "invalid")])
-def test_a_stream_is_judged_as_far_as_the_budget_goes(monkeypatch, value, answer):
-    """A violation in the part that was read counts. Without one, the answer is unknown."""
-    write = Op(process=0, type="invoke", f="write", value=1)
-    read = Op(process=0, type="invoke", f="read")
-    events = [write, write.ok(1), read, read.ok(value)]
-    events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
-
-    class FakeEventStream(list[list[Op]]):
-        header = Header(1, "register")
-        truncated = ""
-
-    monkeypatch.setattr(
-        "splitbrain.checkers.streaming.files.EventStream", lambda path, changes: FakeEventStream([events, events])
-    )
-    ticks = iter([0, 0, 10**12])
-    [verdict] = check_stream(Path("history.jsonl"), budget=Budget(1.0, now_ns=lambda: next(ticks))).verdicts
-    assert verdict.answer == answer
-    assert ("spent after 4 events" in verdict.reason) is (answer == "unknown")

@@ -82,13 +82,6 @@ def test_the_order_in_which_logs_were_joined_does_not_matter(name, is_long, tmp_
         assert main(["check", str(path), "--json"]) == expected_code
 
 
-def test_a_stream_does_not_take_the_lines_for_the_order_of_equal_times(tmp_path):
-    path = tmp_path / "history.jsonl"
-    logs, _ = CASES["write of another"]
-    write_events(path, chain(*logs))
-    assert main(["check", str(path), "--stream", "--model", "register", "--json"]) == INCONCLUSIVE
-
-
 def judge_logs(path, model, logs):
     write_events(path, chain(*logs))
     budget = Budget(600)

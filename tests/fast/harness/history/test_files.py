@@ -4,11 +4,9 @@ import gzip
 import json
 import os
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from splitbrain.checkers.streaming.files import check_stream
 from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import HistoryError
@@ -17,7 +15,6 @@ from splitbrain.harness.history.columnar import read_columns
 from splitbrain.harness.history.events import Events
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.streaming import EventStream
 
 HEADER = '{"splitbrain":1,"model":"register"}\n'
 
@@ -59,9 +56,6 @@ def test_a_packed_history_takes_the_place_of_the_recorded_one_and_holds_the_same
 def test_every_reader_takes_a_packed_history(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     events = list(read_history(run.path).events)
     run.pack_history()
-    streamed = [op for block in EventStream(run.path) for op in block]
-    assert [(op.index, op.type, op.value) for op in streamed] == [(op.index, op.type, op.value) for op in events]
-    assert check_stream(run.history_path).outcome == "valid"
     monkeypatch.setattr(reader, "LONG", 1)
     long_history = read_history(run.path)
     assert isinstance(long_history.events, Events)
@@ -117,10 +111,9 @@ def test_files_of_others_may_be_compressed(name: str, tmp_path: Path) -> None:
         assert len(read_history(tmp_path).events) == 2
 
 
-@pytest.mark.parametrize("read", [read_history, lambda path: list(EventStream(path))])
-def test_damaged_data_is_refused_in_one_sentence(read: Any, run: Run) -> None:
+def test_damaged_data_is_refused_in_one_sentence(run: Run) -> None:
     run.pack_history()
     content = run.history_path.read_bytes()
     run.history_path.write_bytes(content[: len(content) // 2])
     with pytest.raises(HistoryError, match="cannot be read: its compressed data is damaged or cut off"):
-        read(run.history_path)
+        read_history(run.history_path)

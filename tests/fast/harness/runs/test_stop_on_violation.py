@@ -38,5 +38,12 @@ def test_a_system_that_keeps_its_promise_runs_to_the_end(tmp_path, capsys):
 
 
 def test_a_workload_that_is_judged_afterwards_only_is_refused(tmp_path, capsys):
-    assert main(["run", "--workload", "queue", "--stop-on-violation", "--store", str(tmp_path)]) == 254
+    assert main(["run", "--workload", "lock", "--stop-on-violation", "--store", str(tmp_path)]) == 254
     assert "leave out --stop-on-violation" in capsys.readouterr().err
+
+
+def test_a_seed_stops_at_the_same_event_every_time(tmp_path, capsys):
+    _, first = run(tmp_path, capsys, "--workload", "register")
+    _, second = run(tmp_path, capsys, "--workload", "register")
+    assert first["truncated"] == second["truncated"]
+    assert first["counts"] == second["counts"]

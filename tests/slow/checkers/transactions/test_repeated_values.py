@@ -9,8 +9,8 @@ from splitbrain.checkers.certificates.repeated_values import WitnessOrders
 from splitbrain.checkers.certificates.transaction_facts import TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LEVELS
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.transactions import Transactions, checker, stream, witness
-from splitbrain.checkers.transactions.stream import EVERY, WINDOW, StreamingTransactions
+from splitbrain.checkers.transactions import Transactions, checker, window, witness
+from splitbrain.checkers.transactions.window import EVERY, WINDOW
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from tests.support.comparisons.repeated_values import compare_items, compare_ranges, judge
@@ -110,10 +110,10 @@ def test_the_verifier_derives_a_cycle_only_where_there_is_no_order(seeds):
 @some_and_many(260)
 def test_a_run_is_stopped_only_for_a_violation_of_the_whole_history(seeds, monkeypatch):
     for name, value in {"WINDOW": 2, "EVERY": 2, "CHECK_S": 600}.items():
-        monkeypatch.setattr(stream, name, value)
+        monkeypatch.setattr(window, name, value)
     stopped = 0
     for seed, level, history in draw_cases(seeds, ["strict-serializable", "strong-snapshot-isolation"], most=7):
-        if any(map(StreamingTransactions(history.header).event, history.events)):
+        if any(map(Transactions().watch(history.header).event, history.events)):
             stopped += 1
             assert not oracle.holds(history.events, level, history.header.initial), seed
     seeds.note(stopped)
@@ -121,11 +121,11 @@ def test_a_run_is_stopped_only_for_a_violation_of_the_whole_history(seeds, monke
 
 
 def test_without_real_time_a_run_is_not_stopped_for_a_read_that_a_later_write_explains(monkeypatch):
-    monkeypatch.setattr(stream, "EVERY", 1)
+    monkeypatch.setattr(window, "EVERY", 1)
     events = sequential((0, ["r", "x", 1]), (0, ["w", "x", 1]))
     assert judge(events, "serializable") == "valid"
     assert not any(
-        map(StreamingTransactions(Header(splitbrain=1, model="transactions", level="serializable")).event, events)
+        map(Transactions().watch(Header(splitbrain=1, model="transactions", level="serializable")).event, events)
     )
 
 
@@ -231,14 +231,14 @@ def test_ranges_beside_lists_are_left_undecided():
 
 
 def test_a_run_is_stopped_at_the_first_violation_in_bounded_memory():
-    streaming = StreamingTransactions(Header(splitbrain=1, model="transactions"))
+    watch = Transactions().watch(Header(splitbrain=1, model="transactions"))
     quiet = []
     for number in range(WINDOW // 2):
         quiet += stale_read(f"k{number}")[:8]  # only the four writes
     anomalies = []
     for index, op in enumerate([*quiet, *stale_read("x"), *quiet[: 4 * EVERY]]):
-        anomalies += streaming.event(msgspec.structs.replace(op, index=index))
-        assert streaming.held() <= WINDOW + 1
+        anomalies += watch.event(msgspec.structs.replace(op, index=index))
+        assert watch.held() <= WINDOW + 1
         if anomalies:
             break
     assert [anomaly.key for anomaly in anomalies] == ["x"]

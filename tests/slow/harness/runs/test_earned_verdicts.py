@@ -54,12 +54,6 @@ def test_a_run_that_is_untested_stays_so_however_it_is_judged_again(run, tmp_pat
     assert capsys.readouterr().out.startswith("UNTESTED")
 
 
-def test_a_run_is_not_judged_event_by_event(run, tmp_path, capsys):
-    run("--time-limit", "1", "--nemesis", "none")
-    assert main(["check", str(tmp_path / "latest"), "--stream"]) == 254
-    assert "leave out --stream, or name" in capsys.readouterr().err
-
-
 def test_faults_without_a_target_test_nothing(run):
     code, result = run("--time-limit", "3", "--seed", "1", "--nemesis", "kill", "--target", "none")
     assert code == 2

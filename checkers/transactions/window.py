@@ -24,16 +24,14 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.core.by_key import EventSubset
 from splitbrain.checkers.core.json_values import to_token
-from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.transactions.checker import Transactions
+from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.transactions.table import SINGLE_STEPS
 from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.events import EventSubset
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.scans import SCANS, WRITES
-from splitbrain.harness.verdicts.guarantees import REAL_TIME
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 WINDOW: Final = 1_200
 EVERY: Final = 200
@@ -48,16 +46,18 @@ class _FinishedTransaction(NamedTuple):
     completion: Op
 
 
-class StreamingTransactions:
-    """Judges a sliding window of transactions."""
+class TransactionWindow:
+    """Judges a sliding window of transactions. It is a `checkers.core.watching.Watch`.
 
-    def __init__(self, header: Header) -> None:
+    Args:
+        keeps_real_time: Whether the level and the history respect real time. If not, nothing is judged.
+    """
+
+    def __init__(self, checker: Checker, header: Header, *, keeps_real_time: bool) -> None:
+        self._checker = checker
         self._header = header
-        self._checker = Transactions()
-        self.info = self._checker.info
-        self._keeps_real_time = self._checker.choose_level(header).order == REAL_TIME and header.order != "session"
-        self._verdict = Verdict(self.info.name, "unknown", reason="no transaction was judged yet.")
-        self._finished_count = 0
+        self._keeps_real_time = keeps_real_time
+        self._has_found_violation = False
         self._unjudged_count = 0
 
         self._running: dict[Any, Op] = {}  # invocations, by process
@@ -72,23 +72,16 @@ class StreamingTransactions:
         """Record an event. Every EVERY transactions, return the anomalies in the window."""
         if op.f in SINGLE_STEPS:
             op = self._wrap_single_step(op)
-        if op.f != "txn" or not self._keeps_real_time or self._verdict.answer == "invalid":
+        if op.f != "txn" or not self._keeps_real_time or self._has_found_violation:
             return ()
         if op.type == "invoke":
             self._running[op.process] = op
             return ()
         self._window.append(_FinishedTransaction(self._running.pop(op.process), op))
-        self._finished_count += 1
         self._unjudged_count += 1
         if len(self._window) > WINDOW:
             self._forget(self._window.popleft())
         return self._judge() if self._unjudged_count >= EVERY else ()
-
-    def verdicts(self) -> Sequence[Verdict]:
-        """Return the verdict on the window. It is "valid" only if the window holds the whole run."""
-        if self._unjudged_count:
-            self._judge()
-        return (self._verdict,)
 
     def held(self) -> int:
         """Count the transactions in memory."""
@@ -107,14 +100,8 @@ class StreamingTransactions:
         events = {op.index: op for op in self._walk_events()}
         window = History(self._header, EventSubset(events, max(events) + 1))
         verdict = self._checker.check(window, Budget(CHECK_S))
-        # A certificate fits only the window.
-        anomalies = tuple(replace(anomaly, rule="", certificate={}) for anomaly in verdict.anomalies)
-        if anomalies or self._finished_count <= WINDOW:
-            self._verdict = replace(verdict, anomalies=anomalies)
-        else:
-            reason = f"only the last {WINDOW:,} transactions were judged."
-            self._verdict = Verdict(self.info.name, "unknown", reason=reason)
-        return anomalies
+        self._has_found_violation = bool(verdict.anomalies)
+        return verdict.anomalies
 
     def _forget(self, txn: _FinishedTransaction) -> None:
         """Note what a transaction that leaves the window may have written, and until when."""

@@ -1,0 +1,105 @@
+"""A run is stopped only for a violation that its whole history has too, and at most a quarter later."""
+
+import msgspec
+import pytest
+
+from splitbrain.checkers.core import watching
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.watching import Watcher, can_watch
+from splitbrain.checkers.durability.checker import Durability
+from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.sessions import Sessions
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.randomness.streams import Random
+from tests.support.made_histories import Story
+from tests.support.oracle.faulty_register import register_events
+from tests.support.oracle.guarantees import SUBSETS
+from tests.support.oracle.replicas import Sessions as Replicas
+from tests.support.oracle.sequential import OBJECTS, as_keys, is_linearizable, random_history
+
+
+@pytest.fixture
+def every_prefix(monkeypatch):
+    monkeypatch.setattr(watching, "FIRST_CHECK_EVENTS", 1)
+    monkeypatch.setattr(watching, "GROWTH", 1)
+
+
+def find_stop(checker, header, events):
+    """Return the index of the event at which the run is stopped, or None."""
+    watcher = Watcher(header, [checker])
+    return next((op.index for op in events if watcher.read(msgspec.json.encode(op))), None)
+
+
+def is_broken(checker, header, events):
+    return checker.check(History(header, events), Budget(60)).answer == "invalid"
+
+
+def test_a_register_is_stopped_exactly_if_it_is_broken(every_prefix):
+    header = Header(splitbrain=1, model="cas-register", fail_cas="returned")
+    stops = 0
+    for seed in range(30):
+        events = register_events(seed, most=16)
+        is_stopped = find_stop(Linearizability(), header, events) is not None
+        assert is_stopped == is_broken(Linearizability(), header, events), seed
+        stops += is_stopped
+    assert 0 < stops < 30
+
+
+@pytest.mark.parametrize("name", OBJECTS)
+def test_an_object_is_stopped_exactly_if_brute_force_finds_no_order(name, every_prefix):
+    spec = OBJECTS[name]
+    for seed in range(20):
+        operations = random_history(Random(seed), spec)
+        stop = find_stop(Linearizability(), spec.header(name), as_keys(Random(seed), [operations]))
+        assert (stop is None) == is_linearizable(operations, spec), seed
+
+
+@pytest.mark.parametrize("versions", ["none", "global", "key"])
+def test_sessions_are_stopped_only_if_their_whole_history_is_broken(versions, every_prefix):
+    header = Header(splitbrain=1, model="register")
+    stops = 0
+    for seed in range(30):
+        checker = Sessions(SUBSETS[seed % len(SUBSETS)])
+        events = Replicas(seed).history(most=12, keys=2, versions=versions)
+        if find_stop(checker, header, events) is not None:
+            stops += 1
+            assert is_broken(checker, header, events), seed
+    assert stops
+
+
+def test_versions_that_a_later_answer_discredits_stop_nothing(every_prefix):
+    story = Story(model="session")
+    story.write(1, 1, (1, 9))
+    story.write(1, 2, (1, 2))
+    story.read(1, 2, (1, 2))
+    assert is_broken(Sessions(), story.header, story.events)
+    story.write(1, 3, None)
+    assert not is_broken(Sessions(), story.header, story.events)
+    assert find_stop(Sessions(), story.header, story.events) is None
+
+
+def test_a_compare_and_set_that_answers_false_has_replaced_nothing(every_prefix):
+    story = Story(model="cas-register")
+    story.write(1, 1)
+    story.event(1, "invoke", "cas", [1, 2])
+    story.event(1, "ok", "cas", False)
+    story.read(1, 1, None)
+    assert find_stop(Linearizability(), story.header, story.events) is None
+
+
+@pytest.mark.parametrize("writes", [60, 333, 500])
+def test_a_run_is_stopped_at_most_a_quarter_after_its_violation(writes):
+    story = Story(model="register")
+    for value in range(writes):
+        story.write(1, value)
+    story.read(2, 0, None)
+    broken_at = len(story.events) - 1
+    for value in range(writes, 2 * writes):
+        story.write(1, value)
+    assert broken_at <= find_stop(Linearizability(), story.header, story.events) <= 1.25 * broken_at
+
+
+def test_a_checker_that_needs_the_end_of_a_run_or_its_real_time_cannot_stop_it():
+    assert can_watch(Sessions(), Header(model="register"))
+    assert not can_watch(Sessions(), Header(model="register", order="session"))
+    assert not can_watch(Durability(), Header(model="register"))
