@@ -24,6 +24,19 @@ NEVER: Final = (1 << 63) - 1
 
 json_of = encode_canonical
 """Encodes a value as JSON; equal values give equal text."""
+_ENCODER: Final = msgspec.json.Encoder(order="deterministic")
+
+
+def json_of_each(values: Sequence[Any]) -> list[bytes]:
+    """Apply `json_of` to each value. For a long list, this is several times faster than a loop.
+
+    >>> json_of_each([1, 1.0, "two\\nlines"])
+    [b'1', b'1.0', b'"two\\\\nlines"']
+    """
+    try:
+        return _ENCODER.encode_lines(values).splitlines()
+    except TypeError:  # a map whose keys aren't strings
+        return [json_of(value) for value in values]
 
 
 class Operation(msgspec.Struct, eq=False, gc=False):

@@ -11,13 +11,14 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.certificates.events import Operation, json_of, operations
-from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
+from splitbrain.checkers.certificates.events import Operation, json_of, json_of_each, operations
+from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
 
 STEP_OF_FUNCTION: Final = {"read": "r", "append": "append", "write": "w"}
@@ -43,7 +44,7 @@ class KeyStep(msgspec.Struct, frozen=True, gc=False):
     value: Any
 
 
-class ExternalRead(NamedTuple):
+class ExternalRead(msgspec.Struct, frozen=True, gc=False):
     """A read of what other transactions wrote. A list is a tuple, without initial elements and own appends."""
 
     step: int
@@ -75,8 +76,8 @@ class Txn:
         self.steps = [step for step in steps if step.f in WRITES or op.kind == "ok"]
         self.reads: list[ExternalRead] = []
         self.wrote: dict[bytes, list[bytes]] = {}
-        self.inconsistent_keys: set[bytes] = set()
-        self.truncated_keys: set[bytes] = set()
+        self.inconsistent_keys: tuple[bytes, ...] = ()
+        self.truncated_keys: tuple[bytes, ...] = ()
 
     def replay(self, lists: set[bytes], initial_elements: Mapping[bytes, list[bytes]]) -> None:
         """Separate what it read from others from what it wrote itself."""
@@ -89,19 +90,19 @@ class Txn:
             elif key in lists or key not in self.wrote:
                 self.reads.append(ExternalRead(step=step.number, key=key, value=json_of(step.value)))
             elif self.wrote[key][-1] != json_of(step.value):
-                self.inconsistent_keys.add(key)
+                self.inconsistent_keys += (key,)
 
     def _replay_list_read(self, step: KeyStep, initial: list[bytes]) -> None:
         """The list must be: the initial elements, the appends of others at [start:end], its own appends so far."""
-        elements = [json_of(element) for element in step.value or ()]
+        elements = json_of_each(step.value or ())
         own = self.wrote.get(step.key, [])
         start = len(initial)
         end = len(elements) - len(own)
         if elements[:start] != initial:
-            self.truncated_keys.add(step.key)
-            self.inconsistent_keys.add(step.key)
+            self.truncated_keys += (step.key,)
+            self.inconsistent_keys += (step.key,)
         elif end < start or elements[end:] != own:
-            self.inconsistent_keys.add(step.key)
+            self.inconsistent_keys += (step.key,)
         else:
             self.reads.append(ExternalRead(step=step.number, key=step.key, value=tuple(elements[start:end])))
 
@@ -129,9 +130,6 @@ class TxnHistory:
         txns: By the index of their invocation.
         initial, initial_elements: For each key, its initial value, and the elements if that is a list.
         lists: The keys that hold lists.
-        writers: (key, value) → the transactions that wrote it and may have committed.
-        aborted_writers: The same for transactions that failed.
-        seen: Every (key, value or element) that a read returned.
     """
 
     def __init__(self, history: History) -> None:
@@ -141,20 +139,31 @@ class TxnHistory:
         self.initial_elements: dict[bytes, list[bytes]] = {}
         self.lists: set[bytes] = set()
         self._classify_keys(history.header.initial)
-
-        self.writers: dict[tuple[bytes, bytes], list[Txn]] = {}
-        self.aborted_writers: dict[tuple[bytes, bytes], list[Txn]] = {}
-        self.seen: set[tuple[bytes, bytes]] = set()
-        for txn in self.txns.values():
-            checkpoint()
+        for txn in with_checkpoints(self.txns.values()):
             txn.replay(self.lists, self.initial_elements)
-            writers = self.aborted_writers if txn.kind == "fail" else self.writers
-            for key, values in txn.wrote.items():
-                for value in set(values):
-                    writers.setdefault((key, value), []).append(txn)
-            for read in txn.reads:
-                for element in read.elements:
-                    self.seen.add((read.key, element))
+        self._phantoms: list[ExternalRead] = []  # the reads that `allow_phantoms` took from their transactions
+
+    # The replay of an order needs none of the next three, and they are large.
+
+    @cached_property
+    def writers(self) -> dict[tuple[bytes, bytes], list[Txn]]:
+        """(key, value) → the transactions that wrote it and may have committed."""
+        return _index_writers(txn for txn in self.txns.values() if txn.kind != "fail")
+
+    @cached_property
+    def aborted_writers(self) -> dict[tuple[bytes, bytes], list[Txn]]:
+        """(key, value) → the transactions that wrote it and failed."""
+        return _index_writers(txn for txn in self.txns.values() if txn.kind == "fail")
+
+    @cached_property
+    def seen(self) -> set[tuple[bytes, bytes]]:
+        """Every (key, value or element) that a read returned."""
+        reads = [read for txn in self.txns.values() for read in txn.reads]
+        seen = set()
+        for read in with_checkpoints(reads + self._phantoms):
+            for element in read.elements:
+                seen.add((read.key, element))
+        return seen
 
     def _classify_keys(self, initial: Any) -> None:
         """Find the initial value of each key, and whether it is a list. Writes count for more than reads."""
@@ -179,7 +188,9 @@ class TxnHistory:
             writers = self.writers.get((step.key, value), ())
             is_left_by_another = any(other is not txn and other.wrote[step.key][-1] == value for other in writers)
             if value == self.initial[step.key] or is_left_by_another:
-                txn.reads = [read for read in txn.reads if (read.step, read.key) != (step.number, step.key)]
+                phantoms = [read for read in txn.reads if (read.step, read.key) == (step.number, step.key)]
+                txn.reads = [read for read in txn.reads if read not in phantoms]
+                self._phantoms += phantoms
 
     def happened(self, txn: Txn) -> bool:
         """Whether a transaction ended ok, or a read returned something that only it can have written."""
@@ -226,6 +237,15 @@ class TxnHistory:
         return overwritten
 
 
+def _index_writers(txns: Iterable[Txn]) -> dict[tuple[bytes, bytes], list[Txn]]:
+    writers: dict[tuple[bytes, bytes], list[Txn]] = {}
+    for txn in with_checkpoints(txns):
+        for key, values in txn.wrote.items():
+            for value in set(values):
+                writers.setdefault((key, value), []).append(txn)
+    return writers
+
+
 # ── reading the events ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -244,7 +264,7 @@ def _parse_steps(op: Operation) -> list[Any]:
     value = op.result if op.kind == "ok" else op.argument
     if op.f != "txn":
         return [[STEP_OF_FUNCTION[op.f], op.begin.key, value]]
-    return [[*step, None][:3] for step in value]  # a read may leave out its value
+    return [step if len(step) == 3 else [*step, None][:3] for step in value]  # a read may leave out its value
 
 
 def _get_initial(initial: Any, key: Any) -> Any:

@@ -28,13 +28,15 @@ The functions here yield what is wrong. Only the first problem is meaningful.
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from graphlib import TopologicalSorter
-from itertools import pairwise
-from typing import Any, Final, NamedTuple
+from itertools import pairwise, product
+from typing import Any, Final
+
+import msgspec
 
 from splitbrain.checkers.certificates.events import group, json_of, timeline
 from splitbrain.checkers.certificates.transaction_facts import ExternalRead, Txn, TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LEVELS, LevelDefinition, Strength
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 
 START: Final = 0
 COMMIT: Final = 1
@@ -47,7 +49,7 @@ def list_order_problems(facts: TxnHistory, certificate: Mapping[str, Any]) -> It
         yield "the history has no real-time order."
     elif "order" in certificate:
         # In a serial order, each transaction commits right after its start. That satisfies every level.
-        schedule = [(index, event) for index in certificate["order"] for event in (START, COMMIT)]
+        schedule = product(certificate["order"], (START, COMMIT))
         yield from _check_schedule(facts, schedule, level.order)
     elif "schedule" in certificate and level.strength == Strength.SNAPSHOT:
         yield from _check_schedule(facts, certificate["schedule"], level.order)
@@ -64,7 +66,7 @@ def list_order_problems(facts: TxnHistory, certificate: Mapping[str, Any]) -> It
 # ── what every level demands ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-class _PlacedTxn(NamedTuple):
+class _PlacedTxn(msgspec.Struct, frozen=True, gc=False):
     """A transaction, with the positions of its start and its commit in the certificate."""
 
     txn: Txn
@@ -119,8 +121,7 @@ def _check_schedule(facts: TxnHistory, schedule: Iterable[tuple[int, int]], orde
     placed = []
     written = defaultdict[bytes, list[bytes]](list)  # by key, the committed values in order
     last_commit: dict[bytes, int] = {}  # by key
-    for position, (index, is_commit) in enumerate(schedule):
-        checkpoint()
+    for position, (index, is_commit) in enumerate(with_checkpoints(schedule)):
         txn = facts.txns[index]
         if not is_commit:
             starts[txn] = position

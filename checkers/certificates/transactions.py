@@ -46,10 +46,15 @@ from splitbrain.checkers.certificates.transaction_edges import EdgeRules
 from splitbrain.checkers.certificates.transaction_facts import Txn, TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LEVELS, Strength
 from splitbrain.checkers.certificates.transaction_orders import list_order_problems
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
+EVENTS_PER_S: Final = 100_000
+"""The most that this verifier achieves, on short transactions. See benchmarks/checkers/default_check.py."""
 
+
+@gc_paused()
 def verify_transactions(history: History, verdict: Verdict) -> Checks:
     """Check the order, or each anomaly."""
     facts = TxnHistory(history)
@@ -61,6 +66,7 @@ def verify_transactions(history: History, verdict: Verdict) -> Checks:
     return [partial(_check_anomaly, facts, anomaly) for anomaly in verdict.anomalies]
 
 
+@gc_paused()
 def _check_valid(facts: TxnHistory, verdict: Verdict) -> str:
     level = verdict.certificate["level"]
     for claimed in verdict.guarantees:

@@ -90,6 +90,8 @@ class CheckerInfo:
             order, its violations become "unknown".
         polls_budget: Whether it always ends soon after `Budget.spent` becomes true. If not, it runs in a separate
             process, which is killed when the time is up.
+        verifier_events_per_s: The speed of a verifier that confirms nothing until it has read the whole history. It is
+            started only if it can finish at this speed. 0 for one that works key by key, and may be stopped anywhere.
         per_key: Whether it judges each key by itself, and reports at most one anomaly for each.
         judges_prefixes: Whether a violation at the start of a history is one of the whole, whatever follows.
             Operations that are still open count as indeterminate, and versions are left out. If so, the checker can
@@ -109,6 +111,7 @@ class CheckerInfo:
     kinds: tuple[AnomalyKind, ...] = ()
     needs_real_time: bool = True
     polls_budget: bool = False
+    verifier_events_per_s: int = 0
     per_key: bool = False
     judges_prefixes: bool = False
     models: tuple[str, ...] = ()

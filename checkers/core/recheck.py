@@ -19,7 +19,7 @@ from splitbrain.harness.history import History
 from splitbrain.harness.verdicts.verdict import Verdict
 
 EVENTS_PER_S: Final = 250_000
-"""How fast verifiers read events. A history that cannot be read in time is skipped, to save time and memory."""
+"""No verifier reads events faster. A history that cannot be read in time is skipped, to save time and memory."""
 TOO_LONG: Final = "that takes longer than there is time"
 
 
@@ -62,7 +62,7 @@ def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds
         return skip_recheck(verdict, checker, f"{verdict.checker} has no verifier")
     if verdict.answer == "unknown":
         return Rechecked()
-    if seconds <= 0 or len(history.events) > seconds * EVENTS_PER_S:
+    if not can_finish(history, checker, seconds):
         return Rechecked(missing=f"not re-checked: {TOO_LONG}")
     run = partial(_recheck_here, history, verdict, checker)
     if ends_by_itself(_unwrap(checker), history.header):
@@ -75,6 +75,12 @@ def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds
         return Rechecked(missing=f"not re-checked: {TOO_LONG}")
     except ProcessError as error:
         return Rechecked(missing=f"not re-checked: {error}")
+
+
+def can_finish(history: History, checker: Checker, seconds: float) -> bool:
+    """Whether a checker's verifier has a chance to get through a history in this time."""
+    events_per_s = checker.info.verifier_events_per_s or EVENTS_PER_S
+    return seconds > 0 and len(history.events) <= seconds * events_per_s
 
 
 def _recheck_here(history: History, verdict: Verdict, checker: Checker | None, budget: Budget) -> Rechecked:

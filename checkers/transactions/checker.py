@@ -27,7 +27,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from splitbrain.checkers.certificates.transactions import verify_transactions
+from splitbrain.checkers.certificates.transactions import EVENTS_PER_S, verify_transactions
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
 from splitbrain.checkers.transactions.column_reader import LongHistory
 from splitbrain.checkers.transactions.committed import build_committed_graph
@@ -104,6 +104,7 @@ class Transactions:
         kinds=KINDS,
         needs_real_time=False,
         polls_budget=True,
+        verifier_events_per_s=EVENTS_PER_S,
         models=(
             "list-append",
             "rw-register",

@@ -68,7 +68,7 @@ def build_parser() -> Parser:
         "--verify",
         choices=("quick", "all", "none"),
         default="quick",
-        help="how many certificates to verify: as many as take no longer than the check itself plus one second (quick),"
+        help="how many certificates to verify: as many as fit in about the time of the check plus one second (quick),"
         " as many as the budget allows (all), or none (default: %(default)s)",
     )
 

@@ -8,13 +8,15 @@ from typing import Final
 import msgspec
 
 from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
-from splitbrain.checkers.core.recheck import recheck, skip_recheck
+from splitbrain.checkers.core.recheck import can_finish, recheck, skip_recheck
 from splitbrain.harness.history import History
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import withdraw_answer
 
 QUICK_S: Final = 1.0
 """Quick verification may take as long as reading and judging did, plus this."""
+OVERRUN: Final = 3
+"""A verifier that confirms all or nothing may take this many times longer, so that its work is not thrown away."""
 REFUTED: Final = (
     "A checker's proof failed verification. This is a bug in splitbrain: please report it and attach the history."
 )
@@ -31,15 +33,16 @@ def verify_certificates(
     Args:
         checkers: The checkers that gave the verdicts. A certificate whose checker is missing is not verified.
         budget: The time for everything, reading included.
-        verify: "quick" takes at most as long as everything before it, plus QUICK_S. "all" takes as long as the budget
-            allows. "none" verifies nothing.
+        verify: "quick" takes at most as long as everything before it, plus QUICK_S; but see OVERRUN. "all" takes as
+            long as the budget allows. "none" verifies nothing.
     """
     checkers_by_name = {checker.info.name: checker for checker in checkers}
-    allowed_s = budget.limit_s(RECHECK_ENDS)
+    limit_s = budget.limit_s(RECHECK_ENDS)
+    allowed_s = limit_s
     began_ns = budget.now_ns()
     if verify == "quick":
         judging_s = (began_ns - budget.started_ns) / 1e9
-        allowed_s = min(allowed_s, judging_s + QUICK_S)
+        allowed_s = min(limit_s, judging_s + QUICK_S)
 
     verdicts = []
     refuted = False
@@ -49,7 +52,10 @@ def verify_certificates(
         if verify == "none":
             problem, not_rechecked = skip_recheck(verdict, checker, "--verify none was given")
         else:
-            problem, not_rechecked = recheck(history, verdict, checker, allowed_s - spent_s)
+            seconds = allowed_s - spent_s
+            if checker is not None and checker.info.verifier_events_per_s and can_finish(history, checker, seconds):
+                seconds = min(OVERRUN * seconds, limit_s - spent_s)
+            problem, not_rechecked = recheck(history, verdict, checker, seconds)
         if problem:
             refuted = True
             verdict = withdraw_answer(verdict, f"its certificate was refuted: {problem}")
