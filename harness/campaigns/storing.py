@@ -16,11 +16,11 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.judge import build_failed_result
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import StoreError, UsageError
 from splitbrain.harness.campaigns.cases import Case, CaseResult
+from splitbrain.harness.judging.outcome import build_failed_result
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing import records
 from splitbrain.harness.publishing.keep import write_result

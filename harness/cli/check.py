@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from splitbrain.checkers.judge import build_unjudged_result
 from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import BudgetError, HistoryError
@@ -21,6 +20,7 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.options import CheckOptions, refuse_conflicting_options
+from splitbrain.harness.judging.outcome import build_unjudged_result
 from splitbrain.harness.judging.whole_history import judge_file
 from splitbrain.harness.publishing.progress import show_progress
 

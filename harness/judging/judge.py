@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from splitbrain.checkers import judge as outcome
 from splitbrain.checkers.core.compose import check_all
 from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.core.unknown_writes import drop_explained_anomalies
@@ -23,6 +22,7 @@ from splitbrain.checkers.health.statistics import Statistics
 from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import History
 from splitbrain.harness.history.fault_effects import assess_faults
+from splitbrain.harness.judging import outcome
 from splitbrain.harness.judging.verifying import verify_certificates
 from splitbrain.harness.plan import Thresholds
 from splitbrain.harness.promises.unpromised import describe_unpromised

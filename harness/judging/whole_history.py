@@ -82,7 +82,7 @@ def _judge_from_any_start(history: History, options: CheckOptions, budget: Budge
     is_start_known = header.splitbrain or header.initial is not None or options.initial is not None
     if result.outcome != "violation" or is_start_known or header.model not in ("register", "cas-register"):
         return ordered, result
-    from splitbrain.harness.judging.initial_values import rejudge_if_not_empty
+    from splitbrain.harness.judging.foreign_runs import rejudge_if_not_empty
 
     return rejudge_if_not_empty(ordered, result, options.path, judge_variant)
 

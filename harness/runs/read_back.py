@@ -6,13 +6,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.judge import build_failed_result
 from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import History
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import read_within
+from splitbrain.harness.judging.outcome import build_failed_result
 from splitbrain.harness.judging.run_facts import Failure, read_run_facts
 from splitbrain.harness.runs.promises import find_untested_promises
 from splitbrain.harness.runs.repeat_command import repeat_command
