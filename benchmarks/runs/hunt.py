@@ -11,14 +11,13 @@ import tempfile
 import time
 from pathlib import Path
 
-from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.runner import run_campaign
-from splitbrain.harness.plan.plan import merge_fields
 from splitbrain.harness.shrink.candidates import choose_anomalies
 from splitbrain.harness.shrink.shrinker import shrink_run
 from splitbrain.harness.testing import run_plan
+from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 
 ROUNDS = 300
 PLAN = {
@@ -43,11 +42,10 @@ def run_hunt(fields, rounds, jobs):
 
 def hunt_planted_bugs(names, rounds, jobs):
     """Print a line for each bug. The hunt gets the workload, the options and the kinds of faults of its setting."""
-    bugs = planted_bugs.load()
-    for name in bugs.choose(names):
-        setting = bugs.settings[bugs.bugs[name].setting]
+    for name in names or BUGS:
+        setting = SETTINGS[BUGS[name].setting].as_fields(name, seed=1)
         fields = {field: value for field, value in setting.items() if field not in AIMING_FIELDS}
-        report = run_hunt(merge_fields(fields, {"options": {"bug": name}}), rounds, jobs)
+        report = run_hunt(fields, rounds, jobs)
         outcome = f"not in {report.rounds} rounds"
         if report.findings:
             finding = report.findings[0]
@@ -72,7 +70,7 @@ def time_shrinking():
 def main():
     """Print the measurements."""
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("--bugs", nargs="*", metavar="NAME")
+    parser.add_argument("--bugs", nargs="*", choices=BUGS, metavar="NAME")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument("--jobs", type=int, help="with --bugs (default: one per core)")
     arguments = parser.parse_args()

@@ -11,16 +11,13 @@ from splitbrain.harness.archive.record import DECIDED, Record, RecordedAnomaly, 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
-from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing.records import configuration_of, variant_of
 from splitbrain.harness.verdicts.verdict import FAILED, Outcome, are_enough_decided
 
 if TYPE_CHECKING:
     from splitbrain.harness.promises.table import MatrixTable
     from splitbrain.harness.verdicts.hunt import HuntReport
-    from splitbrain.reports.terminal.bugs import BugRow, BugsReport, CorrectRow
-
-PRACTICE_STORE = "leader-follower"
 
 
 def make_hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "") -> Record:
@@ -121,54 +118,6 @@ def make_matrix_records(folder: Run, table: MatrixTable) -> Iterator[Record]:
             reason=row.troubles[0] if row.troubles else "",
             page=f"matrix.html#row-{number}",
         )
-
-
-def make_bug_records(folder: Run, report: BugsReport) -> list[Record]:
-    """Make the records of `splitbrain demo bugs`. Missed bugs and false alarms count as findings."""
-    bug_records = [_make_search_record(folder, row) for row in report.bugs]
-    correct_records = [_make_correct_store_record(folder, row) for row in report.correct]
-    return bug_records + correct_records
-
-
-def _make_search_record(folder: Run, row: BugRow) -> Record:
-    findings = []
-    if not row.runs:  # no search found the bug
-        headline = "A planted bug was not found"
-        findings.append(
-            RecordedAnomaly(
-                anomaly="missed-bug", headline=headline, text=row.safeguard, promised=True, failed=row.given_up
-            )
-        )
-    return _make_record(
-        folder,
-        PRACTICE_STORE,
-        kind="bugs",
-        configuration=RunConfiguration(PRACTICE_STORE, workload=row.workload, on="sim", settings={"bug": row.name}),
-        findings=findings,
-        runs=sum(row.runs) + row.given_up * row.limit,
-        decided=len(row.runs) + row.given_up,
-        page="bugs.md",
-    )
-
-
-def _make_correct_store_record(folder: Run, row: CorrectRow) -> Record:
-    findings = []
-    if row.alarms:
-        headline = "The correct store was flagged"
-        findings.append(
-            RecordedAnomaly(anomaly="false-alarm", headline=headline, promised=True, failed=len(row.alarms))
-        )
-    settings: dict[str, Setting] = {"setting": row.setting}
-    return _make_record(
-        folder,
-        PRACTICE_STORE,
-        kind="bugs",
-        configuration=RunConfiguration(PRACTICE_STORE, workload=row.workload, on="sim", settings=settings),
-        findings=findings,
-        runs=sum(row.outcomes.values()),
-        decided=sum(row.outcomes.get(outcome, 0) for outcome in DECIDED),
-        page="bugs.md",
-    )
 
 
 def _make_record(

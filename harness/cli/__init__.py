@@ -32,7 +32,7 @@ GROUPS: Final = {
         "runs": "list and summarize stored runs, and mark known findings",
     },
     "set up": {
-        "demo": "see a valid run and a violation; published anomalies; planted bugs",
+        "demo": "see a valid run and a violation, or published anomalies",
         "init": "write a starter file for your own system",
         "list": "list systems, workloads, faults, checkers, models or environments",
         "doctor": "show which environments and faults work on this machine",
@@ -53,7 +53,6 @@ SUCCESSORS: Final = {
     "known": "runs known",
     "index": "runs index",
     "known-anomalies": "demo anomalies",
-    "bugs": "demo bugs",
     "completion": "--completion SHELL",
 }
 """Words that are not commands, and the command that does what they suggest."""

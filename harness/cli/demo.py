@@ -16,8 +16,8 @@ from splitbrain.harness.verdicts.verdict import EXIT_CODES, Outcome
 
 COMMANDS: Final = {
     "anomalies": "reproduce published anomalies, on Docker",
-    "bugs": "find the bugs planted in the built-in store",
 }
+MODULES: Final = {"anomalies": "known_anomalies"}
 FAULTS: Final = "--on sim --nemesis partition --target leader --time-limit 30 --seed 11"
 RUNS: Final[tuple[tuple[str, Outcome, str], ...]] = (
     ("quorum", "valid", "the leader is cut off again and again; a majority acknowledges"),
@@ -31,9 +31,9 @@ def build_parser() -> Parser:
     lines = [f"  splitbrain demo {name:<10} {summary}" for name, summary in COMMANDS.items()]
     parser = Parser(
         prog="splitbrain demo",
-        usage="splitbrain demo [anomalies | bugs] [OPTIONS]",
+        usage="splitbrain demo [anomalies] [OPTIONS]",
         description="Make two simulated runs: one is valid, and one finds a violation.",
-        epilog="\n".join(["longer demonstrations, each with its own --help:", *lines]),
+        epilog="\n".join(["a longer demonstration, with its own --help:", *lines]),
     )
     arguments.add_store(parser)
     return parser
@@ -45,7 +45,7 @@ def main(argv: Sequence[str]) -> int:
         code: int = import_module(module_of(argv[0])).main(argv[1:])
         return code
     parser = build_parser()
-    parser.add_argument("name", nargs="?", choices=COMMANDS, metavar="NAME", help="anomalies or bugs, see below")
+    parser.add_argument("name", nargs="?", choices=COMMANDS, metavar="NAME", help="anomalies, see below")
     args = parser.parse_args(argv)
     if args.name:  # it came after --store
         return main([args.name, "--store", str(args.store)])
@@ -70,5 +70,4 @@ def main(argv: Sequence[str]) -> int:
 
 def module_of(command: str) -> str:
     """The name of the module that implements one of `COMMANDS`."""
-    module = "known_anomalies" if command == "anomalies" else command
-    return f"{__package__}.{module}"
+    return f"{__package__}.{MODULES[command]}"

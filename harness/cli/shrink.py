@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import shlex
 import sys
 from collections.abc import Sequence
@@ -13,8 +12,7 @@ import msgspec
 
 from splitbrain.harness.archive import trust
 from splitbrain.harness.archive.store import Run, default_store, open_run
-from splitbrain.harness.base.errors import SplitbrainError, UsageError
-from splitbrain.harness.campaigns import planted_bugs
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.campaigns.reduction import (
     REAL_LIMIT_S,
     SIMULATED_LIMIT_S,
@@ -30,13 +28,9 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan.plan import read_fields
 from splitbrain.harness.products.choices import COMMANDS, with_commands
-from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import Test, resolve, select
-from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
-from splitbrain.harness.shrink.shrinker import ShrinkResult, shrink_run
+from splitbrain.harness.shrink.shrinker import ShrinkResult
 
-SEARCH_LIMIT: Final = 60
-"""How many runs --bugs makes at most to find the first failure of a bug."""
 STORY_LINES_MAX: Final = 60
 
 
@@ -62,7 +56,6 @@ def build_parser() -> Parser:
         help=f"for the search (default: {REAL_LIMIT_S:g} s; on sim, {SIMULATED_LIMIT_S:g} s of processor time)",
     )
     add("--jobs", "-j", type=arguments.jobs, default=1, help="runs at once (default: 1)")
-    add("--bugs", type=arguments.names, help="instead: shrink the first failure of these planted bugs, or of all")
     arguments.add_store(parser)
     arguments.add_json(parser)
     commands = [Option(name, "", "replaces that of the run") for name in COMMANDS]
@@ -73,8 +66,6 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Shrink; returns 1, since the result is a violation."""
     args = build_parser().parse_args(argv)
-    if args.bugs is not None:
-        return _shrink_bugs(args)
     store = args.store or default_store()
 
     def report(line: str) -> None:
@@ -146,46 +137,7 @@ def _resolve_file(path: Path) -> Test:
     return resolve(fields)
 
 
-def _shrink_bugs(args: argparse.Namespace) -> int:
-    """Shrink the first failure of each bug, and print a table; returns 2 if one was not found, else 1."""
-    sizes = ("operations", "faults", "clients", "nodes")
-    bugs = planted_bugs.load()
-    rows = []
-    columns = ("bug", "anomaly", *sizes, "runs", "seconds", "minimal")
-
-    def print_row(*cells: object) -> None:
-        """Print a row of Markdown at once, since the next one can take minutes."""
-        if not args.json:
-            sys.stdout.write(f"| {' | '.join(map(str, cells))} |\n")
-            sys.stdout.flush()
-
-    print_row(*columns)
-    if not args.json:
-        sys.stdout.write("|" + "---|" * len(columns) + "\n")
-    for name in bugs.choose(args.bugs):
-        _, first = bugs.find_first_failure(name, 1, SEARCH_LIMIT)
-        if first is None or first.exact is None:
-            rows.append({"bug": name, "found": False})
-            print_row(name, f"not found in {SEARCH_LIMIT} runs", *[""] * 7)
-            continue
-        failing = execute_in_scratch(resolve(first.exact))
-        wanted = choose_anomalies(failing.result)
-        shrunk, test = shrink_run(failing, wanted, args.time_limit or SIMULATED_LIMIT_S, args.jobs)
-        anomaly = find_wanted(execute_in_scratch(test), wanted)
-        if anomaly is None:
-            raise SplitbrainError(f"The shrunk plan of {name} failed a moment ago, but not now.")
-        facts = shrunk.to_facts(anomaly)
-        rows.append({"bug": name, "found": True, "seed": first.plan.seed, **facts})
-        changes = (f"{facts['before'][size]} → {facts['after'][size]}" for size in sizes)
-        minimal = "yes" if shrunk.is_minimal else "no"
-        print_row(name, anomaly.name, *changes, shrunk.runs, facts["seconds"], minimal)
-    if args.json:
-        arguments.print_json(rows)
-    return 1 if all(row["found"] for row in rows) else 2
-
-
 _EXAMPLES: Final = """examples:
   splitbrain shrink
   splitbrain shrink store/latest --anomaly lost-write --time-limit 30
-  splitbrain shrink --bugs no-fencing,token-ignored
 """

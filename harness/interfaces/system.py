@@ -23,7 +23,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Final, Protocol, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.blocking_calls import call
@@ -42,7 +42,6 @@ from splitbrain.harness.interfaces.product_protocol import (
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Option
 from splitbrain.harness.interfaces.upgrades import Upgrades, is_version, parse_version
 from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.plan.plan import Fields
 
 if TYPE_CHECKING:
     from splitbrain.harness.promises import Promises
@@ -56,22 +55,6 @@ EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
 
 Starts = Start | Mapping[str, Start]
 """How a node starts: its only program, or each program by its name."""
-
-
-class PlantedBug(Protocol):
-    """A safeguard that a system can switch off, so that `splitbrain demo bugs` can look for the consequence."""
-
-    @property
-    def safeguard(self) -> str:
-        """One sentence: what is switched off."""
-
-    @property
-    def made_by(self) -> str:
-        """The real system that made this mistake, and the report of it."""
-
-    @property
-    def setting(self) -> str:
-        """The key in `System.bug_settings` of the plan that shows the bug."""
 
 
 @dataclass(frozen=True)
@@ -141,8 +124,6 @@ class System:
         nodes: The default number of nodes.
         on: The default environment, unless the system can be simulated.
         defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
-        bugs: Safeguards that its option `bug` switches off, by name.
-        bug_settings: The plans that show these bugs, by name. Each has the fields that a plan file would have.
         requested_version: What the user wrote after "@"; "" if nothing.
     """
 
@@ -178,8 +159,6 @@ class System:
     nodes: int = 3
     on: str = "docker"
     defaults: Mapping[str, Any] = EMPTY
-    bugs: Mapping[str, PlantedBug] = EMPTY
-    bug_settings: Mapping[str, Fields] = EMPTY
     requested_version: str = ""
 
     # ── what a system implements ─────────────────────────────────────────────────────────────────────────────────────

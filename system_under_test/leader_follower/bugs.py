@@ -1,11 +1,10 @@
 """Planted bugs: each is one safeguard of the store that can be switched off by name.
 
     splitbrain run --bug no-fencing --nemesis partition --target leader
-    splitbrain demo bugs --only no-fencing
+    python benchmarks/runs/planted_bugs.py no-fencing
 
 Planted bugs test the harness itself. Each entry names a safeguard, a real system that lacked it, and a setting in which
-the bug must show. `splitbrain demo bugs` checks that every bug is found, and that the correct store passes in the same
-settings.
+the bug must show. The benchmark checks that every bug is found, and that the correct store passes in the same settings.
 
 In the code, each bug is a condition such as `if configuration.has_bug("no-fencing")`, which is true only if the option
 `bug` names it. If a second safeguard would mask the bug, both are switched off, and the description says so.
@@ -50,12 +49,14 @@ class BugSetting:
     quiet_s: float = 1.5
     rate: float = 120.0
     concurrency: int = 6
+    check_budget_s: float = 20.0
     recovery_s_max: float | None = None
 
-    def as_fields(self) -> dict[str, Any]:
-        """Convert the setting to the fields of a plan."""
+    def as_fields(self, bug: str, seed: int) -> dict[str, Any]:
+        """Return the fields of the plan of one run. `bug` is "" for the correct store."""
         fields = asdict(self)
-        fields["options"] = dict(self.options)
+        fields["seed"] = seed
+        fields["options"] = {**dict(self.options), "bug": bug}
         fields["world"] = dict(self.world)
         fields["thresholds"] = {"recovery_s_max": fields.pop("recovery_s_max")}
         return fields
@@ -422,4 +423,4 @@ def refuse_unknown(names: Iterable[str]) -> None:
     """Raise ValueError for the first name that is not a planted bug."""
     for name in sorted(names):
         if name not in BUGS:
-            raise ValueError(f"there is no planted bug {name!r}; `splitbrain demo bugs --list` names them")
+            raise ValueError(f"there is no planted bug {name!r}; there are {', '.join(BUGS)}")

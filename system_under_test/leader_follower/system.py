@@ -15,7 +15,6 @@ from splitbrain.harness.history.circumstances import CATCHING_UP_MS, Situation
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Machine, Option
 from splitbrain.harness.products import Members, Node, Patience, Recipe, Start, Status, System
 
-from .bugs import BUGS, SETTINGS
 from .client import StoreClient
 from .configuration import CHOICES, Configuration
 from .connection import ask_once
@@ -61,7 +60,7 @@ HELP = {
     "autopilot_ms": "remove a member that is silent this long, and add it when it returns; 0: never",
     "forward": "followers forward writes to the leader instead of redirecting the client",
     "exactly_once": "clients retry an indeterminate write, and nodes apply it only once",
-    "bug": "comma-separated planted bugs: see `splitbrain demo bugs --list`",
+    "bug": "comma-separated planted bugs: see docs/explanation/planted-bugs.md",
 }
 OPTIONS = tuple(
     Option(name, default=getattr(Configuration, name), help=text, choices=CHOICES.get(name, ()))
@@ -103,8 +102,6 @@ class LeaderFollower(System):
     nodes = 5
     patience = Patience(start_s=85, recover_s=10)
     promises = PROMISES
-    bugs = BUGS
-    bug_settings = MappingProxyType({name: setting.as_fields() for name, setting in SETTINGS.items()})
     events = EVENTS
     only_leader_answers = True  # unless followers serve reads
     crash_log = r"Traceback \(most recent call last\)|\bAssertionError\b"

@@ -61,7 +61,7 @@ def test_every_command_that_is_named_exists() -> None:
         ('f"splitbrain open {path}"', {"open"}),
         ('["splitbrain", "known", name]', {"known"}),
         ("      arguments: >-\n    explore --seeds 5", {"explore"}),
-        ("splitbrain needs Python; `splitbrain demo bugs --list` and `splitbrain run etcd` work.", set()),
+        ("splitbrain needs Python; `splitbrain demo anomalies --list` and `splitbrain run etcd` work.", set()),
     ],
 )
 def test_a_command_that_does_not_exist_is_caught(text: str, wrong: set[str]) -> None:

@@ -63,7 +63,7 @@ def options(tickets: Path) -> set[str]:
     )
     commands = [[name] for name in COMMANDS]
     commands += [["runs", name] for name in RUNS_COMMANDS]
-    commands += [["demo", "anomalies"], ["demo", "bugs"], ["run", "--matrix"]]
+    commands += [["demo", "anomalies"], ["run", "--matrix"]]
     arguments = json.dumps([*([*words, "--help"] for words in commands), *([*words, "--help-all"] for words in runs)])
     environment = {**os.environ, "COLUMNS": "200", "PYTHONHASHSEED": "0"}
     done = subprocess.run(

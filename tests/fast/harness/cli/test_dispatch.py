@@ -55,7 +55,7 @@ def test_an_old_name_is_refused_and_names_its_successor(old: str, capsys: Output
         ("etcd@3.5", "Did you mean `splitbrain run etcd@3.5`?"),
         ("xyzzy", "`splitbrain --help` lists the commands."),
         ("runs sumary", "Did you mean 'summary'?"),
-        ("demo bug", "Did you mean 'bugs'?"),
+        ("demo anomaly", "Did you mean 'anomalies'?"),
         ("list runs", "`splitbrain runs list`"),
         ("--completion tcsh", "SHELL cannot be 'tcsh'"),
         ("check x.jsonl --format edn", "--format needs --convert-to FILE"),

@@ -7,11 +7,11 @@ import pytest
 
 import splitbrain.system_under_test.leader_follower as store
 from splitbrain.harness.base import registry
-from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
+from tests.support.planted_bugs import build_plan
 
 NODES = ("n1", "n2", "n3")
 SOURCES = sorted(Path(str(store.__file__)).parent.rglob("*.py"))
@@ -61,7 +61,7 @@ def test_an_unknown_bug_is_refused_by_name():
 @pytest.mark.parametrize("name", SETTINGS)
 def test_a_setting_is_a_plan_that_the_store_starts_with(name):
     setting = SETTINGS[name]
-    plan = planted_bugs.load().plan(name, "", seed=1)
+    plan = build_plan(name, "", seed=1)
     workload = registry.load("workloads", plan.workload)
     known = {option.name for option in [*SYSTEM.options, *workload.options]}
     assert set(plan.options) == known

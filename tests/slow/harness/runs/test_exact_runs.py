@@ -5,7 +5,6 @@ from collections import namedtuple
 import msgspec
 import pytest
 
-from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.campaigns.hunt.boundaries import (
     find_boundaries,
     list_single_faults,
@@ -19,6 +18,7 @@ from splitbrain.harness.plan.script import PlannedFault, Trigger
 from splitbrain.harness.randomness.moments import format_memory
 from splitbrain.harness.shrink.failure import locate_anomaly
 from splitbrain.harness.testing import run_plan
+from tests.support.planted_bugs import build_plan
 
 SHORT = ("cuts and kills", "power cuts", "locks", "sessions", "leases, clocks")
 EventSummary = namedtuple("EventSummary", "time process type f key node error")
@@ -29,7 +29,7 @@ def list_events(history):
 
 
 def short_plan(setting, seed):
-    return msgspec.structs.replace(planted_bugs.load().plan(setting, "", seed), time_limit_s=1.5, quiet_s=0.5)
+    return msgspec.structs.replace(build_plan(setting, "", seed), time_limit_s=1.5, quiet_s=0.5)
 
 
 @pytest.mark.parametrize("setting", SHORT)

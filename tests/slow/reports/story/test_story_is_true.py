@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.cli import main
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing.keep import write_result
@@ -18,6 +17,7 @@ from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, BugSetting
+from tests.support.planted_bugs import build_plan
 from tests.support.story_facts import find_false_claims
 
 WEAK = {
@@ -40,15 +40,14 @@ WEAK = {
 def weak_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
     for name, (workload, options, nemesis, target) in WEAK.items():
         setting = BugSetting(workload, nemesis=nemesis, target=target, options=tuple(options.items()), time_limit_s=5.0)
-        bugs = planted_bugs.PlantedBugs("leader-follower", BUGS, {name: setting.as_fields()})
         for seed in seeds:
-            yield f"{name}, seed {seed}", bugs.plan(name, "", seed)
+            yield f"{name}, seed {seed}", resolve(setting.as_fields("", seed)).plan
 
 
 def planted_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
     for name, bug in BUGS.items():
         for seed in seeds:
-            yield f"{name}, seed {seed}", planted_bugs.load().plan(bug.setting, name, seed)
+            yield f"{name}, seed {seed}", build_plan(bug.setting, name, seed)
 
 
 def check_story(plan: Plan, folder: Path) -> tuple[Any, list[str]]:
@@ -85,7 +84,7 @@ def test_a_story_reaches_to_the_operation_that_shows_the_bug(
     bug: str, seed: int, steps: tuple[str, ...], tmp_path: Path
 ) -> None:
     """After a slow recovery, that is the first success. After a change without an answer, it is a read of its value."""
-    plan = planted_bugs.load().plan(BUGS[bug].setting, bug, seed)
+    plan = build_plan(BUGS[bug].setting, bug, seed)
     assert check_story(plan, tmp_path / "run") == ("violation", [])
     story = (tmp_path / "run" / "story.json").read_text(encoding="utf-8")
     assert [step for step in steps if step not in story] == []

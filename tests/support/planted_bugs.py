@@ -1,0 +1,12 @@
+"""The plans in which the planted bugs of the practice store show."""
+
+from __future__ import annotations
+
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.system_under_test.leader_follower.bugs import SETTINGS
+
+
+def build_plan(setting: str, bug: str, seed: int) -> Plan:
+    """The plan of one run. `setting` is a key of `SETTINGS`, and `bug` is "" for the correct store."""
+    return resolve(SETTINGS[setting].as_fields(bug, seed)).plan
