@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
-from itertools import zip_longest
 from typing import Final, NamedTuple
 
 from splitbrain.harness.base.words import format_count, format_number
 from splitbrain.harness.verdicts.result import FaultEvidence, Result
-from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Outcome, Verdict
+from splitbrain.harness.verdicts.verdict import Answer, Outcome, Verdict
 from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, WORD_LIMIT, format_duration, format_name, sanitize
 
 
@@ -40,53 +37,10 @@ ANSWER_GLYPHS: Final[dict[Answer, Glyph]] = {
 }
 UNPROVEN_NAMES_MAX: Final = 3
 
-_WORST_FIRST: Final[dict[Answer, int]] = {"invalid": 0, "unknown": 1, "valid": 2}
-
-
-@dataclass(frozen=True)
-class NumberedAnomaly:
-    """An anomaly with the checker that found it; `number` counts from 1 over the whole run."""
-
-    number: int
-    verdict: Verdict
-    anomaly: Anomaly
-
 
 def format_outcome(result: Result) -> str:
     """Return the verdict in one word, such as "VIOLATION"."""
     return result.outcome.upper()
-
-
-def sort_worst_first(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
-    """Sort invalid verdicts first, then unknown ones; otherwise keep their order."""
-    return sorted(verdicts, key=lambda verdict: _WORST_FIRST[verdict.answer])
-
-
-def list_findings(result: Result) -> list[NumberedAnomaly]:
-    """Return every stored anomaly: the worst of each checker, then the second of each, so that none hides another.
-
-    A composed verdict without anomalies of its own contributes its parts' anomalies.
-    """
-    by_checker = [_list_anomalies(verdict) for verdict in sort_worst_first(result.verdicts)]
-    findings: list[NumberedAnomaly] = []
-    for same_rank in zip_longest(*by_checker):
-        for verdict, anomaly in filter(None, same_rank):
-            findings.append(NumberedAnomaly(number=len(findings) + 1, verdict=verdict, anomaly=anomaly))
-    return findings
-
-
-def _list_anomalies(verdict: Verdict) -> Iterator[tuple[Verdict, Anomaly]]:
-    if verdict.anomalies or not verdict.parts:
-        yield from ((verdict, anomaly) for anomaly in verdict.anomalies)
-        return
-    for part in sort_worst_first(verdict.parts):
-        yield from _list_anomalies(part)
-
-
-def count_anomalies(verdict: Verdict) -> int:
-    """Return the total number of anomalies, which may exceed the number stored."""
-    stored = sum(1 for _ in _list_anomalies(verdict))
-    return max(stored, verdict.counts.get("anomalies", 0))
 
 
 def list_facts(result: Result) -> list[str]:

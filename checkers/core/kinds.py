@@ -18,6 +18,8 @@ COMMON_KINDS: Final = (
         out_of="acknowledged_writes",
         lower_bound="lost_is_lower_bound",
         breaks="durability",
+        cause="lost write",
+        witness="lost change",
     ),
     AnomalyKind(
         name="lost-element",
@@ -28,6 +30,8 @@ COMMON_KINDS: Final = (
         severity=99,
         counted="lost",
         out_of="acknowledged_elements",
+        cause="missing at the end",
+        witness="lost change",
     ),
     AnomalyKind(
         name="lost",
@@ -36,6 +40,8 @@ COMMON_KINDS: Final = (
         one="acknowledged element is gone",
         many="acknowledged elements are gone",
         severity=98,
+        cause="missing at the end",
+        witness="lost change",
     ),
     AnomalyKind(
         name="lost-increment",
@@ -44,6 +50,7 @@ COMMON_KINDS: Final = (
         one="increment was lost",
         many="increments were lost",
         severity=95,
+        cause="missing at the end",
     ),
     AnomalyKind(
         name="lost-update",
@@ -52,6 +59,8 @@ COMMON_KINDS: Final = (
         one="update overwrote another",
         many="updates overwrote others",
         severity=94,
+        cause="lost write",
+        forbidden_from="parallel-snapshot-isolation",
     ),
     AnomalyKind(
         name="two-holders",
@@ -59,6 +68,7 @@ COMMON_KINDS: Final = (
         one="time a lock had two holders",
         many="times a lock had two holders",
         severity=93,
+        cause="lost write",
     ),
     AnomalyKind(
         name="duplicate-element",
@@ -68,6 +78,7 @@ COMMON_KINDS: Final = (
         many="elements came out twice",
         severity=92,
         counted="duplicates",
+        cause="lost write",
     ),
     AnomalyKind(
         name="counted-twice",
@@ -76,6 +87,7 @@ COMMON_KINDS: Final = (
         one="increment was counted twice",
         many="increments were counted twice",
         severity=90,
+        cause="lost write",
     ),
     AnomalyKind(
         name="lock-order",
@@ -83,6 +95,7 @@ COMMON_KINDS: Final = (
         one="grant of a lock is out of order",
         many="grants of locks are out of order",
         severity=88,
+        cause="lost write",
     ),
     AnomalyKind(
         name="token-went-back",
@@ -90,6 +103,7 @@ COMMON_KINDS: Final = (
         one="token of a lock went back",
         many="tokens of locks went back",
         severity=87,
+        cause="lost write",
     ),
     AnomalyKind(
         name="refused-a-free-lock",
@@ -97,6 +111,7 @@ COMMON_KINDS: Final = (
         one="request for a free lock was refused",
         many="requests for a free lock were refused",
         severity=86,
+        cause="lost write",
     ),
     AnomalyKind(
         name="refused-its-holder",
@@ -104,6 +119,7 @@ COMMON_KINDS: Final = (
         one="holder could not release its lock",
         many="holders could not release their lock",
         severity=85,
+        cause="lost write",
     ),
     AnomalyKind(
         name="aborted-read",
@@ -134,6 +150,8 @@ COMMON_KINDS: Final = (
         one="answer missed a finished write",
         many="answers missed a finished write",
         severity=56,
+        cause="stale read",
+        witness="missed change",
     ),
     AnomalyKind(
         name="false-empty",
@@ -141,6 +159,7 @@ COMMON_KINDS: Final = (
         one='answer was "empty" while elements were inside',
         many='answers were "empty" while elements were inside',
         severity=55,
+        cause="stale read",
     ),
     AnomalyKind(
         name="fifo-inversion",
@@ -148,6 +167,7 @@ COMMON_KINDS: Final = (
         one="element overtook an older one",
         many="elements overtook older ones",
         severity=54,
+        cause="stale read",
     ),
     AnomalyKind(
         name="lifo-violation",
@@ -155,6 +175,112 @@ COMMON_KINDS: Final = (
         one="element came out in the wrong order",
         many="elements came out in the wrong order",
         severity=53,
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="token-repeated",
+        headline="A lock gave out the same token twice",
+        one="token was given out twice",
+        many="tokens were given out twice",
+        cause="lost write",
+    ),
+    AnomalyKind(
+        name="released-twice",
+        headline="A lock was released twice with one token",
+        one="token was released twice",
+        many="tokens were released twice",
+        cause="lost write",
+    ),
+    AnomalyKind(
+        name="released-by-stranger",
+        headline="A lock was released with a token that it never gave out",
+        one="release had an unknown token",
+        many="releases had an unknown token",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="released-unheld",
+        headline="A lock was released that nobody held",
+        one="free lock was released",
+        many="free locks were released",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="out-of-bounds",
+        headline="A counter was too high or too low",
+        one="read of a counter is out of bounds",
+        many="reads of a counter are out of bounds",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="impossible-number",
+        headline="A counter had a value that its steps cannot reach",
+        one="read shows an impossible number",
+        many="reads show an impossible number",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="duplicated",
+        headline="A set showed an element twice",
+        one="element is shown twice",
+        many="elements are shown twice",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="unexpected",
+        headline="A set showed an element that was not added",
+        one="element was not added",
+        many="elements were not added",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="phantom-element",
+        headline="An element was found that cannot have been there",
+        one="element cannot have been there",
+        many="elements cannot have been there",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="aborted-element",
+        headline="An element came out whose insertion had failed",
+        one="element of a failed insertion came out",
+        many="elements of failed insertions came out",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="element-from-the-future",
+        headline="An element came out before it was put in",
+        one="element came out too early",
+        many="elements came out too early",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="read-from-the-future",
+        headline="An element was read before it was added",
+        one="element was read too early",
+        many="elements were read too early",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="wrong-answer",
+        headline="A set was wrong about whether an element was new",
+        one="add got a wrong answer",
+        many="adds got a wrong answer",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="reordered",
+        headline="A later element was seen without an earlier one",
+        one="read has elements out of order",
+        many="reads have elements out of order",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="missing-predecessor",
+        headline="A write was seen without an earlier one",
+        one="read lacks an earlier write",
+        many="reads lack an earlier write",
+        cause="stale read",
     ),
     AnomalyKind(
         name="incomparable-reads",
@@ -162,6 +288,7 @@ COMMON_KINDS: Final = (
         one="pair of reads contradicts itself",
         many="pairs of reads contradict each other",
         severity=47,
+        cause="lost write",
     ),
     AnomalyKind(
         name="future-read",
@@ -169,6 +296,7 @@ COMMON_KINDS: Final = (
         one="value was read before it was written",
         many="values were read before they were written",
         severity=46,
+        forbidden_from="read-committed",
     ),
     AnomalyKind(
         name="non-linearizable",
@@ -176,5 +304,7 @@ COMMON_KINDS: Final = (
         one="contradiction between answers",
         many="contradictions between answers",
         severity=45,
+        alone="An answer fits no order of the operations",
+        cause="stale read",
     ),
 )

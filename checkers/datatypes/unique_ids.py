@@ -31,6 +31,7 @@ KINDS: Final = (
         many="ids were given out twice",
         severity=91,
         counted="duplicated_ids",
+        cause="lost write",
     ),
 )
 

@@ -58,6 +58,7 @@ KINDS: Final = (
         one="message of a committed transaction is gone",
         many="messages of committed transactions are gone",
         severity=78,
+        cause="stale read",
     ),
     AnomalyKind(
         name="inconsistent-offsets",
@@ -65,6 +66,7 @@ KINDS: Final = (
         one="message shares its offset",
         many="messages share their offset",
         severity=77,
+        cause="stale read",
     ),
     AnomalyKind(
         name="duplicate",
@@ -72,6 +74,7 @@ KINDS: Final = (
         one="extra copy of a message",
         many="extra copies of messages",
         severity=76,
+        cause="stale read",
     ),
     AnomalyKind(
         name="invented-message",
@@ -86,6 +89,7 @@ KINDS: Final = (
         one="read came before the commit",
         many="reads came before the commit",
         severity=74,
+        cause="stale read",
     ),
     AnomalyKind(
         name="circular-read",
@@ -93,6 +97,7 @@ KINDS: Final = (
         one="cycle of reads",
         many="cycles of reads",
         severity=73,
+        cause="stale read",
     ),
     AnomalyKind(
         name="processed-twice",
@@ -100,6 +105,7 @@ KINDS: Final = (
         one="transaction processed messages again",
         many="transactions processed messages again",
         severity=73,
+        cause="stale read",
     ),
     AnomalyKind(
         name="group-skip",
@@ -107,6 +113,7 @@ KINDS: Final = (
         one="poll went past messages that its group had not got",
         many="polls went past messages that their group had not got",
         severity=72,
+        cause="stale read",
     ),
     AnomalyKind(
         name="offset-goes-back",
@@ -114,6 +121,7 @@ KINDS: Final = (
         one="message was stored before an older one",
         many="messages were stored before older ones",
         severity=70,
+        cause="stale read",
     ),
     AnomalyKind(
         name="poll-skip",
@@ -121,6 +129,7 @@ KINDS: Final = (
         one="poll skipped messages",
         many="polls skipped messages",
         severity=72,
+        cause="stale read",
     ),
     AnomalyKind(
         name="nonmonotonic-poll",
@@ -128,6 +137,7 @@ KINDS: Final = (
         one="poll went back",
         many="polls went back",
         severity=71,
+        cause="stale read",
     ),
     AnomalyKind(
         name="nonmonotonic-send",
@@ -135,6 +145,7 @@ KINDS: Final = (
         one="message overtook an earlier one",
         many="messages overtook earlier ones",
         severity=70,
+        cause="stale read",
     ),
 )
 _WITHIN_ONE_OPERATION: Final = tuple(

@@ -34,6 +34,7 @@ WRONG_OFFSET: Final = AnomalyKind(
     headline="A consumer group's offset was not the one that it had committed",
     one="log has a wrong committed offset",
     many="logs have a wrong committed offset",
+    cause="stale read",
 )
 _ORIGINAL_FIELDS: Final = ("name", "guarantee", "ops", "culprit", "before", "certificate")
 """The fields of a register's anomaly that the certificate keeps, so that the verifier can rebuild it."""

@@ -68,6 +68,7 @@ KINDS: Final = (
         one="key vanished",
         many="keys vanished",
         severity=73,
+        cause="stale read",
     ),
     AnomalyKind(
         name="resurrected-key",
@@ -75,6 +76,7 @@ KINDS: Final = (
         one="deletion found a key that could not have existed",
         many="deletions found a key that could not have existed",
         severity=72,
+        cause="stale read",
     ),
     AnomalyKind(
         name="revision-goes-back",
@@ -82,6 +84,7 @@ KINDS: Final = (
         one="write got a revision that the store had passed",
         many="writes got a revision that the store had passed",
         severity=71,
+        cause="stale read",
     ),
     AnomalyKind(
         name="missing-event",
@@ -89,6 +92,7 @@ KINDS: Final = (
         one="event is missing",
         many="events are missing",
         severity=68,
+        cause="stale read",
     ),
     AnomalyKind(
         name="partial-transaction",
@@ -96,6 +100,7 @@ KINDS: Final = (
         one="transaction was delivered in part",
         many="transactions were delivered in part",
         severity=70,
+        cause="stale read",
     ),
     AnomalyKind(
         name="divergent-event",
@@ -103,6 +108,7 @@ KINDS: Final = (
         one="conflict about a revision",
         many="conflicts about revisions",
         severity=69,
+        cause="stale read",
     ),
     AnomalyKind(
         name="lost-event",
@@ -110,6 +116,7 @@ KINDS: Final = (
         one="stream lost events",
         many="streams lost events",
         severity=68,
+        cause="stale read",
     ),
     AnomalyKind(
         name="resume-gap",
@@ -117,6 +124,7 @@ KINDS: Final = (
         one="stream lost its first events",
         many="streams lost their first events",
         severity=67,
+        cause="stale read",
     ),
     AnomalyKind(
         name="invented-event",
@@ -131,6 +139,7 @@ KINDS: Final = (
         one="stream repeated events",
         many="streams repeated events",
         severity=65,
+        cause="stale read",
     ),
     AnomalyKind(
         name="unordered-event",
@@ -138,6 +147,7 @@ KINDS: Final = (
         one="stream reordered events",
         many="streams reordered events",
         severity=64,
+        cause="stale read",
     ),
     AnomalyKind(
         name="split-revision",
@@ -145,6 +155,7 @@ KINDS: Final = (
         one="stream split a revision",
         many="streams split a revision",
         severity=63,
+        cause="stale read",
     ),
     AnomalyKind(
         name="wrong-filter",
@@ -152,6 +163,7 @@ KINDS: Final = (
         one="stream delivered events that were not asked for",
         many="streams delivered events that were not asked for",
         severity=62,
+        cause="stale read",
     ),
     AnomalyKind(
         name="bad-bookmark",
@@ -159,6 +171,7 @@ KINDS: Final = (
         one="stream delivered a wrong bookmark",
         many="streams delivered a wrong bookmark",
         severity=61,
+        cause="stale read",
     ),
     AnomalyKind(
         name="wrong-previous",
@@ -166,6 +179,7 @@ KINDS: Final = (
         one="stream delivered a wrong previous value",
         many="streams delivered a wrong previous value",
         severity=60,
+        cause="stale read",
     ),
 )
 

@@ -43,6 +43,7 @@ KINDS: Final = (
         severity=97,
         counted="missing",
         out_of="acknowledged_elements",
+        cause="stale read",
     ),
     AnomalyKind(
         name="wrong-final-sum",
@@ -52,6 +53,7 @@ KINDS: Final = (
         severity=96,
         counted="anomalies",
         out_of="final_reads",
+        cause="stale read",
     ),
 )
 

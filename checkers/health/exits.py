@@ -43,6 +43,7 @@ EXITED: Final = AnomalyKind(
     one="server exited unasked",
     many="unasked exits of servers",
     severity=46,
+    cause="stale read",
 )
 NOT_BACK: Final = AnomalyKind(
     name="server-not-back",
@@ -51,6 +52,7 @@ NOT_BACK: Final = AnomalyKind(
     one="server did not come back",
     many="servers did not come back",
     severity=45,
+    cause="stale read",
 )
 INFO: Final = CheckerInfo(name="servers", guarantees=(GUARANTEE,), kinds=(EXITED, NOT_BACK))
 

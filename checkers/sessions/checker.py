@@ -178,6 +178,7 @@ class Causal:
 
     info = CheckerInfo(
         name="causal",
+        kinds=KINDS,
         needs_real_time=False,
         polls_budget=True,
         models=REGISTER_MODELS,

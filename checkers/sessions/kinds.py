@@ -1,4 +1,4 @@
-"""How reports speak of broken session guarantees."""
+"""The kinds of anomalies that break session guarantees."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ def _list_combined_kinds() -> Iterator[AnomalyKind]:
                 headline="No order of writes explains what clients saw",
                 one=f"violation of {names}",
                 many=f"violations of {names}",
+                cause="stale read",
             )
 
 
@@ -31,6 +32,7 @@ KINDS: Final = (
         one="read missed the client's own write",
         many="reads missed the client's own write",
         severity=58,
+        cause="stale read",
     ),
     AnomalyKind(
         name="monotonic-reads",
@@ -39,6 +41,42 @@ KINDS: Final = (
         one="read went back in time",
         many="reads went back in time",
         severity=57,
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="monotonic-writes",
+        headline="A client's writes were seen out of order",
+        one="violation of monotonic writes",
+        many="violations of monotonic writes",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="writes-follow-reads",
+        headline="A write was seen without what its client had read",
+        one="violation of writes follow reads",
+        many="violations of writes follow reads",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="causal",
+        headline="An effect was seen without its cause",
+        one="violation of causality",
+        many="violations of causality",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="non-sequential",
+        headline="No order of the operations explains what clients saw",
+        one="violation of sequential consistency",
+        many="violations of sequential consistency",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="write-order",
+        headline="No order of writes explains what clients saw",
+        one="cycle of writes",
+        many="cycles of writes",
+        cause="lost write",
     ),
     *_list_combined_kinds(),
 )

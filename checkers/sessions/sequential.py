@@ -33,6 +33,7 @@ from splitbrain.checkers.core.json_values import Token
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain
 from splitbrain.checkers.sessions.guesses import guess_by_known_edges, guess_order
+from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.checkers.sessions.saturation import MoveEdge, Saturation
 from splitbrain.harness.base.deadline import overtime
@@ -55,6 +56,7 @@ class Sequential:
     info = CheckerInfo(
         name="sequential",
         title="sequential consistency",
+        kinds=KINDS,
         needs_real_time=False,
         polls_budget=True,
         models=REGISTER_MODELS,

@@ -40,6 +40,7 @@ KINDS: Final = (
         one="answer of a node that claimed to be up to date was old",
         many="answers of nodes that claimed to be up to date were old",
         severity=84,
+        cause="stale read",
     ),
     AnomalyKind(
         name="token-ignored",
@@ -47,6 +48,7 @@ KINDS: Final = (
         one="answer came from a node that had not caught up with its client",
         many="answers came from nodes that had not caught up with their client",
         severity=83,
+        cause="stale read",
     ),
     AnomalyKind(
         name="token-withdrawn",
@@ -54,6 +56,7 @@ KINDS: Final = (
         one="answer of a later generation lacked a value that another node had served",
         many="answers of later generations lacked a value that another node had served",
         severity=82,
+        cause="stale read",
     ),
 )
 

@@ -33,11 +33,33 @@ from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 ACCOUNTS_SHOWN_MAX: Final = 10
 KINDS: Final = (
     AnomalyKind(
+        name="negative-balance",
+        headline="An account was overdrawn",
+        one="balance is negative",
+        many="balances are negative",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="no-balance",
+        headline="An account had no balance",
+        one="read shows an account without a balance",
+        many="reads show an account without a balance",
+        cause="stale read",
+    ),
+    AnomalyKind(
+        name="other-accounts",
+        headline="Accounts appeared or disappeared",
+        one="read shows other accounts",
+        many="reads show other accounts",
+        cause="stale read",
+    ),
+    AnomalyKind(
         name="wrong-total",
         headline="Money appeared or disappeared",
         one="read shows a wrong total",
         many="reads show a wrong total",
         severity=59,
+        cause="stale read",
     ),
 )
 

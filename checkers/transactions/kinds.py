@@ -1,4 +1,4 @@
-"""The headline, the singular and plural phrase, and the severity with which reports show each anomaly."""
+"""The kinds of anomalies of transactions."""
 
 from __future__ import annotations
 
@@ -33,6 +33,7 @@ def _list_cycle_kinds() -> Iterator[AnomalyKind]:
             headline=_CYCLE_HEADLINES.get(name, "Transactions contradict each other"),
             one=f"group of transactions in a cycle ({name})",
             many=f"groups of transactions in a cycle ({name})",
+            cause="stale read",
         )
 
 
@@ -50,6 +51,7 @@ KINDS: Final = (
         one="read shows a failed transaction",
         many="reads show a failed transaction",
         severity=81,
+        forbidden_from="read-committed",
     ),
     AnomalyKind(
         name="vanished-row",
@@ -65,6 +67,7 @@ KINDS: Final = (
         one="read lacks the initial elements",
         many="reads lack the initial elements",
         severity=80,
+        cause="stale read",
     ),
     AnomalyKind(
         name="dirty-update",
@@ -72,6 +75,7 @@ KINDS: Final = (
         one="append follows a failed one",
         many="appends follow a failed one",
         severity=78,
+        forbidden_from="read-committed",
     ),
     AnomalyKind(
         name="internal",
@@ -79,6 +83,7 @@ KINDS: Final = (
         one="read misses a write of its own transaction",
         many="reads miss a write of their own transaction",
         severity=59,
+        forbidden_from="read-committed",
     ),
     AnomalyKind(
         name="phantom",
@@ -86,6 +91,7 @@ KINDS: Final = (
         one="search missed an object",
         many="searches missed objects",
         severity=52,
+        cause="stale read",
     ),
     AnomalyKind(
         name="stray-row",
@@ -100,6 +106,7 @@ KINDS: Final = (
         one="read shows an intermediate value (G1b)",
         many="reads show an intermediate value (G1b)",
         severity=50,
+        forbidden_from="read-committed",
     ),
     AnomalyKind(
         name="fractured-read",
@@ -107,6 +114,7 @@ KINDS: Final = (
         one="read shows a part of a transaction",
         many="reads show a part of a transaction",
         severity=49,
+        cause="stale read",
     ),
     AnomalyKind(
         name="incompatible-order",
@@ -114,6 +122,7 @@ KINDS: Final = (
         one="pair of reads shows conflicting lists",
         many="pairs of reads show conflicting lists",
         severity=48,
+        cause="lost write",
     ),
     AnomalyKind(
         name="write-order",
@@ -121,6 +130,7 @@ KINDS: Final = (
         one="pair of appends is out of order",
         many="pairs of appends are out of order",
         severity=50,
+        cause="lost write",
     ),
     AnomalyKind(
         name="non-monotonic-read",
@@ -128,6 +138,7 @@ KINDS: Final = (
         one="read misses a transaction that an earlier step saw",
         many="reads miss a transaction that an earlier step saw",
         severity=49,
+        cause="stale read",
     ),
     AnomalyKind(
         name="non-repeatable-read",
@@ -135,6 +146,7 @@ KINDS: Final = (
         one="transaction read two versions of a key",
         many="transactions read two versions of a key",
         severity=50,
+        cause="stale read",
     ),
     AnomalyKind(
         name="missed-own-write",
@@ -143,6 +155,7 @@ KINDS: Final = (
         one="transaction missed an earlier write of its client",
         many="transactions missed an earlier write of their client",
         severity=49,
+        cause="stale read",
     ),
     AnomalyKind(
         name="went-back",
@@ -151,12 +164,14 @@ KINDS: Final = (
         one="transaction missed what its client had seen",
         many="transactions missed what their client had seen",
         severity=49,
+        cause="stale read",
     ),
     AnomalyKind(
         name="causality-violation",
         headline="An effect was seen without its cause",
         one="violation of causality",
         many="violations of causality",
+        cause="stale read",
     ),
     *_list_cycle_kinds(),
 )

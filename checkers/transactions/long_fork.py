@@ -41,6 +41,7 @@ KINDS: Final = (
         one="pair of reads saw two writes in opposite orders",
         many="pairs of reads saw two writes in opposite orders",
         severity=42,
+        cause="stale read",
     ),
 )
 

@@ -87,7 +87,7 @@ def describe_hunt_configuration(plan: Plan) -> RunConfiguration:
 
 def make_matrix_records(folder: Run, table: MatrixTable) -> Iterator[Record]:
     """Make a record for each row of the table, which is one configuration under one set of faults."""
-    from splitbrain.reports.story.kinds import find_kind
+    from splitbrain.harness.verdicts.anomalies import find_kind
 
     for number, row in enumerate(table.rows):
         cell = row.cell

@@ -39,7 +39,6 @@ from splitbrain.harness.promises import (
 )
 from splitbrain.harness.promises.figures import measure
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.promises import classify_anomalies
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.verdicts.verdict import FAILED, Verdict, answers_by_guarantee, flatten_verdicts
@@ -110,7 +109,7 @@ class MatrixCase(Case[RunReport]):
         breaks_promise = any(report.answers.get(guarantee) == "invalid" for guarantee in self.promised)
         if not breaks_promise and "durability" in self.promised:
             # The row loses no writes, so it allows at most stale reads. They do not explain every anomaly.
-            is_bug = classify_anomalies(finished.test, finished.result)
+            is_bug = {finding.kind.name: finding.promised for finding in finished.result.findings}
             bugs = [anomaly for anomaly in finished.anomalies() if is_bug.get(anomaly.name)]
             sentences = {anomaly.name: anomaly.sentence for anomaly in bugs}
             report = msgspec.structs.replace(report, unexplained=report.unexplained | sentences)

@@ -51,10 +51,10 @@ from splitbrain.harness.shrink.suspects import (
     find_suspects,
     guess_excerpts,
 )
+from splitbrain.harness.verdicts.anomalies import list_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults
-from splitbrain.reports.summary import list_findings
 
 REAL_LIMIT_S: Final = 300.0
 SIMULATED_LIMIT_S: Final = 60.0
@@ -249,7 +249,7 @@ def _find_witness_s(run: Run, wanted: WantedAnomalies) -> tuple[float, float]:
         # The story has searched for the shortest example.
         times_ns = [op.start_ns for op in story.operations] + [op.stop_ns for op in story.operations]
     else:
-        anomalies = [finding.anomaly for finding in list_findings(result)]
+        anomalies = [finding.anomaly for finding in list_anomalies(result)]
         anomaly = next(anomaly for anomaly in anomalies if (anomaly.guarantee, anomaly.name) in wanted)
         events = read_history(run.history_path).events
         times_ns = [events[index].time for index in anomaly.ops]

@@ -22,6 +22,7 @@ from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.options import CheckOptions, refuse_conflicting_options
 from splitbrain.harness.judging.outcome import build_unjudged_result
 from splitbrain.harness.judging.whole_history import judge_file
+from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.publishing.progress import show_progress
 
 if TYPE_CHECKING:
@@ -156,7 +157,7 @@ def _convert(parser: Parser, args: argparse.Namespace) -> int:
     """Convert the history instead of judging it. Options for judging are refused."""
     for name, value in vars(args).items():
         if name not in ("path", "convert_to", "format", "json") and value != parser.get_default(name):
-            parser.error(f"--convert-to judges nothing: leave out {arguments.format_flag(name)}")
+            parser.error(f"--convert-to judges nothing: leave out {format_flag(name)}")
     events = convert.convert(args.path, args.convert_to, args.format)
     if args.json:
         arguments.print_json({"file": str(args.convert_to), "events": events})

@@ -21,6 +21,7 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import all_environments
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.promises import MatrixTable
 from splitbrain.harness.runs.resolve import require_available, resolve
 
@@ -110,7 +111,7 @@ def _format_command(parser: Parser, args: argparse.Namespace) -> str:
         if value == parser.get_default(name):
             continue
         text = f"{value:g}" if isinstance(value, float) else str(value)
-        words += [arguments.format_flag(name), text]
+        words += [format_flag(name), text]
     return shlex.join(words)
 
 

@@ -22,8 +22,9 @@ from splitbrain.harness.campaigns.runner import Campaign, announce, run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.cli.subject import allow_system_file
-from splitbrain.harness.interfaces.arguments import Parser, format_flag
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.resolve import enter_namespace, resolve, select
 

@@ -16,12 +16,12 @@ from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.faults import targets
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser, format_flag
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.fail_over import find_fail_over
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.upgrades import UPGRADE_TO
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.flags import THRESHOLDS
+from splitbrain.harness.plan.flags import THRESHOLDS, format_flag
 from splitbrain.harness.products.client_programs import CLIENT
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs.default_faults import names_faults

@@ -216,7 +216,7 @@ def load_run(path: Path) -> LoadedRun:
     from splitbrain.reports.viewer.loaded import LoadedRun
 
     run = open_run(path)
-    result = run.result()
+    result = stories.complete_result(run.result())
     stored = stories.load_stored(run, result)
     story = build_story(result, stored.sources)
     decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 import msgspec
 
 from splitbrain.harness.base.errors import HelpShown, UsageError, find_meant, suggest_name
+from splitbrain.harness.plan.flags import format_flag, format_setting
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.protocols import Option
@@ -172,18 +173,6 @@ def collect_given_options(given: argparse.Namespace) -> dict[str, Setting]:
         for name, value in vars(given).items()
         if name.startswith("option:") and value is not None
     }
-
-
-def format_flag(name: str) -> str:
-    """Return an option as it is typed: `--heartbeat-ms` for `heartbeat_ms`."""
-    return f"--{name.replace('_', '-')}"
-
-
-def format_setting(value: Setting) -> str:
-    """Format the value of an option as it is typed: "true" for True."""
-    if isinstance(value, bool):
-        return "true" if value else "false"
-    return str(value)
 
 
 # ── values for `type=` of argparse. Each raises `ArgumentTypeError` for a text that it does not accept. ──────────────

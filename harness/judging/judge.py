@@ -23,10 +23,9 @@ from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import History
 from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.judging import outcome
+from splitbrain.harness.judging.findings import with_findings, with_run_findings
 from splitbrain.harness.judging.verifying import verify_certificates
 from splitbrain.harness.plan import Thresholds
-from splitbrain.harness.promises.unpromised import describe_unpromised
-from splitbrain.harness.runs.promises import classify_anomalies, promises_of, settings_of
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import Verdict
 
@@ -55,12 +54,12 @@ def judge(
     verdicts = check_all(history, [*checkers, *_choose_extra_checkers(run)], budget)
     if run is None:
         result = _sum_up_history(history, verdicts, title)
-        return verify_certificates(history, result, checkers, budget, verify)
+        return with_findings(verify_certificates(history, result, checkers, budget, verify))
 
     result = _sum_up_run(history, verdicts, run)
     result = verify_certificates(history, result, [*checkers, *run.log_checkers], budget, verify)
     result = with_failure(result, run.failure)
-    return with_promises(history, result, checkers, budget, run)
+    return with_run_findings(result, history, checkers, budget, run)
 
 
 def _choose_extra_checkers(run: RunFacts | None) -> list[Checker]:
@@ -135,43 +134,3 @@ def with_failure(result: Result, failure: Failure | None) -> Result:
         headline = f"{result.headline} Then the run failed."
         return msgspec.structs.replace(result, headline=headline, reason=reason)
     return msgspec.structs.replace(result, outcome=outcome, headline="The run failed.", reason=reason)
-
-
-def with_promises(
-    history: History, result: Result, checkers: Sequence[Checker], budget: Budget, run: RunFacts
-) -> Result:
-    """If the system promises none of the guarantees that it broke, say so in the result's headline.
-
-    Allowed stale reads can hide a real bug. So the history is first judged again without its reads.
-    """
-    plan = run.plan
-    system = run.system
-    if result.outcome != "violation" or system is None:
-        return result
-    promises = promises_of(plan, system)
-    if promises is None:
-        return result
-    from splitbrain.harness.judging.without_reads import judge_updates
-    from splitbrain.reports.levels import TRANSACTIONS, list_broken_promises
-
-    if _breaks_a_promise(run, result):
-        return result
-    updates = judge_updates(history, checkers, budget, compares_by_reading=system.compares_by_reading)
-    if updates is not None:
-        extended = msgspec.structs.replace(result, verdicts=(*result.verdicts, updates))
-        if _breaks_a_promise(run, extended):
-            return extended
-
-    settings = settings_of(plan, system)
-    faults = frozenset(fault.kind for fault in result.faults)
-    sentences = [result.headline]
-    for guarantee in list_broken_promises(result.verdicts):
-        if guarantee == TRANSACTIONS and plan.level:
-            guarantee = plan.level
-        sentences.append(describe_unpromised(system.name, promises, settings, faults, guarantee))
-    headline = " ".join(sentence for sentence in sentences if sentence)
-    return msgspec.structs.replace(result, headline=headline)
-
-
-def _breaks_a_promise(run: RunFacts, result: Result) -> bool:
-    return any(classify_anomalies(run, result).values())  # type: ignore[arg-type]  # it reads plan and system

@@ -16,6 +16,7 @@ from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.servers import FILE as SERVERS_FILE
 from splitbrain.harness.history.servers import Servers, excuse_kills, parse_servers
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.verdicts.verdict import FAILED, Outcome
 
 if TYPE_CHECKING:
@@ -39,7 +40,8 @@ class RunFacts:
         log_checkers: The checker of the nodes' logs; empty if no node has logs.
         unread_logs: The nodes whose log could not be read.
         failure: How the run itself failed, if it did.
-        system: Its promises say which anomalies are bugs; None to leave promises out.
+        promises: They say which anomalies are bugs; None if the system does not say.
+        compares_by_reading: See `System.compares_by_reading`.
         repeat: The command that repeats the run.
         unchecked: Guarantees that the workload is usually judged by, and this run is not.
         untested_promises: Declared promises that no checker judges, each with the options that would test it.
@@ -51,7 +53,8 @@ class RunFacts:
     log_checkers: Sequence[Checker] = ()
     unread_logs: Sequence[str] = ()
     failure: Failure | None = None
-    system: System | None = None
+    promises: RunPromises | None = None
+    compares_by_reading: bool = False
     repeat: str = ""
     unchecked: Sequence[str] = ()
     untested_promises: Mapping[str, str] = field(default_factory=dict)

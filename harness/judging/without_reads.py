@@ -18,15 +18,16 @@ from splitbrain.checkers.core.recheck import recheck
 from splitbrain.harness.history import History
 from splitbrain.harness.history.functions import is_read_only
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.promises.anomalies import CONFLICTING_UPDATES, CORRUPT, NEED_A_LOSS
+from splitbrain.harness.verdicts.anomalies import find_kind
 from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict
 
-KIND: Final = AnomalyKind(
-    name=CONFLICTING_UPDATES,
+CONFLICTING_UPDATES: Final = AnomalyKind(
+    name="conflicting-updates",
     headline="Updates contradict each other",
     one="contradiction between updates",
     many="contradictions between updates",
     severity=91,
+    cause="lost write",
 )
 
 
@@ -72,10 +73,9 @@ def _label_as_updates(verdict: Verdict) -> Verdict:
     """Rename the verdict and its anomalies, so that reports can distinguish them from anomalies of reads."""
     anomalies = []
     for anomaly in verdict.anomalies:
-        # These names already say that no stale read explains the anomaly.
-        keeps_name = anomaly.name in NEED_A_LOSS or anomaly.name in CORRUPT
-        if not keeps_name:
-            anomaly = msgspec.structs.replace(anomaly, name=CONFLICTING_UPDATES)
+        # Other kinds already say that no stale read explains the anomaly.
+        if find_kind(anomaly.name, verdicts=[verdict]).cause in ("stale read", "missing at the end"):
+            anomaly = msgspec.structs.replace(anomaly, name=CONFLICTING_UPDATES.name)
         anomalies.append(anomaly)
     return msgspec.structs.replace(
         verdict,
@@ -83,5 +83,5 @@ def _label_as_updates(verdict: Verdict) -> Verdict:
         summary=f"Without the reads: {verdict.summary}",
         anomalies=tuple(anomalies),
         certificate={},
-        kinds=(*verdict.kinds, KIND),
+        kinds=(*verdict.kinds, CONFLICTING_UPDATES),
     )

@@ -1,6 +1,8 @@
-"""The command-line flag of each field of a plan."""
+"""The command-line flag of each field of a plan, and how options are typed."""
 
 from typing import Final
+
+from splitbrain.harness.plan.plan import Setting
 
 FLAGS: Final = {
     "on": "--on",
@@ -35,3 +37,15 @@ THRESHOLDS: Final = {
     "success_share_min": ("--success-min", "smallest share of operations that must succeed, such as 0.5"),
 }
 """For each field of `Thresholds`: its flag and its help text."""
+
+
+def format_flag(name: str) -> str:
+    """Return an option as it is typed: `--heartbeat-ms` for `heartbeat_ms`."""
+    return f"--{name.replace('_', '-')}"
+
+
+def format_setting(value: Setting) -> str:
+    """Format the value of an option as it is typed: "true" for True."""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    return str(value)

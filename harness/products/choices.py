@@ -15,8 +15,8 @@ from typing import Final
 import msgspec
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces.arguments import format_flag
 from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.randomness.streams import Streams
 
 COMMANDS: Final = ("server", "upgrade_server", "client", "init_command", "ready_command", "leader_command")

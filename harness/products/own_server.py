@@ -22,12 +22,12 @@ from typing import Any, Final, NamedTuple, Self
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError
 from splitbrain.harness.history.circumstances import Situation
-from splitbrain.harness.interfaces.arguments import format_flag
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.products.choices import insert_values
 from splitbrain.harness.products.client_programs import format_address
 from splitbrain.harness.products.placeholders import PLACEHOLDER, refuse_typos

@@ -16,9 +16,9 @@ from typing import Final
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.plan import Setting
-from splitbrain.harness.promises.anomalies import can_explain, is_forbidden
-from splitbrain.harness.promises.promise import Configuration, Faults, NamedRow, Promise, Statement
-from splitbrain.harness.verdicts.guarantees import STRICT, level_of
+from splitbrain.harness.promises.promise import Configuration, Faults, NamedRow, Promise, Statement, can_cause
+from splitbrain.harness.verdicts.guarantees import STRICT, Level, level_of
+from splitbrain.harness.verdicts.verdict import AnomalyKind
 
 GUARANTEES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads", "transactions")
 FAULTS: Final = ("", "partition", "kill", "pause", "partition+kill+pause")
@@ -53,11 +53,11 @@ class Break:
             return False
         return all(configuration[name] in values for name, values in self._options.items())
 
-    def explains(self, anomaly: str) -> bool:
+    def explains(self, kind: AnomalyKind) -> bool:
         """Whether it can cause an anomaly of this kind."""
         if self.anomalies:
-            return anomaly in self.anomalies
-        return can_explain(anomaly, loses_writes="durability" in self._guarantees)
+            return kind.name in self.anomalies
+        return can_cause(kind, loses_writes="durability" in self._guarantees)
 
 
 def stale_reads(**options: Collection[Setting]) -> Break:
@@ -116,17 +116,29 @@ class PromiseTable:
             return self._isolation
         return self._isolation[str(configuration["isolation"])]
 
-    def promise(self, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
+    def promise(
+        self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None = None
+    ) -> Promise:
         """The guarantee holds unless a break applies; the first one that explains the anomaly gives the reason."""
         # A checker of transactions names the isolation level that was broken, instead of a guarantee.
         broken = None if guarantee in self.guarantees else level_of(guarantee)
         if broken is not None:
             kept = level_of(self.level(configuration))
             assert kept is not None, "checked when the table was made"
-            if not is_forbidden(kept, broken, anomaly):
+            if not _forbids(kept, broken, kind):
                 return Promise(holds=False, reason=f"transactions keep only the level {kept.name}")
             guarantee = "transactions"
         for exception in self.breaks:
-            if exception.applies(configuration, faults, guarantee) and (not anomaly or exception.explains(anomaly)):
+            if exception.applies(configuration, faults, guarantee) and (kind is None or exception.explains(kind)):
                 return Promise(holds=False, reason=exception.reason)
         return Promise(holds=True, reason="nothing in the product's documentation excludes it")
+
+
+def _forbids(level: Level, broken: Level, kind: AnomalyKind | None) -> bool:
+    """Whether an isolation level forbids an anomaly of this kind, for which a checker has named the level `broken`."""
+    if kind is None:
+        return level.implies(broken)
+    weakest = level_of(kind.forbidden_from)
+    if weakest is not None:
+        return level.strength >= weakest.strength
+    return kind.cause == "corruption" or level.implies(broken)

@@ -1,11 +1,10 @@
 """Compares what a system promises with what its runs show. `harness.campaigns.matrix` makes the runs.
 
 - `promise`     how a system declares its promises
-- `anomalies`   which kinds of anomalies a weak setting explains
 - `cells`       chooses the combinations of configuration, faults and workload to run
 - `figures`     measures one run
 - `table`       compares predictions with observations
-- `unpromised`  explains a violation of a guarantee that was not promised
+- `explain`     says whether an anomaly is a bug
 """
 
 from splitbrain.harness.promises.cells import Cell, NarrowedPromises, choose_cells, list_named_cells
@@ -21,7 +20,6 @@ from splitbrain.harness.promises.table import (
     build_row,
     classify_promise,
 )
-from splitbrain.harness.promises.unpromised import describe_unpromised
 
 __all__ = [
     "Cell",
@@ -40,7 +38,6 @@ __all__ = [
     "build_row",
     "choose_cells",
     "classify_promise",
-    "describe_unpromised",
     "list_named_cells",
     "measure",
 ]

@@ -21,9 +21,10 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from splitbrain.harness.interfaces.arguments import format_setting
 from splitbrain.harness.plan import Setting
+from splitbrain.harness.plan.flags import format_setting
 from splitbrain.harness.promises.promise import Configuration, Faults, NamedRow, Promise, Promises, Statement
+from splitbrain.harness.verdicts.verdict import AnomalyKind
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.protocols import Option
@@ -110,8 +111,10 @@ class NarrowedPromises:
     def level(self, configuration: Configuration) -> str:
         return self.whole.level(configuration)
 
-    def promise(self, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
-        return self.whole.promise(configuration, faults, guarantee, anomaly)
+    def promise(
+        self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None = None
+    ) -> Promise:
+        return self.whole.promise(configuration, faults, guarantee, kind)
 
 
 def choose_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Cell]:

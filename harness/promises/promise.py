@@ -20,6 +20,7 @@ import msgspec
 
 from splitbrain.harness.plan import Setting
 from splitbrain.harness.promises.figures import Figures
+from splitbrain.harness.verdicts.verdict import AnomalyKind
 
 Configuration = Mapping[str, Setting]
 """The system's options by name. Options that aren't dimensions keep their defaults."""
@@ -32,6 +33,13 @@ class Promise(msgspec.Struct, frozen=True):
 
     holds: bool
     reason: str
+
+
+def can_cause(kind: AnomalyKind, *, loses_writes: bool) -> bool:
+    """Whether stale reads, and lost writes if `loses_writes`, can cause an anomaly of this kind."""
+    if kind.cause == "lost write":
+        return loses_writes
+    return kind.cause != "corruption"
 
 
 class NamedRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -104,12 +112,14 @@ class Promises(Protocol):
     def level(self, configuration: Configuration) -> str:
         """The isolation level that the guarantee "transactions" stands for in this configuration."""
 
-    def promise(self, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
+    def promise(
+        self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None = None
+    ) -> Promise:
         """Say whether a guarantee is promised, and why.
 
         Args:
             configuration: The value of every dimension.
             faults: The fault kinds that may occur.
             guarantee: One of `guarantees`. If "transactions" is among them, it may also be an isolation level.
-            anomaly: Asks only whether anomalies of this kind are ruled out (`anomalies.py`); "" asks about all.
+            kind: Asks only whether anomalies of this kind are ruled out; None asks about all.
         """

@@ -121,7 +121,7 @@ def judge_levels(result: Result, history: History | None) -> list[Verdict]:
     """
     from splitbrain.checkers.core.compose import check_here
     from splitbrain.checkers.core.protocol import Budget
-    from splitbrain.reports.levels import find_level_states, find_undecided
+    from splitbrain.harness.verdicts.states import find_level_states, find_undecided
 
     if history is None or result.outcome != "violation" or len(history.operations) > LEVELS_ROWS_MAX:
         return []

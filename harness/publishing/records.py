@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -23,7 +23,7 @@ from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import forget_values
-from splitbrain.harness.runs.promises import is_promised_by
+from splitbrain.harness.publishing.stories import complete_result
 from splitbrain.harness.runs.resolve import find_system, select
 from splitbrain.harness.verdicts.result import Result
 
@@ -91,7 +91,7 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
         outcome=result.outcome,
         headline=story.headline,
         reason=why_undecided,
-        findings=tuple(_list_findings(plan, result, story)),
+        findings=tuple(_list_findings(result)),
         seed=plan.seed,
         decided=0 if why_undecided else 1,
         night=night,
@@ -218,27 +218,11 @@ def _find_default_options(plan: Plan) -> dict[str, Setting]:
     return {option.name: option.default for option in options}
 
 
-def _list_findings(plan: Plan, result: Result, story: Story) -> list[RecordedAnomaly]:
-    """Return a finding for each kind of anomaly, with whether the system promises that it does not happen."""
-    faults = {fault.kind for fault in result.faults if fault.proven}
-    findings = []
-    for group in story.groups:
-        promised = is_promised(plan, faults, group.name, group.promises)
-        findings.append(
-            RecordedAnomaly(anomaly=group.name, headline=group.headline, text=group.text, promised=promised)
+def _list_findings(result: Result) -> Iterator[RecordedAnomaly]:
+    for finding in complete_result(result).findings:
+        yield RecordedAnomaly(
+            anomaly=finding.kind.name, headline=finding.headline, text=finding.text, promised=finding.promised
         )
-    return findings
-
-
-def is_promised(plan: Plan, faults: Collection[str], anomaly: str, broken: Sequence[str]) -> bool | None:
-    """Whether the plan's system promises that an anomaly does not happen; None if it does not say.
-
-    Args:
-        faults: The kinds of faults that happened.
-        anomaly: The anomaly's kind, such as "lost-update".
-        broken: The guarantees that it breaks, the most exact first.
-    """
-    return is_promised_by(find_system(plan.system), plan, faults, anomaly, broken)
 
 
 def add_missing_records(store: Path) -> None:

@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.history import History
-from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.runs.promises import promises_of
+from splitbrain.harness.verdicts.anomalies import list_anomalies
 from splitbrain.harness.verdicts.result import Result
 
 if TYPE_CHECKING:
@@ -29,6 +30,7 @@ def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
     from splitbrain.harness.publishing.pages import render_run_page
     from splitbrain.reports.story import build_story
 
+    result = complete_result(result)
     stored = load_stored(run, result)
     story = build_story(result, stored.sources)
     return story, render_run_page(run, result, story, stored)
@@ -38,6 +40,7 @@ def build_run_story(run: Run, result: Result) -> Story:
     """Build the story of a stored run from its history, its logs and the promises of its system."""
     from splitbrain.reports.story import build_story
 
+    result = complete_result(result)
     return build_story(result, load_stored(run, result).sources)
 
 
@@ -49,21 +52,36 @@ def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
     return list_run(finished.result, stored.sources, anomaly)
 
 
+def complete_result(result: Result) -> Result:
+    """Return a stored result with its findings, which older versions did not store."""
+    from splitbrain.harness.judging.findings import with_missing_findings
+    from splitbrain.harness.runs.resolve import find_system
+
+    if result.findings or not list_anomalies(result):
+        return result
+    system = find_system(str(result.plan.get("system", "")))
+    return with_missing_findings(result, _find_promises(result, system))
+
+
+def _find_promises(result: Result, system: System) -> RunPromises | None:
+    stored = result.plan  # a plain dict
+    plan = Plan(
+        workload=str(stored.get("workload", "")),
+        promises=tuple(stored.get("promises", ())),
+        options=stored.get("options", {}),
+    )
+    return promises_of(plan, system)
+
+
 def load_stored(run: Run, result: Result, system: System | None = None) -> RunContents:
     """Read the history and the logs of a run, with the log patterns and promises of its system."""
     from splitbrain.harness.faults.catalogue import summarize_own_faults
     from splitbrain.harness.runs.resolve import find_system
     from splitbrain.reports.story.stored import read_run_contents
 
-    # The result holds the plan as a plain dict.
-    name = str(result.plan.get("system", ""))
-    system = system or find_system(name)
-    name_without_version = system.name or name.partition("@")[0]
-    options = unprefix_options(result.plan.get("options", {}), name_without_version)
-    plan = Plan(workload=str(result.plan.get("workload", "")), promises=tuple(result.plan.get("promises", ())))
-    promises = promises_of(plan, system)
+    system = system or find_system(str(result.plan.get("system", "")))
     summaries = summarize_own_faults({fault.kind for fault in result.faults})
-    return read_run_contents(run, result, system.events, promises, options, summaries)
+    return read_run_contents(run, result, system.events, _find_promises(result, system), summaries)
 
 
 def build_story_within(limit_s: float | None, result: Result, history: History | None) -> Story:

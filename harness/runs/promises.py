@@ -9,38 +9,34 @@ The promises decide which checkers judge a run, which faults it gets by default,
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, suggest_name
 from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.judging import suites
-from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.promises.promise import Promises
-from splitbrain.harness.verdicts.guarantees import LEVELS, STRICT, describe_unknown, level_of
-from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, list_implied_levels
-from splitbrain.reports.promised import EVENTUAL, OF_LINEARIZABLE_OBJECTS, RunPromises, find_declared, list_implied
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.promises.explain import RunPromises
+from splitbrain.harness.verdicts.guarantees import (
+    EVENTUAL,
+    LEVELS,
+    OF_OBJECTS,
+    OF_SESSIONS,
+    STRICT,
+    TRANSACTIONS,
+    describe_unknown,
+    find_covering,
+    find_tested,
+    is_isolation_level,
+    level_of,
+    list_implied,
+)
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
     from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.products.promises import PromiseTable
-    from splitbrain.harness.verdicts.result import Result
     from splitbrain.workloads.protocol import Workload
-
-OF_OBJECTS: Final = ("causal", *(level.name for level in OBJECTS))
-"""The guarantees of single objects. "causal" is also an isolation level, but means this in `--promises`."""
-OF_SESSIONS: Final = (
-    "read-your-writes",
-    "monotonic-reads",
-    "monotonic-writes",
-    "writes-follow-reads",
-    "pram",
-    "causal",
-    "causal-convergent",
-    "sequential",
-)
-"""The guarantees that relate the operations of one client to each other."""
 
 
 class ResolvedTest(Protocol):
@@ -59,22 +55,18 @@ class ResolvedTest(Protocol):
 # ── looking promises up ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def promises_of(plan: Plan, system: System) -> Promises | None:
-    """Return what is promised for the plan's workload, with the guarantees that this implies; None if nothing is."""
-    declared = _build_table(plan.promises) if plan.promises else system.promises
-    if declared is None:
+def promises_of(plan: Plan, system: System) -> RunPromises | None:
+    """Return what is promised with the plan's settings and workload; None if the system and the plan don't say."""
+    table = _build_table(plan.promises) if plan.promises else system.promises
+    if table is None:
         return None
     try:
-        judged = suites.judged_guarantees(plan.workload, declared)
+        judged = suites.judged_guarantees(plan.workload, table)
     except PlanError:  # the workload is not installed here
         judged = ()
-    return RunPromises.of(declared, judged)
-
-
-def settings_of(plan: Plan, system: System) -> dict[str, Setting]:
-    """Return the value of each of the system's options, by the system's own names."""
     defaults = {option.name: option.default for option in system.options}
-    return defaults | unprefix_options(plan.options, system.name)
+    settings = defaults | unprefix_options(plan.options, system.name)
+    return RunPromises(system=system.name, table=table, settings=settings, judged=judged)
 
 
 def find_judged(test: ResolvedTest) -> frozenset[str]:
@@ -99,21 +91,19 @@ def find_promised(test: ResolvedTest, faults: Collection[str] | None = None) -> 
     Args:
         faults: Kinds of faults; None for the plan's faults.
     """
-    from splitbrain.reports.story.why import explain_promise
 
     judged = find_judged(test)
     promises = promises_of(test.plan, test.system)
     if promises is None:
         return judged
-    settings = settings_of(test.plan, test.system)
     kinds = test.plan.nemesis if faults is None else faults
     promised = set()
     for name in judged:
-        guarantee = find_declared(promises, [name])
+        guarantee = find_covering([name], promises.guarantees)
         if guarantee == TRANSACTIONS and test.plan.level:
             guarantee = test.plan.level
-        reason = explain_promise(promises, settings, kinds, guarantee) if guarantee else None
-        if reason is None or reason.promised:
+        explanation = promises.explain_guarantee(kinds, guarantee) if guarantee else None
+        if explanation is None or explanation.promised:
             promised.add(name)
     return frozenset(promised)
 
@@ -130,45 +120,18 @@ def may_kill_all(test: ResolvedTest) -> bool:
     promises = promises_of(test.plan, test.system)
     if promises is None or "durability" not in promises.guarantees:
         return False
-    settings = settings_of(test.plan, test.system)
-    return promises.promise(settings, frozenset({"kill"}), "durability").holds
-
-
-def classify_anomalies(test: ResolvedTest, result: Result) -> dict[str, bool | None]:
-    """Say for each kind of anomaly in a result whether it is a bug (True), allowed (False), or not declared (None)."""
-    from splitbrain.reports.story.groups import group_anomalies
-
-    faults = {fault.kind for fault in result.faults if fault.proven}
-    groups = group_anomalies(result, None, {}, ())
-    return {group.name: is_promised_by(test.system, test.plan, faults, group.name, group.promises) for group in groups}
-
-
-def is_promised_by(
-    system: System, plan: Plan, faults: Collection[str], anomaly: str, broken: Sequence[str]
-) -> bool | None:
-    """Whether a system promises that an anomaly, which breaks these guarantees, does not happen under these faults."""
-    from splitbrain.reports.story.why import explain_anomaly
-
-    promises = promises_of(plan, system)
-    if promises is None:
-        return None
-    reason = explain_anomaly(promises, settings_of(plan, system), faults, anomaly, broken)
-    return reason.promised if reason else None
+    return promises.table.promise(promises.settings, frozenset({"kill"}), "durability").holds
 
 
 # ── --promises and --level ───────────────────────────────────────────────────────────────────────────────────────────
-
-
-def _is_level(name: str) -> bool:
-    return name not in OF_OBJECTS and level_of(name) is not None
 
 
 def _build_table(names: Sequence[str]) -> PromiseTable:
     """Build the table of a system that promises exactly these guarantees, under all faults."""
     from splitbrain.harness.products.promises import PromiseTable  # `check` must not wait for the products to load
 
-    guarantees = [TRANSACTIONS if _is_level(name) else name for name in names]
-    levels = [name for name in names if _is_level(name)]
+    guarantees = [TRANSACTIONS if is_isolation_level(name) else name for name in names]
+    levels = [name for name in names if is_isolation_level(name)]
     isolation = levels[0] if levels else STRICT.name
     return PromiseTable({}, guarantees=guarantees, isolation=isolation)
 
@@ -179,10 +142,10 @@ def check_names(plan: Plan) -> None:
     if plan.level and level_of(plan.level) is None:
         raise PlanError(f"--level: {describe_unknown(plan.level)}.")
     for name in plan.promises:
-        if name not in OF_OBJECTS and not _is_level(name) and name not in registry.names("checkers"):
+        if name not in OF_OBJECTS and not is_isolation_level(name) and name not in registry.names("checkers"):
             known = [*OF_OBJECTS, EVENTUAL, *level_names]
             raise PlanError(f"--promises: there is no guarantee {name!r}.{suggest_name(name, known)}")
-    promised_levels = [name for name in plan.promises if _is_level(name)]
+    promised_levels = [name for name in plan.promises if is_isolation_level(name)]
     if len(promised_levels) > 1:
         raise PlanError("--promises names several isolation levels: keep the strongest.")
 
@@ -192,7 +155,7 @@ def choose_workload(fields: Mapping[str, object]) -> str | None:
     names = fields.get("promises")
     if not isinstance(names, tuple | list):
         names = ()
-    if fields.get("level") or any(_is_level(name) for name in names):
+    if fields.get("level") or any(is_isolation_level(name) for name in names):
         return "txn"
     if "linearizability" in names:
         return None
@@ -216,7 +179,7 @@ def choose_level(plan: Plan, system: System, workload: Workload) -> str:
     promises = promises_of(plan, system)
     if plan.level or promises is None:
         return plan.level
-    level = promises.level(settings_of(plan, system))
+    level = promises.table.level(promises.settings)
     return "" if level == STRICT.name else level
 
 
@@ -226,13 +189,13 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     Raises:
         PlanError: The workload can test none of the promises.
     """
-    promises = RunPromises.of(_build_table(plan.promises), ())
+    promised = RunPromises(system=plan.system, table=_build_table(plan.promises), settings={}).guarantees
 
     # The workload's own checkers, if everything that they judge is promised.
     chosen = []
     covered: set[str] = set()
     for checker in workload.checkers(plan):
-        if all(find_declared(promises, [name]) for name in checker.info.judged):
+        if all(find_covering([name], promised) for name in checker.info.judged):
             chosen.append(checker)
             for name in checker.info.judged:
                 covered.update(list_implied(name))
@@ -263,34 +226,12 @@ def find_untested_promises(test: ResolvedTest) -> dict[str, str]:
     """Return the promises in `--promises` that no checker of a test judges, each with options that would test it."""
     if not test.plan.promises:
         return {}
-    guarantees, levels = _find_tested(test)
+    guarantees, levels = find_tested(find_judged(test), level_of(test.plan.level) or STRICT)
     untested = {}
     for name in test.plan.promises:
-        level = level_of(name) if _is_level(name) else None
+        level = level_of(name) if is_isolation_level(name) else None
         is_tested = name in guarantees if level is None else level.name in levels
         if not is_tested:
             workload = choose_workload({"promises": [name]}) or "register"
             untested[name] = f"-w {workload} --promises {name}"
     return untested
-
-
-def _find_tested(test: ResolvedTest) -> tuple[set[str], set[str]]:
-    """Return the guarantees and the isolation levels that a test judges, with all that these imply."""
-    guarantees: set[str] = set()
-    levels: set[str] = set()
-    for name in find_judged(test):
-        if name == TRANSACTIONS:
-            level = level_of(test.plan.level) or STRICT
-            levels.update(list_implied_levels(level.name))
-            if level == STRICT:
-                guarantees.update(list_implied("linearizability"))
-        elif name in OF_LINEARIZABLE_OBJECTS or name.startswith("linearizable-"):
-            guarantees.add(name)
-            guarantees.update(list_implied("linearizability"))
-        else:
-            guarantees.update(list_implied(name))
-    if "linearizability" in guarantees:
-        guarantees.add(EVENTUAL)  # the final reads must show every acknowledged change
-    if EVENTUAL in guarantees:
-        guarantees.add("durability")
-    return guarantees, levels

@@ -14,7 +14,7 @@ from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import read_within
 from splitbrain.harness.judging.outcome import build_failed_result
 from splitbrain.harness.judging.run_facts import Failure, read_run_facts
-from splitbrain.harness.runs.promises import find_untested_promises
+from splitbrain.harness.runs.promises import find_untested_promises, promises_of
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.verdicts.result import Result
@@ -47,7 +47,8 @@ def read_and_judge(
     blind_spots = run.read_optional(BLIND_SPOTS_FILE).decode(errors="replace").splitlines()
     facts = replace(
         read_run_facts(run, test.plan, test.system, history, failure),
-        system=test.system,
+        promises=promises_of(test.plan, test.system),
+        compares_by_reading=test.system.compares_by_reading,
         repeat=repeat_command(test.plan),
         unchecked=find_unchecked(test),
         untested_promises=find_untested_promises(test),

@@ -8,10 +8,9 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
+from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
 from splitbrain.harness.plan.plan import FAULT_FIELDS
 
 
@@ -43,7 +42,7 @@ def repeat_command(plan: Plan) -> str:
     for name, default in defaults.options.items():
         value = plan.options.get(name, default)
         if value != default:
-            words += [arguments.format_flag(name), format_value(value)]
+            words += [format_flag(name), format_value(value)]
     return shlex.join(words)
 
 

@@ -20,7 +20,6 @@ from splitbrain.harness.base import passwords, registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, suggest_name
 from splitbrain.harness.faults.catalogue import find_needs, system_faults, validate_faults, validate_names
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
-from splitbrain.harness.interfaces.arguments import format_flag
 from splitbrain.harness.interfaces.environment_kind import (
     Environment,
     EnvironmentKind,
@@ -41,7 +40,7 @@ from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.interfaces.upgrades import UPGRADE_TO
 from splitbrain.harness.judging import suites
 from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
+from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
 from splitbrain.harness.plan.plan import Fields, build_plan
 from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.products.client_programs import CLIENT, with_client_programs

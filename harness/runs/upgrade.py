@@ -27,12 +27,12 @@ from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.servers import ServerExit
 from splitbrain.harness.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
-from splitbrain.harness.interfaces.arguments import format_flag
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Cluster, MayMissPrograms, StopsProcesses
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.interfaces.upgrades import is_version
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.products.own_server import CANNOT_RUN, OwnServer
 from splitbrain.harness.runs.promises import ResolvedTest, may_kill_all
 

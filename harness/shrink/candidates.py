@@ -25,10 +25,9 @@ from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
+from splitbrain.harness.verdicts.anomalies import find_kind, list_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import Anomaly
-from splitbrain.reports.story.kinds import find_kind
-from splitbrain.reports.summary import list_findings
 
 WantedAnomalies = frozenset[tuple[str, str]]
 """The anomalies that count as the same failure, each as (guarantee, name)."""
@@ -40,7 +39,7 @@ def choose_anomalies(result: Result, name: str | None = None) -> WantedAnomalies
     Raises:
         UsageError: It has none.
     """
-    anomalies = [finding.anomaly for finding in list_findings(result) if finding.verdict.answer == "invalid"]
+    anomalies = [finding.anomaly for finding in list_anomalies(result) if finding.verdict.answer == "invalid"]
     if not anomalies:
         raise UsageError(f"Nothing to shrink: the run is {result.outcome}, and shows no anomaly.")
     if name is None:

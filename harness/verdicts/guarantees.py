@@ -1,8 +1,8 @@
-"""Isolation levels, and which of them implies which.
+"""Says which guarantee implies which: the isolation levels of transactions, and the guarantees of single objects.
 
-A level is a strength (which anomalies it rules out) and an order that it must also respect: none, the order of
-each session, or real time. One level implies another if it is at least as strong and keeps at least as much order.
-Strongest first, the strengths are:
+An isolation level is a strength (which anomalies it rules out) and an order that it must also respect: none, the
+order of each session, or real time. One level implies another if it is at least as strong and keeps at least as much
+order. Strongest first, the strengths are:
 
     serializable → snapshot-isolation → parallel-snapshot-isolation → causal-cerone → read-atomic
                  → monotonic-atomic-view → read-committed → read-uncommitted
@@ -20,9 +20,15 @@ predicates, so it is judged on request and is not one of `LEVELS`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
+
+TRANSACTIONS: Final = "transactions"
+"""The guarantee that transactions keep the isolation level that was asked for."""
+EVENTUAL: Final = "eventual"
+
+# ── isolation levels ─────────────────────────────────────────────────────────────────────────────────────────────────
 
 # The orders, and then the strengths, weakest first.
 NO_ORDER = 0
@@ -145,3 +151,130 @@ def select_weakest(levels: Iterable[Level]) -> list[Level]:
         if not any(level.implies(other) for other in given if other is not level):
             weakest_levels.append(level)
     return weakest_levels
+
+
+def name_isolation_level(broken: Sequence[str]) -> str:
+    """Name the isolation level among the guarantees that an anomaly of transactions breaks; else TRANSACTIONS."""
+    if "long-fork" in broken:
+        return "snapshot-isolation"
+    if broken[0] == "causal":
+        return "strong-session-causal"  # a synonym that cannot be taken for the guarantee of single objects
+    return broken[0] if level_of(broken[0]) else TRANSACTIONS
+
+
+def _list_next_weaker(level: Level) -> tuple[str, ...]:
+    """Name the strongest of the other levels that a level implies."""
+    weaker = [other for other in reversed(LEVELS) if other is not level and level.implies(other)]
+    strongest = []
+    for candidate in weaker:
+        if not any(other.implies(candidate) for other in weaker if other is not candidate):
+            strongest.append(candidate.name)
+    return tuple(strongest)
+
+
+# ── which guarantee implies which ────────────────────────────────────────────────────────────────────────────────────
+
+Lattice = Mapping[str, tuple[str, ...]]
+"""Guarantees, the strongest first, each with the next weaker ones that it implies."""
+
+ISOLATION: Final[Lattice] = {level.name: _list_next_weaker(level) for level in reversed(LEVELS)}
+OBJECTS: Final[Lattice] = {
+    "durability": (),
+    "linearizability": ("sequential",),
+    "sequential": ("causal-convergent",),
+    "causal-convergent": ("pram", "writes-follow-reads"),
+    "pram": ("read-your-writes", "monotonic-reads", "monotonic-writes"),
+    "read-your-writes": (),
+    "monotonic-reads": (),
+    "monotonic-writes": (),
+    "writes-follow-reads": (),
+}
+OF_OBJECTS: Final = ("causal", *OBJECTS)
+"""The guarantees of single objects. "causal" is also an isolation level, but means this in `--promises`."""
+OF_SESSIONS: Final = tuple(name for name in OF_OBJECTS if name not in ("durability", "linearizability"))
+"""The guarantees that relate the operations of one client to each other."""
+OF_LINEARIZABLE_OBJECTS: Final = ("append-only", "counter", "fenced-lock", "set-full", "total-queue", "unique-ids")
+"""The guarantees of lists, counters and other objects that follow from their linearizability."""
+
+
+def is_isolation_level(name: str) -> bool:
+    """Whether a name in `--promises` means an isolation level."""
+    return name not in OF_OBJECTS and level_of(name) is not None
+
+
+def list_implied(name: str) -> list[str]:
+    """Return a guarantee and the weaker ones of single objects. Both kinds of causal consistency imply the same.
+
+    >>> list_implied("pram")
+    ['pram', 'read-your-writes', 'monotonic-reads', 'monotonic-writes']
+    """
+    if name == "causal":
+        name = "causal-convergent"
+    names = list(dict.fromkeys(_walk_down(name, OBJECTS)))
+    if "causal-convergent" in names:
+        names.append("causal")
+    return names
+
+
+def _walk_down(name: str, lattice: Lattice) -> Iterator[str]:
+    """Yield a guarantee and all that it implies, some of them more than once."""
+    yield name
+    for weaker in lattice.get(name, ()):
+        yield from _walk_down(weaker, lattice)
+
+
+def find_covering(names: Sequence[str], promised: Collection[str]) -> str | None:
+    """Return the guarantee among the `promised` ones that covers one of `names`; None if there is none.
+
+    >>> find_covering(["counter"], {"linearizability", "durability"})
+    'linearizability'
+    """
+    candidates = list(names)
+    if TRANSACTIONS in names or "long-fork" in names:
+        # Transactions that are linearizable as a whole are strictly serializable.
+        candidates = [TRANSACTIONS, "linearizability"]
+    elif "integrity" in names or "write-order" in names:
+        candidates += ["read-your-writes", "monotonic-reads"]  # every session guarantee presumes these two
+    elif EVENTUAL in names:
+        candidates.append("durability")  # followers that lag still converge, unless acknowledged writes are lost
+    elif any(_follows_from_linearizability(name) for name in names):
+        candidates.append("linearizability")
+    return next((name for name in candidates if name in promised), None)
+
+
+def _follows_from_linearizability(name: str) -> bool:
+    return name in OF_LINEARIZABLE_OBJECTS or name.startswith("linearizable-")
+
+
+def is_only_presumed(guarantee: str, broken: Sequence[str]) -> bool:
+    """Whether the `broken` guarantees need `guarantee` and more, so that they may break although it holds.
+
+    A lock needs linearizability, but also leases and tokens.
+    """
+    return "fenced-lock" in broken and guarantee != "fenced-lock"
+
+
+def find_tested(judged: Iterable[str], level: Level) -> tuple[set[str], set[str]]:
+    """Return the guarantees and the isolation levels that a run tests, with all that these imply.
+
+    Args:
+        judged: The guarantees of its checkers.
+        level: The one by which it judges transactions.
+    """
+    guarantees: set[str] = set()
+    levels: set[str] = set()
+    for name in judged:
+        if name == TRANSACTIONS:
+            levels.update(_walk_down(level.name, ISOLATION))
+            if level == STRICT:
+                guarantees.update(list_implied("linearizability"))
+        elif _follows_from_linearizability(name):
+            guarantees.add(name)
+            guarantees.update(list_implied("linearizability"))
+        else:
+            guarantees.update(list_implied(name))
+    if "linearizability" in guarantees:
+        guarantees.add(EVENTUAL)  # the final reads must show every acknowledged change
+    if EVENTUAL in guarantees:
+        guarantees.add("durability")
+    return guarantees, levels

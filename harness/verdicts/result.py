@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE, Outcome, Verdict
+from splitbrain.harness.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE, AnomalyKind, Outcome, Verdict
 
 
 class FaultEvidence(msgspec.Struct, frozen=True):
@@ -124,6 +124,45 @@ class ErrorCount(msgspec.Struct, frozen=True):
         return f'"{self.error}" ({self.count:,})'
 
 
+class Finding(msgspec.Struct, frozen=True, kw_only=True):
+    """All anomalies of one kind in a run, and whether they are a bug.
+
+    Attributes:
+        kind: What they have in common.
+        count: How many there are.
+        at_least: Whether there may be more.
+        out_of: The total, as in "3 of 100 writes are gone"; 0 if there is none.
+        checker: The checker that found most of them.
+        guarantees: The guarantees that they break, the most exact first.
+        promised: True if the system promises that this does not happen, so that it is a bug. False if the settings of
+            the run allow it. Null if the system does not say.
+        reason: Why it is promised or allowed; "" if the system does not say.
+        option: The setting that allows it, such as "--replication async"; "" if no single one does.
+        remedy: What to use instead of that setting, such as "--replication quorum".
+    """
+
+    kind: AnomalyKind
+    count: int
+    at_least: bool = False
+    out_of: int = 0
+    checker: str
+    guarantees: tuple[str, ...]
+    promised: bool | None = None
+    reason: str = ""
+    option: str = ""
+    remedy: str = ""
+
+    @property
+    def headline(self) -> str:
+        """Such as "Acknowledged writes were lost"."""
+        return self.kind.choose_headline(self.count)
+
+    @property
+    def text(self) -> str:
+        """Such as "856 of 2,923 acknowledged writes are gone"."""
+        return self.kind.describe_count(self.count, self.out_of, at_least=self.at_least)
+
+
 class Result(msgspec.Struct, frozen=True):
     """The judgement of one run or of one history file.
 
@@ -143,6 +182,7 @@ class Result(msgspec.Struct, frozen=True):
         blind_spots: The classes of bugs that the run's environment could not show, and how to get them, as sentences.
         errors: For an untested run, the three commonest errors of its operations.
         verdicts: One per checker, in the order they were asked.
+        findings: One for each kind of anomaly: bugs first, and then the most severe first.
         interrupted: Whether a user ended the run early.
         truncated: A sentence when the history was cut off, the run was interrupted, or the system didn't recover before
             the final reads; else "".
@@ -154,6 +194,7 @@ class Result(msgspec.Struct, frozen=True):
     title: str
     counts: Counts
     verdicts: tuple[Verdict, ...]
+    findings: tuple[Finding, ...] = ()
     schema: int = 1
     reason: str = ""
     plan: dict[str, Any] = msgspec.field(default_factory=dict)

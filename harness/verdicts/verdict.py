@@ -10,7 +10,7 @@ reports need. So a stored run can be shown where its checker is not installed.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, get_args
 
 import msgspec
 
@@ -30,9 +30,21 @@ UNDECIDED_KEYS_MAX: Final = 100
 USUAL_SEVERITY: Final = 48
 """Less severe than lost or invented data, and more than a contradiction that has no name of its own."""
 
+Cause = Literal["stale read", "lost write", "missing at the end", "corruption"]
+"""The least that must go wrong for a kind of anomaly. It decides which weak settings excuse the anomaly.
+
+    cause                 excused by a setting that allows          example
+    stale read            stale reads, or lost writes               a read misses a finished write
+    lost write            lost writes                               two updates contradict each other
+    missing at the end    lost writes; stale reads leave it open    the last read of a set lacks an element
+    corruption            none                                      a value that nobody wrote, a crash
+"""
+Witness = Literal["lost change", "missed change", "other"]
+"""What the operations of an anomaly are: a change that is gone or was missed, and then a read without it."""
+
 
 class AnomalyKind(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """How reports speak of all anomalies of one name.
+    """What all anomalies of one name have in common: what can cause them, and how reports speak of them.
 
     Attributes:
         name: As in `Anomaly.name`.
@@ -44,6 +56,13 @@ class AnomalyKind(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
         out_of: The name in `Verdict.counts` of the total, as in "3 of 100".
         lower_bound: The name in `Verdict.counts` that is 1 if there may be more of them than were counted.
         breaks: The guarantee that every such anomaly breaks, whichever checker found it; "" if that varies.
+        cause: The least that must go wrong for it: "stale read", "lost write", "missing at the end", or "corruption",
+            which no setting excuses.
+        forbidden_from: The weakest isolation level that forbids it, if that depends neither on sessions nor on real
+            time. By default every level forbids a corruption, and any other anomaly names its level as its guarantee.
+        witness: "lost change" if its first operation is an acknowledged change that is gone, "missed change" if a read
+            only missed that change, else "other". Reports then choose and word its example accordingly.
+        alone: The headline if its example is a single operation; "" for the same.
     """
 
     name: str
@@ -56,14 +75,44 @@ class AnomalyKind(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
     out_of: str = ""
     lower_bound: str = ""
     breaks: str = ""
+    cause: Cause = "corruption"
+    forbidden_from: str = ""
+    witness: Witness = "other"
+    alone: str = ""
+
+    def __post_init__(self) -> None:
+        if self.cause not in get_args(Cause):
+            raise ValueError(f"the cause of an anomaly is one of {get_args(Cause)}, not {self.cause!r}")
+        if self.witness not in get_args(Witness):
+            raise ValueError(f"the witness of an anomaly is one of {get_args(Witness)}, not {self.witness!r}")
+
+    @property
+    def is_lost_write(self) -> bool:
+        """Whether its first operation is an acknowledged write that the system has certainly lost."""
+        return self.witness == "lost change" and self.breaks == "durability"
+
+    def choose_headline(self, count: int) -> str:
+        """Return the headline for this number of anomalies."""
+        return self.single if count == 1 and self.single else self.headline
+
+    def choose_phrase(self, count: int, total: int = 0) -> str:
+        """Return the words after a count, as in "of 29 writes are gone". `total` is 0 if it is unknown."""
+        if total >= count > 0:
+            return f"of {total:,} {self.many}"
+        return self.one if count == 1 else self.many
+
+    def describe_count(self, count: int, total: int = 0, *, at_least: bool = False) -> str:
+        """Put a count into words: "at least 8 of 29 writes are gone"."""
+        text = f"{count:,} {self.choose_phrase(count, total)}"
+        return f"at least {text}" if at_least else text
 
 
 class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One broken promise.
+    """One violation of a guarantee.
 
     Attributes:
         name: Its usual name: "non-linearizable", "stale-read", "lost-write", "read-your-writes", ...
-        guarantee: Which promise it breaks: "linearizability", "read-your-writes", "monotonic-reads", "durability".
+        guarantee: Which guarantee it breaks: "linearizability", "read-your-writes", "monotonic-reads", "durability".
         sentence: What happened, for a newcomer, naming processes and values.
         key: The object, where there are several.
         ops: Indices (`Op.index`) of the invocations of the operations that show it, in history order, few.

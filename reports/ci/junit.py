@@ -20,17 +20,12 @@ from typing import Final
 from xml.etree import ElementTree
 
 from splitbrain.harness.base.words import format_number
+from splitbrain.harness.verdicts.anomalies import count_anomalies, list_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import FAILED, Anomaly, Verdict
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.story import Story
-from splitbrain.reports.summary import (
-    count_anomalies,
-    describe_outcomes,
-    list_findings,
-    summarize_faults,
-    summarize_verdict,
-)
+from splitbrain.reports.summary import describe_outcomes, summarize_faults, summarize_verdict
 from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures, list_coverage_lines
 from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import (
@@ -135,7 +130,7 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
 
 def _add_failure(case: ElementTree.Element, result: Result, verdict: Verdict, story: Story | None) -> None:
     """Describe a violation by the story, if that is about this checker, and by the checker's anomalies."""
-    anomalies = [finding.anomaly for finding in list_findings(result) if finding.verdict is verdict][:_ANOMALIES_MAX]
+    anomalies = [finding.anomaly for finding in list_anomalies(result) if finding.verdict is verdict][:_ANOMALIES_MAX]
     summary = summarize_verdict(verdict)
     kind = anomalies[0].name if anomalies else "violation"
     message = anomalies[0].sentence if anomalies else summary

@@ -14,19 +14,17 @@ from typing import Final
 
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history.circumstances import PHASES
+from splitbrain.harness.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
 from splitbrain.harness.verdicts.result import FaultEvidence, Result
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.structure import AnomalyGroup
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
-    count_anomalies,
     describe_outcomes,
     format_fault_name,
     format_outcome,
     list_facts,
-    list_findings,
-    sort_worst_first,
     summarize_faults,
     summarize_verdict,
 )
@@ -89,7 +87,7 @@ def _clean(text: str, limit: int) -> str:
 
 
 def _render_anomalies(result: Result, story: Story | None) -> Iterator[str]:
-    findings = list_findings(result)[:_ANOMALIES_MAX]
+    findings = list_anomalies(result)[:_ANOMALIES_MAX]
     if not findings:
         return
     if story is not None and story.moments:

@@ -12,10 +12,12 @@ from typing import Any, Final, NamedTuple
 from markupsafe import Markup
 
 from splitbrain.harness.history import Operations
+from splitbrain.harness.verdicts.guarantees import Lattice
 from splitbrain.harness.verdicts.result import FaultEvidence
+from splitbrain.harness.verdicts.states import IMPLIED, LevelState
 from splitbrain.harness.verdicts.verdict import Anomaly
 from splitbrain.reports.html.svg import element, group, join_classes
-from splitbrain.reports.levels import IMPLIED, LatticeLevel, LevelState
+from splitbrain.reports.levels import BOXES, Box
 from splitbrain.reports.rows import CertifiedDependency, find_rows, list_dependencies
 from splitbrain.reports.story.calls import KEY_READS, ClientCall, describe_transaction_step, normalize_steps, read_call
 from splitbrain.reports.text import format_moment, format_name, sanitize
@@ -40,20 +42,20 @@ GAP_X: Final = 12
 GAP_Y: Final = 16
 
 
-def draw_levels(levels: Sequence[LatticeLevel], states: Mapping[str, LevelState]) -> Markup:
+def draw_levels(levels: Lattice, states: Mapping[str, LevelState]) -> Markup:
     """Draw a box for each level, and lines to those that it implies."""
-    columns = 1 + max(level.column for level in levels)
+    columns = 1 + max(BOXES[level].column for level in levels)
     box_width = (LATTICE_WIDTH - GAP_X * (columns - 1)) // columns
     corners = {
-        level.name: _Point(x=level.column * (box_width + GAP_X), y=level.row * (LEVEL_HEIGHT + GAP_Y))
+        level: _Point(x=BOXES[level].column * (box_width + GAP_X), y=BOXES[level].row * (LEVEL_HEIGHT + GAP_Y))
         for level in levels
     }
     lines = []
     boxes = []
     for level in levels:
-        corner = corners[level.name]
-        lines += [_connect_levels(corner, corners[weaker], box_width) for weaker in level.implies]
-        boxes.append(_draw_level(level, states[level.name], corner, box_width))
+        corner = corners[level]
+        lines += [_connect_levels(corner, corners[weaker], box_width) for weaker in levels[level]]
+        boxes.append(_draw_level(BOXES[level], states[level], corner, box_width))
     height = max(corner.y for corner in corners.values()) + LEVEL_HEIGHT
     return _make_svg(lines + boxes, f"-1 -1 {LATTICE_WIDTH + 2} {height + 2}")
 
@@ -71,13 +73,13 @@ def _connect_levels(stronger: _Point, weaker: _Point, box_width: int) -> Markup:
     return element("path", d=f"M{start_x} {stronger.y + LEVEL_HEIGHT}V{turn_y}H{end_x}V{weaker.y}")
 
 
-def _draw_level(level: LatticeLevel, known: LevelState, corner: _Point, box_width: int) -> Markup:
+def _draw_level(box: Box, known: LevelState, corner: _Point, box_width: int) -> Markup:
     x, y = corner
     parts = [
-        element("title", f"{level.title}: {level.meaning}"),
+        element("title", f"{box.title}: {box.meaning}"),
         element("rect", x=x, y=y, width=box_width, height=LEVEL_HEIGHT, rx=6),
         element("text", SIGNS[known.state], x=x + 10, y=y + 19, class_="sign"),
-        element("text", level.title, x=x + 26, y=y + 19),
+        element("text", box.title, x=x + 26, y=y + 19),
         element("text", known.note, x=x + 26, y=y + 35, class_="note"),
     ]
     is_broken_itself = known.state == "broken" and known.note != IMPLIED

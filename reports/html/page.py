@@ -18,7 +18,9 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import format_count, format_number
 from splitbrain.harness.history import History
 from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.verdicts.anomalies import NumberedAnomaly, list_anomalies, sort_worst_first
 from splitbrain.harness.verdicts.result import FaultEvidence, Gap, Result
+from splitbrain.harness.verdicts.states import choose_lattice, find_level_states
 from splitbrain.harness.verdicts.verdict import Anomaly, Outcome, Verdict
 from splitbrain.reports.html.clocks import plot_clocks
 from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, draw_levels
@@ -26,23 +28,14 @@ from splitbrain.reports.html.messages import NetworkMessage
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import bundle_scripts, content_policy, embed_json, load_template, read_assets
 from splitbrain.reports.html.timeline_data import ANOMALIES_MAX, FAULTS_MAX, TimelineData, build_timeline_data
-from splitbrain.reports.levels import choose_lattice, find_level_states
+from splitbrain.reports.levels import BOXES
 from splitbrain.reports.rows import find_rows, list_dependencies
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import TimedLogLine
 from splitbrain.reports.story.nodes import describe_versions
 from splitbrain.reports.story.structure import AnomalyGroup, Moment
 from splitbrain.reports.strength import list_blind_spots, list_shown
-from splitbrain.reports.summary import (
-    ANSWER_GLYPHS,
-    GLYPHS,
-    NumberedAnomaly,
-    format_fault_name,
-    list_findings,
-    sort_worst_first,
-    summarize_faults,
-    summarize_verdict,
-)
+from splitbrain.reports.summary import ANSWER_GLYPHS, GLYPHS, format_fault_name, summarize_faults, summarize_verdict
 from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures
 from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import (
@@ -139,7 +132,7 @@ class Content:
 
 def render_html(content: Content) -> str:
     """Return the page as self-contained HTML."""
-    findings = list_findings(content.result)
+    findings = list_anomalies(content.result)
     timeline = TimelineData(facts={}, columns="")
     if content.history is not None:
         timeline = build_timeline_data(
@@ -427,10 +420,9 @@ def _describe_levels(verdicts: Sequence[Verdict]) -> dict[str, Any] | None:
     states = find_level_states(verdicts)
     rows = []
     for level in levels:
-        state, note = states[level.name]
-        rows.append(
-            {"state": state, "sign": SIGNS[state], "title": level.title, "meaning": level.meaning, "note": note}
-        )
+        state, note = states[level]
+        box = BOXES[level]
+        rows.append({"state": state, "sign": SIGNS[state], "title": box.title, "meaning": box.meaning, "note": note})
     return {"picture": draw_levels(levels, states), "rows": rows}
 
 

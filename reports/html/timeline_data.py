@@ -14,6 +14,7 @@ import msgspec
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.verdicts.anomalies import NumberedAnomaly, list_anomalies
 from splitbrain.harness.verdicts.result import FaultEvidence, Result
 from splitbrain.reports.html.messages import NetworkMessage, pack_messages
 from splitbrain.reports.html.operations import pack_operations
@@ -23,7 +24,7 @@ from splitbrain.reports.rows import has_times
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import TimedLogLine
 from splitbrain.reports.story.structure import LogLine
-from splitbrain.reports.summary import NumberedAnomaly, format_fault_name, list_findings
+from splitbrain.reports.summary import format_fault_name
 from splitbrain.reports.text import LABEL_LIMIT, NAME_LIMIT, NOTE_LIMIT, PARAGRAPH_LIMIT, sanitize
 
 ANOMALIES_MAX: Final = 100
@@ -66,7 +67,7 @@ def build_timeline_data(
     wall_ns: int | None,
 ) -> TimelineData:
     """Pack a run for the timeline. The last three arguments are as in `Content`."""
-    findings = list_findings(result)
+    findings = list_anomalies(result)
     anomalies = list_examples(story, findings[:ANOMALIES_MAX])
     faults = result.faults[:FAULTS_MAX]
     blobs = Blobs()

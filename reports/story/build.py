@@ -3,11 +3,11 @@
 `build_story` takes these steps:
 
 1. Derive each node's roles and faults over time (`nodes.py`).
-2. Group the anomalies by kind, the most serious first (`groups.py`). Without any, the story says what was tested.
+2. Make a group of each finding, the worst first (`groups.py`). Without any, the story says what was tested.
 3. Search the history for anomalies that are easier to understand than what the checkers report (`regrouping.py`).
 4. Choose the simplest example of the most serious group (`examples.py`).
 5. Select the faults and elections that have to do with the example (`relations.py`), and number them (`moments.py`).
-6. Say whether the system promises that this does not happen (`why.py`).
+6. Put into words whether the judge has found it to be a bug.
 """
 
 from __future__ import annotations
@@ -22,14 +22,15 @@ from msgspec.structs import replace
 from splitbrain.harness.base.words import format_number
 from splitbrain.harness.history import History
 from splitbrain.harness.history.upgrades import find_upgrades
-from splitbrain.harness.plan import Setting
-from splitbrain.harness.promises.promise import Promises
+from splitbrain.harness.promises.explain import RunPromises
+from splitbrain.harness.verdicts.anomalies import find_kind, list_anomalies
 from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict
 from splitbrain.reports.story.calls import ClientCall, label_call
 from splitbrain.reports.story.examples import AnomalyExample, choose_example, find_missed_writes
 from splitbrain.reports.story.faults import backdate_fault_ends, find_injections_ns
 from splitbrain.reports.story.groups import group_anomalies, with_counterexample
+from splitbrain.reports.story.kinds import OWN_KINDS
 from splitbrain.reports.story.links import build_links, describe_cycle, name_transactions
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.losses import narrow_loss
@@ -48,9 +49,8 @@ from splitbrain.reports.story.structure import (
     StoryOperation,
     Why,
 )
-from splitbrain.reports.story.why import explain_anomaly
 from splitbrain.reports.strength import list_untested
-from splitbrain.reports.summary import list_findings, summarize_verdict
+from splitbrain.reports.summary import summarize_verdict
 from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
 
 NODES_MAX: Final = 1000
@@ -71,8 +71,7 @@ class StorySources:
     Attributes:
         history: None if it cannot be read.
         events: The events in the nodes' logs, by time.
-        promises: What the system under test promises; None if it does not say.
-        options: The system's options, on which its promises depend.
+        promises: What the system promises, for the anomalies that only the story finds; None if it does not say.
         lost_writes: The invocation indices of all lost writes, if the checker's certificate lists them.
         fault_summaries: What the system's own faults do, by kind.
         tried: What experiments showed about the cause, as sentences.
@@ -81,8 +80,7 @@ class StorySources:
 
     history: History | None = None
     events: Sequence[LogEvent] = ()
-    promises: Promises | None = None
-    options: Mapping[str, Setting] = field(default_factory=dict)
+    promises: RunPromises | None = None
     lost_writes: Sequence[int] = ()
     fault_summaries: Mapping[str, str] = field(default_factory=dict)
     tried: Sequence[str] = ()
@@ -116,13 +114,15 @@ def build_story(result: Result, sources: StorySources) -> Story:
         groups, clearer_examples = regroup(groups, result, history, nodes)
     # Bugs come first: an anomaly that the configuration allows must not hide one.
     groups.sort(key=lambda group: not _is_bug(result, sources, group))
-    groups[0] = _with_covered_writes(groups[0], sources)
+    worst_kind = _find_group_kind(result, groups[0])
+    if worst_kind.is_lost_write:
+        groups[0] = _with_covered_writes(groups[0], sources)
 
     example = _choose_example(result, sources, groups, clearer_examples)
     if example is None or history is None:
         story = Story(headline=groups[0].headline, summary=_find_first_sentence(result), nodes=tuple(nodes.values()))
     else:
-        if groups[0].name == "stale-read":
+        if worst_kind.witness == "missed change":
             groups[0] = with_counterexample(groups[0], example.decisive, history.operations, nodes, result)
         story = _tell_example(example, groups[0], result, sources, history, nodes)
     return replace(
@@ -151,7 +151,7 @@ def _build_node_rows(result: Result, sources: StorySources) -> dict[str, NodeRow
 
 def _with_covered_writes(group: AnomalyGroup, sources: StorySources) -> AnomalyGroup:
     """Add to a group of lost writes how many more a node deleted, which no read could notice."""
-    if group.name != "lost-write" or not sources.lost_writes or sources.history is None:
+    if not sources.lost_writes or sources.history is None:
         return group
     deleted = find_deleted_changes(sources.history.operations, sources.events)
     covered = deleted.difference(sources.lost_writes)
@@ -160,11 +160,35 @@ def _with_covered_writes(group: AnomalyGroup, sources: StorySources) -> AnomalyG
     return replace(group, more=f"another {format_number(len(covered))} were deleted, but later writes cover them")
 
 
+def _find_group_kind(result: Result, group: AnomalyGroup) -> AnomalyKind:
+    for kind in OWN_KINDS:
+        if kind.name == group.name:
+            return kind
+    return find_kind(group.name, group.guarantee, result.verdicts)
+
+
 def _explain_group(result: Result, sources: StorySources, group: AnomalyGroup) -> Why | None:
-    if sources.promises is None or not group.ops:
+    for finding in result.findings:
+        if finding.kind.name == group.name:
+            return _format_why(finding.promised, finding.reason, finding.option, finding.remedy)
+    if sources.promises is None:
         return None
     fault_kinds = {fault.kind for fault in result.faults if fault.proven}
-    return explain_anomaly(sources.promises, sources.options, fault_kinds, group.name, group.promises)
+    explanation = sources.promises.explain_anomaly(fault_kinds, _find_group_kind(result, group), group.promises)
+    return None if explanation is None else _format_why(*explanation)
+
+
+def _format_why(promised: bool | None, reason: str, option: str, remedy: str) -> Why | None:
+    if promised is None:
+        return None
+    reason = sanitize(reason)
+    if promised:
+        return Why(promised=True, text="This is a bug: the configuration promises it.", reason=reason)
+    if not remedy:
+        return Why(promised=False, text=f"This configuration does not promise it: {reason}.", reason=reason)
+    option = sanitize(option, limit=80)
+    remedy = sanitize(remedy, limit=80)
+    return Why(promised=False, text=f"With {option}, {reason}.", reason=reason, option=option, remedy=remedy)
 
 
 def _is_bug(result: Result, sources: StorySources, group: AnomalyGroup) -> bool:
@@ -173,7 +197,7 @@ def _is_bug(result: Result, sources: StorySources, group: AnomalyGroup) -> bool:
 
 
 def _find_first_sentence(result: Result) -> str:
-    findings = list_findings(result)
+    findings = list_anomalies(result)
     if not findings:
         return ""
     return sanitize(findings[0].anomaly.sentence, SENTENCE_LIMIT)
@@ -192,7 +216,7 @@ def _choose_example(
     history = sources.history
     if history is None:
         return None
-    anomalies = [finding.anomaly for finding in list_findings(result)]
+    anomalies = [finding.anomaly for finding in list_anomalies(result)]
     keys = [anomaly.key for anomaly in anomalies if anomaly.ops]
     breaks_linearizability = any(anomaly.guarantee == "linearizability" for anomaly in anomalies)
     # Our own searches compare the events of different clients, which a history in session order does not allow.
@@ -200,17 +224,17 @@ def _choose_example(
 
     for group in groups:
         candidates = list(clearer_examples.get(group.name, ()))
-        if group.name == "lost-write" and has_total_order:
+        kind = _find_group_kind(result, group)
+        if kind.is_lost_write and has_total_order:
             lost_writes = {*sources.lost_writes, *group.ops}
             missing_since = partial(_find_loss_ns, lost_writes=lost_writes, events=sources.events)
             candidates += find_missed_writes(history, keys, missing_since)
-        elif group.name == "stale-read" and breaks_linearizability and has_total_order:
+        elif kind.witness == "missed change" and breaks_linearizability and has_total_order:
             candidates += find_missed_writes(history, keys, missing_since=lambda _: 0)
-        elif group.name == "slow-recovery":
-            recoveries = [anomaly for anomaly in anomalies if anomaly.name == group.name]
-            candidates += find_slow_recoveries(history, recoveries, result.faults)
+        own_anomalies = [anomaly for anomaly in anomalies if anomaly.name == group.name]
+        candidates += find_slow_recoveries(history, own_anomalies, result.faults)
 
-        example = choose_example(history, group.name, anomalies, candidates)
+        example = choose_example(history, kind, anomalies, candidates)
         if example is not None:
             example = add_observers(history.operations, example)
             if has_total_order:
@@ -268,8 +292,8 @@ def _tell_example(
         conclusion = _find_other_cause(result, example)
 
     headline = worst_group.headline
-    if worst_group.name == "non-linearizable" and len(example.calls) == 1:
-        headline = "An answer fits no order of the operations"  # one answer cannot contradict "each other"
+    if len(example.calls) == 1:
+        headline = sanitize(_find_group_kind(result, worst_group).alone, TITLE_LIMIT) or headline
     return Story(
         headline=headline,
         summary=summary,
@@ -283,7 +307,7 @@ def _tell_example(
 
 def _find_other_cause(result: Result, example: AnomalyExample) -> str:
     """Return what else may have caused the anomaly according to its checker, such as a client that retries."""
-    for finding in list_findings(result):
+    for finding in list_anomalies(result):
         if finding.anomaly.culprit == example.decisive.index and finding.anomaly.other_cause:
             return sanitize(finding.anomaly.other_cause)
     return ""

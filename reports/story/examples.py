@@ -24,7 +24,7 @@ import numpy as np
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import NEVER, Interner
-from splitbrain.harness.verdicts.verdict import Anomaly
+from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind
 from splitbrain.reports.rows import find_rows, list_dependencies
 from splitbrain.reports.story.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.text import SENTENCE_LIMIT, format_name, format_pause, sanitize
@@ -84,13 +84,13 @@ class _Complexity(NamedTuple):
 
 
 def choose_example(
-    history: History, kind: str, anomalies: Sequence[Anomaly], further: Iterable[AnomalyExample] = ()
+    history: History, kind: AnomalyKind, anomalies: Sequence[Anomaly], further: Iterable[AnomalyExample] = ()
 ) -> AnomalyExample | None:
     """Return the simplest example among the `anomalies` of this `kind` and the `further` examples."""
     examples = list(further)
-    if kind != "two-holders":  # the checker's anomalies may be mere grants out of order; see `locks.py`
+    if kind.name != "two-holders":  # the checker's anomalies may be mere grants out of order; see `locks.py`
         for anomaly in anomalies:
-            if anomaly.name == kind and (example := _example_from_anomaly(history.operations, anomaly)):
+            if anomaly.name == kind.name and (example := _example_from_anomaly(history.operations, anomaly, kind)):
                 examples.append(example)
     return _find_simplest(examples, _find_final_reads(history.operations))
 
@@ -247,7 +247,7 @@ def _name_key(call: ClientCall) -> str:
 # ── the anomalies of the checkers ────────────────────────────────────────────────────────────────────────────────────
 
 
-def _example_from_anomaly(operations: Operations, anomaly: Anomaly) -> AnomalyExample | None:
+def _example_from_anomaly(operations: Operations, anomaly: Anomaly, kind: AnomalyKind) -> AnomalyExample | None:
     """Return the operations that a checker names, shortened to what fits a story; None if it names none."""
     rows = find_rows(operations, anomaly.ops)
     if not rows:
@@ -258,10 +258,10 @@ def _example_from_anomaly(operations: Operations, anomaly: Anomaly) -> AnomalyEx
     others = [read_call(operations, row) for row in rows if row != decisive_row]
 
     if len(others) == 1:  # a change and the read that missed it get our own, shorter words
-        is_missed_write = anomaly.name in ("lost-write", "read-your-writes") and anomaly.guarantee != "log-consistency"
-        if is_missed_write and others[0].f != "read":
+        is_missed_write = kind.is_lost_write or anomaly.guarantee == "read-your-writes"
+        if is_missed_write and anomaly.guarantee != "log-consistency" and others[0].f != "read":
             return replace(_describe_missed_write(others[0], decisive), anomaly=anomaly)
-        if example := _describe_missing_element(anomaly, others[0], decisive):
+        if example := _describe_missing_element(anomaly, kind, others[0], decisive):
             return example
 
     calls = sort_calls([*others[-(CALLS_MAX - 1) :], decisive])
@@ -300,14 +300,16 @@ def _list_relevant_keys(anomaly: Anomaly) -> Iterator[Any]:
                 yield key
 
 
-def _describe_missing_element(anomaly: Anomaly, writer: ClientCall, reader: ClientCall) -> AnomalyExample | None:
+def _describe_missing_element(
+    anomaly: Anomaly, kind: AnomalyKind, writer: ClientCall, reader: ClientCall
+) -> AnomalyExample | None:
     """Describe a list, a set or a queue that lacks what was put in; None for any other anomaly."""
     value = format_call_value(writer.argument)
     key = _name_key(writer)
-    if anomaly.name in ("lost-element", "lost", "stale-read") and reader.f == "read" and writer.f in ("append", "add"):
+    if kind.witness != "other" and reader.f == "read" and writer.f in ("append", "add"):
         observation = f"read {key or 'it'}, and {value} was not there."
         ending = f": {value} is not there."
-    elif anomaly.name == "lost-element" and reader.f == "dequeue" and writer.f == "enqueue":
+    elif kind.witness == "lost change" and reader.f == "dequeue" and writer.f == "enqueue":
         observation = f"found {key or 'the queue'} empty, and no client ever got {value}."
         ending = f" empty. No client ever got {value}."
     else:

@@ -17,14 +17,14 @@ import msgspec
 
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.operations import Interner
-from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.anomalies import count_findings, find_kind, list_anomalies
+from splitbrain.harness.verdicts.result import Finding, Result
+from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story.calls import ClientCall, read_call
-from splitbrain.reports.story.kinds import find_kind, with_count
+from splitbrain.reports.story.kinds import with_count
 from splitbrain.reports.story.nodes import fault_at, role_at
 from splitbrain.reports.story.structure import AnomalyGroup, GroupPart, NodeRow
-from splitbrain.reports.summary import count_anomalies, list_findings
 
 OPS_MAX: Final = 100
 """A verdict keeps no more anomalies than this."""
@@ -32,8 +32,6 @@ PARTS_MAX: Final = 20
 DENSITY_BINS: Final = 100
 CAUSES: Final = {"cut off": "was cut off", "replaced": "had been replaced"}
 """The conditions of a node that are named as a cause, with their wording."""
-CHANGES_LOST: Final = ("lost-write", "lost-append", "lost-element", "lost")
-"""Kinds whose first operation is decisive: the change that is gone, not the read that missed it."""
 
 
 class _Circumstance(NamedTuple):
@@ -54,67 +52,45 @@ class _Circumstance(NamedTuple):
 def group_anomalies(
     result: Result, operations: Operations | None, nodes: Mapping[str, NodeRow], lost_writes: Sequence[int]
 ) -> list[AnomalyGroup]:
-    """Return one group for each kind of anomaly in a result, the most serious first.
+    """Return one group for each finding of a result, in the same order.
 
     Args:
         operations: None if the history cannot be read. The groups then have no parts.
         nodes: The rows of the nodes, by name.
         lost_writes: The invocation indices of all lost writes, of which the verdict keeps only OPS_MAX.
     """
-    by_kind_and_checker: dict[str, dict[str, list[Anomaly]]] = {}
-    verdicts: dict[str, Verdict] = {}
-    for finding in list_findings(result):
-        if finding.verdict.answer == "invalid":
-            checker = finding.verdict.checker
-            verdicts[checker] = finding.verdict
-            by_checker = by_kind_and_checker.setdefault(finding.anomaly.name, {})
-            by_checker.setdefault(checker, []).append(finding.anomaly)
-
     groups = []
-    for name, by_checker in by_kind_and_checker.items():
-        candidates = [_make_group(result, verdicts[checker], anomalies) for checker, anomalies in by_checker.items()]
-        # If several checkers found this kind, take the one that found most. In a tie, avoid one that stops at the first
-        # anomaly of each key.
-        group = max(candidates, key=lambda group: (group.count, not verdicts[group.checker].per_key))
+    for finding in result.findings or count_findings(result):
+        group = _make_group(finding, result)
         if operations is not None:
-            decisive = lost_writes if name == "lost-write" and lost_writes else group.ops
-            group = with_parts(group, operations, decisive, nodes, result.duration_ns)
+            decisive = lost_writes if finding.kind.is_lost_write and lost_writes else group.ops
+            group = with_parts(group, finding.kind, operations, decisive, nodes, result.duration_ns)
         groups.append(group)
-    return sorted(groups, key=lambda group: -find_kind(group.name, verdicts=result.verdicts).severity)
+    return groups
 
 
-def _make_group(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) -> AnomalyGroup:
-    """Group the anomalies of one kind that one verdict of the result holds."""
-    name = anomalies[0].name
-    guarantee = anomalies[0].guarantee
-    kind = find_kind(name, guarantee, [verdict, *result.verdicts])
-
-    # Prefer the checker's own count. Its total of all anomalies will do only if they are all of this kind.
-    is_only_kind = len(anomalies) == len(verdict.anomalies)
-    if kind.counted in verdict.counts and (is_only_kind or kind.counted != "anomalies"):
-        count = max(verdict.counts[kind.counted], len(anomalies))
-        at_least = False
-    else:
-        count = len(anomalies)
-        has_only_first_of_each_key = verdict.per_key and name in (*CHANGES_LOST, "stale-read")
-        at_least = has_only_first_of_each_key or count_anomalies(verdict) != len(verdict.anomalies)
-    if verdict.counts.get(kind.lower_bound):
-        at_least = True
-
-    most_general_guarantee = list(verdict.guarantees)[:1]
+def _make_group(finding: Finding, result: Result) -> AnomalyGroup:
+    """Collect the keys and operations of the anomalies that the finding's checker has stored."""
+    kind = finding.kind
+    anomalies = [
+        numbered.anomaly
+        for numbered in list_anomalies(result)
+        if numbered.anomaly.name == kind.name and numbered.verdict.checker == finding.checker
+    ]
     group = AnomalyGroup(
-        name=name,
-        guarantee=guarantee,
-        checker=verdict.checker,
-        promises=tuple(dict.fromkeys([kind.breaks or guarantee, *most_general_guarantee])),
+        name=kind.name,
+        guarantee=anomalies[0].guarantee if anomalies else "",
+        checker=finding.checker,
+        promises=finding.guarantees,
         keys=_list_distinct_keys(anomaly.key for anomaly in anomalies),
-        ops=tuple(_find_decisive_index(anomaly) for anomaly in anomalies[:OPS_MAX] if anomaly.ops),
+        ops=tuple(_find_decisive_index(anomaly, kind) for anomaly in anomalies[:OPS_MAX] if anomaly.ops),
     )
-    return with_count(group, kind, count, total=verdict.counts.get(kind.out_of, 0), at_least=at_least)
+    return with_count(group, kind, finding.count, total=finding.out_of, at_least=finding.at_least)
 
 
-def _find_decisive_index(anomaly: Anomaly) -> int:
-    if anomaly.name in CHANGES_LOST or anomaly.culprit is None:
+def _find_decisive_index(anomaly: Anomaly, kind: AnomalyKind) -> int:
+    """Of a lost change, the change itself is decisive, and not the read that lacks it."""
+    if kind.witness == "lost change" or anomaly.culprit is None:
         return anomaly.ops[0]
     return anomaly.culprit
 
@@ -125,7 +101,12 @@ def _list_distinct_keys(keys: Iterable[Any]) -> tuple[Any, ...]:
 
 
 def with_parts(
-    group: AnomalyGroup, operations: Operations, decisive: Sequence[int], nodes: Mapping[str, NodeRow], end_ns: int
+    group: AnomalyGroup,
+    kind: AnomalyKind,
+    operations: Operations,
+    decisive: Sequence[int],
+    nodes: Mapping[str, NodeRow],
+    end_ns: int,
 ) -> AnomalyGroup:
     """Return the group split by circumstance, with its common cause and its histogram over time.
 
@@ -142,10 +123,10 @@ def with_parts(
             by_circumstance.setdefault(_find_circumstance(call, nodes.get(call.node)), []).append(call)
     all_calls = [call for calls in by_circumstance.values() for call in calls]
 
-    verb = "acknowledged" if group.name in CHANGES_LOST else "answered"
+    verb = "acknowledged" if kind.witness == "lost change" else "answered"
     parts = [_make_part(verb, circumstance, calls) for circumstance, calls in by_circumstance.items()]
     cause = ""
-    if _is_known_in_full(group, len(all_calls)):
+    if _is_known_in_full(group, kind, len(all_calls)):
         opening = verb if len(all_calls) == 1 else f"all {verb}"
         cause = _describe_common_cause(opening, list(by_circumstance))
     return msgspec.structs.replace(
@@ -170,16 +151,16 @@ def with_counterexample(
     kind = find_kind(group.name, group.guarantee, result.verdicts)
     larger = with_count(group, kind, group.count + 1, at_least=True)
     larger = msgspec.structs.replace(larger, ops=(*group.ops, call.index))
-    return with_parts(larger, operations, larger.ops, nodes, result.duration_ns)
+    return with_parts(larger, kind, operations, larger.ops, nodes, result.duration_ns)
 
 
-def _is_known_in_full(group: AnomalyGroup, known_count: int) -> bool:
+def _is_known_in_full(group: AnomalyGroup, kind: AnomalyKind, known_count: int) -> bool:
     """Whether enough of a group's anomalies are known in detail to name a cause for "all" of them."""
     if known_count != group.count:
         return False
-    if group.name == "lost-write":
+    if kind.is_lost_write:
         return True  # even if there are "at least" so many, these are all that are known
-    if group.name == "stale-read" and known_count < OPS_MAX:
+    if kind.witness == "missed change" and known_count < OPS_MAX:
         return True  # they are counted once per key, and the cause describes those; see `with_counterexample`
     return not group.at_least
 

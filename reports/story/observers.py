@@ -73,7 +73,7 @@ def _find_reads_of_order(operations: Operations, example: AnomalyExample) -> Ite
             earlier = _list_appends(calls[source], key)
             later = _list_appends(calls[target], key)
             yield from _find_read_of_order(operations, key, earlier, later)
-    if anomaly.name == "write-order":  # a read shows one transaction's appends in the wrong order
+    if anomaly.certificate.get("found") == "write-order":  # a read shows one transaction's appends in the wrong order
         appends = _list_appends(example.decisive, anomaly.key)
         yield from _find_read_of_order(operations, anomaly.key, earlier=appends[1:], later=appends[:-1])
 

@@ -12,17 +12,17 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from splitbrain.harness.history import History
+from splitbrain.harness.verdicts.anomalies import find_kind, list_anomalies
+from splitbrain.harness.verdicts.guarantees import TRANSACTIONS
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import AnomalyKind
-from splitbrain.reports.levels import TRANSACTIONS
 from splitbrain.reports.story.examples import AnomalyExample
 from splitbrain.reports.story.groups import OPS_MAX, with_parts
-from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND, MISSED_APPEND, find_kind, with_count
+from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND, MISSED_APPEND, with_count
 from splitbrain.reports.story.kv_reads import explain_gets
 from splitbrain.reports.story.lists import find_missing_appends
 from splitbrain.reports.story.locks import find_double_holders
 from splitbrain.reports.story.structure import AnomalyGroup, NodeRow
-from splitbrain.reports.summary import list_findings
 
 
 def regroup(
@@ -93,7 +93,9 @@ class _ExampleSearch:
         general = self._find_group("non-linearizable")
         if self._history.header.model != "kv" or general is None:
             return
-        anomalies = [finding.anomaly for finding in list_findings(self._result) if finding.anomaly.name == general.name]
+        anomalies = [
+            finding.anomaly for finding in list_anomalies(self._result) if finding.anomaly.name == general.name
+        ]
         examples_by_kind: dict[AnomalyKind, list[AnomalyExample]] = {}
         for kind, example in explain_gets(self._history, anomalies):
             examples_by_kind.setdefault(kind, []).append(example)
@@ -120,4 +122,4 @@ class _ExampleSearch:
         keys = tuple(dict.fromkeys(key for example in examples for key in example.keys))
         group = with_count(group, kind, len(examples), total)
         group = replace(group, keys=keys or group.keys, ops=tuple(decisive[:OPS_MAX]))
-        return with_parts(group, self._history.operations, decisive, self._nodes, self._result.duration_ns)
+        return with_parts(group, kind, self._history.operations, decisive, self._nodes, self._result.duration_ns)

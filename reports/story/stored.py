@@ -14,8 +14,8 @@ from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.plan import Setting
-from splitbrain.harness.promises.promise import Promises
+from splitbrain.harness.promises.explain import RunPromises
+from splitbrain.harness.verdicts.anomalies import list_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.story.build import StorySources
 from splitbrain.reports.story.logs import (
@@ -27,7 +27,6 @@ from splitbrain.reports.story.logs import (
     read_lines,
     read_origin,
 )
-from splitbrain.reports.summary import list_findings
 
 EXPERIMENTS_FILE: Final = "tried.json"
 
@@ -70,8 +69,7 @@ def read_run_contents(
     run: Run,
     result: Result,
     patterns: Mapping[str, str],
-    promises: Promises | None,
-    options: Mapping[str, Setting],
+    promises: RunPromises | None,
     fault_summaries: Mapping[str, str],
 ) -> RunContents:
     """Read a run directory, and leave out what cannot be read.
@@ -79,7 +77,6 @@ def read_run_contents(
     Args:
         patterns: A regular expression for each kind of log event (see `logs.py`). If empty, COMMON_EVENTS are used.
         promises: None if the system makes none.
-        options: The system's options, under its own names.
         fault_summaries: What the system's own faults do, by kind.
     """
     environment = environment_traits(result.plan.get("on"))
@@ -100,7 +97,6 @@ def read_run_contents(
         history=history,
         events=events,
         promises=promises,
-        options=options,
         lost_writes=_read_lost_writes(run, result),
         fault_summaries=fault_summaries,
         tried=experiments.sentences,
@@ -118,7 +114,7 @@ def _find_skewed_nodes(result: Result) -> set[str]:
 def _find_error_lines(result: Result) -> set[tuple[str, int]]:
     """Return the (file, line number) of each log line that a checker reports as an anomaly."""
     lines = set()
-    for finding in list_findings(result):
+    for finding in list_anomalies(result):
         if finding.anomaly.rule == "log-pattern":
             certificate = finding.anomaly.certificate
             lines.add((str(certificate.get("file")), int(certificate.get("line", 0))))

@@ -28,9 +28,10 @@ from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.fail_over import find_fail_over
 from splitbrain.harness.interfaces.upgrades import parse_version
+from splitbrain.harness.verdicts.anomalies import list_anomalies, sort_worst_first
 from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.states import find_weakest_broken
 from splitbrain.harness.verdicts.verdict import Verdict, flatten_verdicts
-from splitbrain.reports.levels import find_weakest_broken
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.nodes import describe_versions
 from splitbrain.reports.story.picture import ASCII, UNICODE, draw_run, draw_story
@@ -42,8 +43,6 @@ from splitbrain.reports.summary import (
     describe_outcomes,
     format_outcome,
     list_facts,
-    list_findings,
-    sort_worst_first,
     summarize_faults,
     summarize_verdict,
 )
@@ -389,7 +388,7 @@ class _ReportWriter:
     def _format_possible_states(self) -> list[Text]:
         """Name the object's possible states when the story begins, if a checker has computed them."""
         moment_numbers = {moment.operation: moment.number for moment in self._story.moments}
-        for finding in list_findings(self._result):
+        for finding in list_anomalies(self._result):
             anomaly = finding.anomaly
             if anomaly.before and anomaly.ops and (number := moment_numbers.get(min(anomaly.ops))):
                 name = "the state" if anomaly.key is None else format_name(anomaly.key, 24)

@@ -10,13 +10,13 @@ import numpy as np
 
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import pair
+from splitbrain.harness.verdicts.anomalies import list_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.html.operations import encode_errors, format_values, measure_times
 from splitbrain.reports.html.timeline_data import MarkedAnomaly, list_examples
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import TimedLogLine
-from splitbrain.reports.summary import list_findings
 
 
 class LoadedAnomaly(NamedTuple):
@@ -54,7 +54,7 @@ class LoadedRun:
         self.end_ns = max(result.duration_ns, int((self.start_ns + self.took_ns).max(initial=1)))
         self.stop_ns = np.where(self.took_ns < 0, self.end_ns, self.start_ns + self.took_ns)
         self.error, self.errors = encode_errors(self.operations, np.arange(len(self.operations)))
-        self.examples = [self._locate(anomaly) for anomaly in list_examples(story, list_findings(result))]
+        self.examples = [self._locate(anomaly) for anomaly in list_examples(story, list_anomalies(result))]
         self.example_of = {row: example for example in reversed(self.examples) for row in example.rows}
 
     @cached_property

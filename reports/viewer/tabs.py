@@ -15,13 +15,14 @@ from rich.text import Text
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import STATES, Triage
 from splitbrain.harness.base.words import format_count, format_number
+from splitbrain.harness.verdicts.anomalies import sort_worst_first
 from splitbrain.reports.html.index_page import format_night
 from splitbrain.reports.html.page import list_settings
 from splitbrain.reports.story.calls import ClientCall, describe_call, label_call, read_call
 from splitbrain.reports.story.logs import LINES_MAX
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.strength import list_blind_spots, list_shown
-from splitbrain.reports.summary import format_fault_name, sort_worst_first, summarize_verdict
+from splitbrain.reports.summary import format_fault_name, summarize_verdict
 from splitbrain.reports.text import format_duration, format_json, format_name, sanitize
 from splitbrain.reports.viewer.filters import OUTCOMES, match_line, parse_filter, select_operations
 from splitbrain.reports.viewer.loaded import LoadedRun

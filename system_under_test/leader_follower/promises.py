@@ -24,9 +24,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from splitbrain.harness.plan import Setting
-from splitbrain.harness.promises.anomalies import can_explain
 from splitbrain.harness.promises.promise import Configuration as Options
-from splitbrain.harness.promises.promise import Faults, NamedRow, Promise, Statement
+from splitbrain.harness.promises.promise import Faults, NamedRow, Promise, Statement, can_cause
+from splitbrain.harness.verdicts.verdict import AnomalyKind
 
 from .configuration import Configuration
 from .statements import SCENARIOS, STATEMENTS
@@ -123,10 +123,12 @@ class StorePromises:
         """Transactions are strictly serializable, because each is a single entry of the log."""
         return "strict-serializable"
 
-    def promise(self, configuration: Options, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
+    def promise(
+        self, configuration: Options, faults: Faults, guarantee: str, kind: AnomalyKind | None = None
+    ) -> Promise:
         for reason in _list_dangers(configuration, faults, guarantee):
             loses_writes = reason in _list_dangers(configuration, faults, "durability")
-            if can_explain(anomaly, loses_writes=loses_writes):
+            if kind is None or can_cause(kind, loses_writes=loses_writes):
                 return Promise(holds=False, reason=reason)
         return Promise(holds=True, reason=_explain_guarantee(configuration, guarantee))
 

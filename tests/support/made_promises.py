@@ -44,7 +44,7 @@ class MadePromises:
     def possible(self, configuration):
         return not (configuration["copies"] == "one" and configuration["colour"] == "blue")
 
-    def promise(self, configuration, faults, guarantee, anomaly=""):
+    def promise(self, configuration, faults, guarantee, kind=None):
         if not configuration["sync"] and "power" in faults:
             return Promise(False, "not synced")
         if configuration["copies"] == "one" and "kill" in faults and guarantee == "durability":

@@ -16,7 +16,6 @@ from splitbrain.harness.history.profile import Profile, learn_profile
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation, PlannedFault
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.promises import classify_anomalies
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.harness.verdicts.hunt import Column
@@ -202,24 +201,23 @@ def _find_planned(faults: Sequence[PlannedFault], window: FaultWindow, events: S
 
 
 def _find_broken_promises(finished: FinishedRun) -> tuple[BrokenPromise, ...]:
-    from splitbrain.reports.story.kinds import find_kind
 
     if finished.result.outcome != "violation":
         return ()
-    promised = classify_anomalies(finished.test, finished.result)
     smallest: dict[str, Anomaly] = {}
     for anomaly in finished.anomalies():
-        if promised.get(anomaly.name) is not False:  # None: it is unknown, so the anomaly counts
-            smallest.setdefault(anomaly.name, anomaly)
-    kinds = {name: find_kind(name, anomaly.guarantee, finished.result.verdicts) for name, anomaly in smallest.items()}
+        smallest.setdefault(anomaly.name, anomaly)
     broken = []
-    for name in sorted(smallest, key=lambda name: -kinds[name].severity):
+    for finding in finished.result.findings:
+        if finding.promised is False:  # if the system does not say, the anomaly counts
+            continue
+        anomaly = smallest[finding.kind.name]
         promise = BrokenPromise(
-            anomaly=name,
-            guarantee=smallest[name].guarantee,
-            headline=kinds[name].headline,
-            sentence=smallest[name].sentence,
-            promised=promised.get(name),
+            anomaly=anomaly.name,
+            guarantee=anomaly.guarantee,
+            headline=finding.kind.headline,
+            sentence=anomaly.sentence,
+            promised=finding.promised,
         )
         broken.append(promise)
     if not finished.anomalies():  # a checker may find a violation without naming an anomaly

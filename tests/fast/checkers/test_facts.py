@@ -18,10 +18,10 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.states import find_level_states
 from splitbrain.harness.verdicts.verdict import flatten_verdicts
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.html import Content, render_html
-from splitbrain.reports.levels import find_level_states
 from splitbrain.reports.story import StorySources, build_story
 
 # ── a plug-in ────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -7,29 +7,21 @@ import pytest
 from splitbrain import Budget, Header, History, Op
 from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.verdicts.guarantees import BY_NAME
+from splitbrain.harness.verdicts.guarantees import BY_NAME, ISOLATION, OBJECTS, Lattice
+from splitbrain.harness.verdicts.states import choose_lattice, find_level_states, find_undecided
 from splitbrain.harness.verdicts.verdict import Verdict
 from splitbrain.reports.html.drawings import draw_levels
-from splitbrain.reports.levels import (
-    ISOLATION,
-    OBJECTS,
-    LatticeLevel,
-    choose_lattice,
-    find_level_states,
-    find_undecided,
-)
+from splitbrain.reports.levels import BOXES
 from tests.support.made_runs import about
 
 
-def test_isolation_levels_imply_each_other_as_they_do_in_the_checkers() -> None:
-    known = {level.name: level for level in ISOLATION}
+def test_the_lattice_has_exactly_the_implications_of_the_isolation_levels() -> None:
+    def implied(level: str) -> set[str]:
+        return {level}.union(*(implied(name) for name in ISOLATION[level]))
 
-    def implied(level: LatticeLevel) -> set[str]:
-        return {level.name}.union(*(implied(known[name]) for name in level.implies))
-
-    assert {level.name for level in ISOLATION} == set(BY_NAME)
-    for level in ISOLATION:
-        assert implied(level) == {name for name, other in BY_NAME.items() if BY_NAME[level.name].implies(other)}
+    assert ISOLATION["strict-serializable"] == ("strong-session-serializable", "strong-snapshot-isolation")
+    for level in BY_NAME:
+        assert implied(level) == {name for name, other in BY_NAME.items() if BY_NAME[level].implies(other)}
 
 
 def test_a_broken_level_breaks_stronger_ones_and_a_held_level_implies_weaker_ones() -> None:
@@ -74,8 +66,8 @@ def test_transactions_are_judged_by_the_level_that_was_asked_for() -> None:
 
 
 @pytest.mark.parametrize("levels", [OBJECTS, ISOLATION])
-def test_boxes_of_the_picture_do_not_overlap(levels: tuple[LatticeLevel, ...]) -> None:
-    assert len({(level.column, level.row) for level in levels}) == len(levels)
+def test_boxes_of_the_picture_do_not_overlap(levels: Lattice) -> None:
+    assert len({(BOXES[level].column, BOXES[level].row) for level in levels}) == len(levels)
     checker = "transactions" if levels is ISOLATION else "linearizability"
     verdicts = [about(checker, "valid")]
     assert choose_lattice(verdicts) is levels
@@ -83,4 +75,4 @@ def test_boxes_of_the_picture_do_not_overlap(levels: tuple[LatticeLevel, ...]) -
 
 
 def test_a_queue_has_no_such_levels() -> None:
-    assert choose_lattice([about("queue", "valid")]) == ()
+    assert choose_lattice([about("queue", "valid")]) == {}

@@ -5,13 +5,11 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from splitbrain.harness.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
 from splitbrain.reports.summary import (
-    count_anomalies,
     describe_outcomes,
     format_fault_name,
     list_facts,
-    list_findings,
-    sort_worst_first,
     summarize_faults,
     summarize_verdict,
 )
@@ -37,7 +35,7 @@ def test_anomalies_are_numbered_over_the_whole_run_parts_included() -> None:
     history = stale_history()
     result = result_of(history, verdicts=(verdict("first", "invalid", anomaly("first")), outer))
     numbered = [
-        (finding.number, finding.verdict.checker, finding.anomaly.sentence) for finding in list_findings(result)
+        (finding.number, finding.verdict.checker, finding.anomaly.sentence) for finding in list_anomalies(result)
     ]
     assert numbered == [(1, "first", "first"), (2, "inner", "second")]
 

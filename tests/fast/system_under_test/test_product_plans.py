@@ -7,8 +7,8 @@ from splitbrain.harness.campaigns.matrix import TableOptions, build_row_plan
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.judging.suites import judged_guarantees
 from splitbrain.harness.promises import Cell
+from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.runs.resolve import Test, fill_in_options, select
-from splitbrain.reports.story.why import explain_promise
 
 
 def parse_test(arguments: str) -> Test:
@@ -66,10 +66,11 @@ def test_documented_behaviour_gets_its_reason_and_is_no_bug(arguments: str, guar
     _, fields = plan_arguments.parse_fields(["--system", *arguments.split()])
     selection = select(fields)
     options = fill_in_options(selection)
-    explanation = explain_promise(selection.system.promises, options, selection.plan.nemesis, guarantee)
+    promises = RunPromises(selection.system.name, selection.system.promises, options)
+    explanation = promises.explain_guarantee(selection.plan.nemesis, guarantee)
     assert explanation is not None
     assert not explanation.promised
-    assert reason in explanation.text
+    assert reason in f"With {explanation.option}, {explanation.reason}"
 
 
 @pytest.mark.parametrize(

@@ -2,18 +2,12 @@
 
 from __future__ import annotations
 
-import re
-from pathlib import Path
-
 import pytest
 
-from splitbrain import checkers
 from splitbrain.harness.base import registry
+from splitbrain.harness.judging.findings import list_installed_kinds
 from splitbrain.harness.products import Break, PromiseTable, stale_reads
-from splitbrain.harness.promises import describe_unpromised
-from splitbrain.harness.promises.anomalies import CONFLICTING_UPDATES, CORRUPT, NEED_A_LOSS
-from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND
-from splitbrain.reports.story.why import MISSING_AT_THE_END
+from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 
@@ -86,17 +80,14 @@ def test_the_dimensions_are_options_with_the_same_values(product) -> None:
 )
 def test_a_missing_promise_names_the_option_that_provides_it(changed, faults, guarantee, expected) -> None:
     defaults = {option.name: option.default for option in POSTGRES.options}
-    assert describe_unpromised("postgres", POSTGRES.promises, {**defaults, **changed}, faults, guarantee) == expected
+    promises = RunPromises("postgres", POSTGRES.promises, {**defaults, **changed})
+    assert promises.describe_unpromised(faults, guarantee) == expected
 
 
 def test_the_tables_name_only_anomalies_that_exist() -> None:
     """A misspelled name explains nothing, so an allowed anomaly would be reported as a bug."""
-    known = {CONFLICTING_UPDATES, LOST_APPEND.name, LOCK_ORDER.name}
-    for name in registry.names("checkers"):
-        known.update(kind.name for kind in registry.load("checkers", name)().info.kinds)
-    for path in Path(checkers.__file__).parent.rglob("*.py"):  # a checker need not declare its kinds
-        known.update(re.findall(r'"([\w-]+)"', path.read_text()))
-    named = {*NEED_A_LOSS, *CORRUPT, *MISSING_AT_THE_END}
+    known = {kind.name for kind in list_installed_kinds()}
+    named: set[str] = set()
     for name in registry.names("systems"):
         promises = registry.load("systems", name).promises
         if isinstance(promises, PromiseTable):

@@ -14,9 +14,9 @@ from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.table import tabulate_history
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.verdicts.anomalies import find_kind
 from splitbrain.harness.verdicts.guarantees import BY_NAME, LEVELS
 from splitbrain.reports.story.examples import choose_example
-from splitbrain.reports.story.kinds import find_kind
 from splitbrain.reports.story.links import name_transactions
 from tests.support.oracle.rechecked import verify
 

@@ -8,9 +8,12 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.archive.record import RunConfiguration
 from splitbrain.harness.plan import Plan, Thresholds
-from splitbrain.harness.publishing.records import configuration_of, is_promised, versions_of
+from splitbrain.harness.publishing.records import configuration_of, versions_of
+from splitbrain.harness.runs.promises import promises_of
+from splitbrain.harness.runs.resolve import find_system
 from splitbrain.reports.story.logs import read_origin
 
 
@@ -34,8 +37,11 @@ def test_the_system_says_whether_it_promises_what_broke(replication: str, promis
     from splitbrain.harness.cli import plan_arguments
 
     plan = plan_arguments.parse(["--replication", replication, "--seed", "1"])[1].plan
-    assert is_promised(plan, ["partition"], "lost-write", ("durability",)) is promised
-    assert is_promised(plan, ["partition"], "odd", ("no-such-guarantee",)) is None
+    promises = promises_of(plan, find_system(plan.system))
+    [lost_write] = [kind for kind in COMMON_KINDS if kind.name == "lost-write"]
+    explanation = promises.explain_anomaly(["partition"], lost_write, ["durability"]) if promises else None
+    assert (explanation.promised if explanation else None) is promised
+    assert promises is None or promises.explain_anomaly(["partition"], lost_write, ["no-such-guarantee"]) is None
 
 
 def test_plans_that_can_find_different_things_are_different_configurations() -> None:

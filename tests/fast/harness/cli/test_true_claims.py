@@ -14,7 +14,7 @@ from splitbrain.harness.judging import checking, suites
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing import pages
-from splitbrain.reports.levels import find_level_states
+from splitbrain.harness.verdicts.states import find_level_states
 
 FILE = "history.jsonl"
 

@@ -12,9 +12,9 @@ import pytest
 from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import plan_arguments
+from splitbrain.harness.judging.findings import list_installed_kinds
 from splitbrain.harness.publishing import stories
-from splitbrain.harness.publishing.records import is_promised
-from splitbrain.harness.runs.promises import classify_anomalies, find_promised, find_untested_promises, may_kill_all
+from splitbrain.harness.runs.promises import find_promised, find_untested_promises, may_kill_all, promises_of
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
@@ -56,7 +56,11 @@ def parse(arguments: str) -> Test:
 def test_a_setting_excuses_only_the_anomalies_that_it_explains(
     arguments: str, anomaly: str, broken: str, promised: bool | None
 ) -> None:
-    assert is_promised(parse(arguments).plan, ["partition"], anomaly, broken.split()) is promised
+    test = parse(arguments)
+    promises = promises_of(test.plan, test.system)
+    [kind] = [kind for kind in list_installed_kinds() if kind.name == anomaly]
+    explanation = promises.explain_anomaly(["partition"], kind, broken.split()) if promises else None
+    assert (explanation.promised if explanation else None) is promised
 
 
 @pytest.mark.parametrize(
@@ -141,7 +145,7 @@ def test_a_stale_read_does_not_hide_a_bad_update_of_the_same_key(
     run = create_run(tmp_path, test.plan)
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
     _, result = read_and_judge(test, run.path)
-    assert any(classify_anomalies(test, result).values()) is is_bug
+    assert any(finding.promised for finding in result.findings) is is_bug
     assert ("does not promise" in result.headline) is not is_bug
     why = stories.build_run_story(run, result).why
     assert why is not None
@@ -165,7 +169,7 @@ def test_a_stale_mismatch_is_a_stale_read_if_the_client_compares_by_reading(
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
     _, result = read_and_judge(test, run.path)
     assert result.outcome == "violation"
-    assert any(classify_anomalies(test, result).values()) is is_bug
+    assert any(finding.promised for finding in result.findings) is is_bug
 
 
 @pytest.mark.parametrize(
@@ -210,4 +214,4 @@ def test_a_committed_append_must_be_in_a_final_read_if_durability_is_promised(
     _, result = read_and_judge(test, run.path)
     assert [verdict.answer for verdict in result.verdicts[:2]] == ["valid", answer]
     expected = {"lost-commit": True} if answer == "invalid" else {}
-    assert classify_anomalies(test, result) == expected
+    assert {finding.kind.name: finding.promised for finding in result.findings} == expected

@@ -17,9 +17,11 @@ from splitbrain.harness.faults.catalogue import summarize_own_faults
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.judging.findings import with_findings
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.suites import suite_of
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
+from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.verdicts.result import FaultEvidence, Result
 from splitbrain.reports.story import Story, StorySources, build_story
 from splitbrain.reports.story.calls import read_call
@@ -27,8 +29,7 @@ from splitbrain.reports.story.groups import group_anomalies, with_counterexample
 from splitbrain.reports.story.logs import LogEvent, Origin, read_events, read_origin
 from splitbrain.reports.story.nodes import build_node_rows
 from splitbrain.reports.story.picture import draw_run
-from splitbrain.reports.story.structure import LogLine, NodeFault, NodeRow, RoleSpan
-from splitbrain.reports.story.why import explain_promise
+from splitbrain.reports.story.structure import LogLine, NodeFault, NodeRow, RoleSpan, Why
 from splitbrain.system_under_test.leader_follower.promises import PROMISES
 from splitbrain.system_under_test.leader_follower.system import EVENTS
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
@@ -374,8 +375,18 @@ def test_a_violation_of_sequential_consistency_has_a_story() -> None:
     assert "no order of the operations" in build_story(result, StorySources(recorded)).summary
 
 
+def explain_lost_write(settings: dict[str, Any], fault: str) -> Why | None:
+    """Return the "why" of a run of the practice store that lost a write under this kind of fault."""
+    recorded = make_history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
+    result = msgspec.structs.replace(
+        judge_by_model(recorded), faults=(FaultEvidence(f"{fault}-1", fault, proven=True),)
+    )
+    result = with_findings(result, RunPromises("store", PROMISES, SAFE | settings))
+    return build_story(result, StorySources()).why
+
+
 def test_the_reason_names_the_one_option_that_gives_the_promise_up() -> None:
-    reason = explain_promise(PROMISES, SAFE | {"replication": "async"}, {"partition"}, "durability")
+    reason = explain_lost_write({"replication": "async"}, "partition")
     assert reason is not None
     assert not reason.promised
     assert reason.text == 'With --replication async, a leader says "done" before others know.'
@@ -383,7 +394,7 @@ def test_the_reason_names_the_one_option_that_gives_the_promise_up() -> None:
 
 
 def test_a_broken_promise_is_called_a_bug() -> None:
-    reason = explain_promise(PROMISES, SAFE, {"partition"}, "durability")
+    reason = explain_lost_write({}, "partition")
     assert reason is not None
     assert reason.promised
     assert reason.text.startswith("This is a bug")
@@ -393,16 +404,16 @@ def test_a_level_that_transactions_break_is_looked_up_as_a_promise_of_transactio
     recorded = write_skew()
     result = judge_by_model(recorded)
     options = {option.name: option.default for option in POSTGRES.options}
-    sources = StorySources(recorded, promises=POSTGRES.promises, options=options | {"read": "primary"})
-    reason = build_story(result, sources).why
+    result = with_findings(result, RunPromises("postgres", POSTGRES.promises, options | {"read": "primary"}))
+    reason = build_story(result, StorySources(recorded)).why
     assert reason is not None
     assert not reason.promised
     assert reason.remedy == "--isolation serializable"
 
 
 def test_promises_that_do_not_know_a_fault_give_no_reason_unless_they_hold_under_all() -> None:
-    assert explain_promise(PROMISES, SAFE | {"fsync": "never"}, {"disk-full"}, "durability") is None
-    reason = explain_promise(PROMISES, SAFE, {"disk-full"}, "durability")
+    assert explain_lost_write({"fsync": "never"}, "disk-full") is None
+    reason = explain_lost_write({}, "disk-full")
     assert reason is not None
     assert reason.promised
 
@@ -505,8 +516,8 @@ def test_stale_reads_do_not_excuse_a_lost_element(read: str, fsync: str, expecte
         Break("durability linearizability", "nothing is synced", fsync=["never"]),
     )
     recorded = make_history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
-    result = judge_by_model(recorded)
-    story = build_story(result, StorySources(recorded, promises=promises, options={"read": read, "fsync": fsync}))
+    result = with_findings(judge_by_model(recorded), RunPromises("store", promises, {"read": read, "fsync": fsync}))
+    story = build_story(result, StorySources(recorded))
     reason = story.why.text if story.why else None
     assert reason == expected
 

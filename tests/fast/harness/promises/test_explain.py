@@ -6,7 +6,6 @@ import pytest
 
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.promises import promises_of
-from splitbrain.reports.story.why import explain_promise
 from splitbrain.system_under_test.leader_follower.system import SYSTEM as STORE
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 
@@ -26,9 +25,8 @@ def test_a_level_is_not_promised_if_a_guarantee_that_it_implies_is_not(
     system, workload, changed, option, level
 ) -> None:
     """`option` is the one that gives the promise up, or None if the level is promised."""
-    defaults = {setting.name: setting.default for setting in system.options}
-    options = defaults | changed
-    reason = explain_promise(promises_of(Plan(workload=workload), system), options, frozenset(), level)
+    promises = promises_of(Plan(workload=workload, options=changed), system)
+    reason = promises.explain_guarantee(frozenset(), level)
     assert reason is not None
     assert reason.promised == (option is None)
     assert reason.option == (option or "")

@@ -1,0 +1,128 @@
+"""Decides for each kind of anomaly in a result whether it is a bug, and stores that in `Result.findings`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from splitbrain.checkers.core.kinds import COMMON_KINDS
+from splitbrain.checkers.core.protocol import Budget, Checker
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.history import History
+from splitbrain.harness.judging.run_facts import RunFacts
+from splitbrain.harness.judging.without_reads import CONFLICTING_UPDATES, judge_updates
+from splitbrain.harness.promises.explain import RunPromises
+from splitbrain.harness.verdicts.anomalies import count_findings
+from splitbrain.harness.verdicts.guarantees import TRANSACTIONS
+from splitbrain.harness.verdicts.result import Finding, Result
+from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict, answers_by_guarantee
+
+
+def with_findings(result: Result, promises: RunPromises | None = None) -> Result:
+    """Return the result with its findings. Without `promises`, they don't say whether they are bugs."""
+    findings = count_findings(result)
+    if promises is not None:
+        faults = {fault.kind for fault in result.faults if fault.proven}
+        findings = [_explain(finding, promises, faults) for finding in findings]
+    # An anomaly that the settings allow must not hide a bug.
+    findings.sort(key=lambda finding: not finding.promised)
+    return replace(result, findings=tuple(findings))
+
+
+def with_run_findings(
+    result: Result, history: History, checkers: Sequence[Checker], budget: Budget, run: RunFacts
+) -> Result:
+    """Like `with_findings`, for a run. If the system promises nothing of what it broke, the headline says so.
+
+    Allowed stale reads can hide a real bug. So in that case the history is first judged again without its reads.
+
+    Args:
+        result: It must be complete otherwise, with its certificates verified.
+        checkers, budget: Those that gave the result.
+    """
+    promises = run.promises
+    result = with_findings(result, promises)
+    if promises is None or result.outcome != "violation" or _has_bug(result):
+        return result
+    updates = judge_updates(history, checkers, budget, compares_by_reading=run.compares_by_reading)
+    if updates is not None:
+        extended = with_findings(replace(result, verdicts=(*result.verdicts, updates)), promises)
+        if _has_bug(extended):
+            return extended
+    sentences = [result.headline, *_describe_unpromised(result, promises)]
+    return replace(result, headline=" ".join(sentences))
+
+
+def _explain(finding: Finding, promises: RunPromises, faults: set[str]) -> Finding:
+    explanation = promises.explain_anomaly(faults, finding.kind, finding.guarantees)
+    if explanation is None:
+        return finding
+    return replace(
+        finding,
+        promised=explanation.promised,
+        reason=explanation.reason,
+        option=explanation.option,
+        remedy=explanation.remedy,
+    )
+
+
+def _has_bug(result: Result) -> bool:
+    return any(finding.promised for finding in result.findings)
+
+
+def _describe_unpromised(result: Result, promises: RunPromises) -> Iterator[str]:
+    """Yield a sentence for each broken guarantee that is not promised."""
+    faults = frozenset(fault.kind for fault in result.faults)
+    for guarantee in _list_broken_guarantees(result.verdicts):
+        if guarantee == TRANSACTIONS:
+            guarantee = result.plan.get("level") or TRANSACTIONS
+        sentence = promises.describe_unpromised(faults, guarantee)
+        if sentence:
+            yield sentence
+
+
+def _list_broken_guarantees(verdicts: Sequence[Verdict]) -> list[str]:
+    """Return the broken guarantees that a system can promise. It promises TRANSACTIONS as a whole, not each level."""
+    broken = []
+    for verdict in verdicts:
+        answers = answers_by_guarantee([verdict])
+        names = [TRANSACTIONS] if TRANSACTIONS in answers else list(answers)
+        broken += [name for name in names if answers[name] == "invalid"]
+    return list(dict.fromkeys(broken))
+
+
+# ── results of older versions ────────────────────────────────────────────────────────────────────────────────────────
+
+
+def with_missing_findings(result: Result, promises: RunPromises | None) -> Result:
+    """Add findings to a result that was stored before results had them.
+
+    Its kinds of anomalies have no cause, so they are replaced by those that the installed checkers declare.
+    """
+    kinds = {kind.name: kind for kind in list_installed_kinds()}
+    verdicts = tuple(_with_current_kinds(verdict, kinds) for verdict in result.verdicts)
+    return with_findings(replace(result, verdicts=verdicts), promises)
+
+
+def list_installed_kinds() -> list[AnomalyKind]:
+    """Return the kinds of anomalies that the installed checkers declare, one of each name."""
+    kinds = {kind.name: kind for kind in (*COMMON_KINDS, CONFLICTING_UPDATES)}
+    for name in registry.names("checkers"):
+        try:
+            checker = registry.load("checkers", name)()
+        except (PlanError, TypeError):  # a plug-in that is broken, or needs arguments
+            continue
+        for kind in checker.info.kinds:
+            kinds.setdefault(kind.name, kind)
+    return list(kinds.values())
+
+
+def _with_current_kinds(verdict: Verdict, kinds: dict[str, AnomalyKind]) -> Verdict:
+    current = {kind.name: kinds.get(kind.name, kind) for kind in verdict.kinds}
+    for anomaly in verdict.anomalies:
+        if anomaly.name in kinds:
+            current[anomaly.name] = kinds[anomaly.name]
+    parts = tuple(_with_current_kinds(part, kinds) for part in verdict.parts)
+    return replace(verdict, kinds=tuple(current.values()), parts=parts)

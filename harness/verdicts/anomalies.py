@@ -1,0 +1,118 @@
+"""Lists the anomalies in the verdicts of a run, and counts them by kind."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import zip_longest
+from typing import Final
+
+from splitbrain.harness.verdicts.result import Finding, Result
+from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Answer, Verdict, flatten_verdicts
+
+_WORST_FIRST: Final[dict[Answer, int]] = {"invalid": 0, "unknown": 1, "valid": 2}
+
+
+@dataclass(frozen=True)
+class NumberedAnomaly:
+    """An anomaly with the checker that found it; `number` counts from 1 over the whole run."""
+
+    number: int
+    verdict: Verdict
+    anomaly: Anomaly
+
+
+def sort_worst_first(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
+    """Sort invalid verdicts first, then unknown ones; otherwise keep their order."""
+    return sorted(verdicts, key=lambda verdict: _WORST_FIRST[verdict.answer])
+
+
+def list_anomalies(result: Result) -> list[NumberedAnomaly]:
+    """Return every stored anomaly: the worst of each checker, then the second of each, so that none hides another.
+
+    A composed verdict without anomalies of its own contributes its parts' anomalies.
+    """
+    by_checker = [_list_stored(verdict) for verdict in sort_worst_first(result.verdicts)]
+    numbered: list[NumberedAnomaly] = []
+    for same_rank in zip_longest(*by_checker):
+        for verdict, anomaly in filter(None, same_rank):
+            numbered.append(NumberedAnomaly(number=len(numbered) + 1, verdict=verdict, anomaly=anomaly))
+    return numbered
+
+
+def _list_stored(verdict: Verdict) -> Iterator[tuple[Verdict, Anomaly]]:
+    if verdict.anomalies or not verdict.parts:
+        yield from ((verdict, anomaly) for anomaly in verdict.anomalies)
+        return
+    for part in sort_worst_first(verdict.parts):
+        yield from _list_stored(part)
+
+
+def count_anomalies(verdict: Verdict) -> int:
+    """Return the total number of anomalies, which may exceed the number stored."""
+    stored = sum(1 for _ in _list_stored(verdict))
+    return max(stored, verdict.counts.get("anomalies", 0))
+
+
+def find_kind(name: str, guarantee: str = "", verdicts: Iterable[Verdict] = ()) -> AnomalyKind:
+    """Look a kind up in the verdicts. If none describes it, make up phrases from its name and its guarantee."""
+    for verdict in flatten_verdicts(verdicts):
+        for kind in verdict.kinds:
+            if kind.name == name:
+                return kind
+    subject = (guarantee or name).replace("-", " ")
+    words = name.replace("-", " ")
+    return AnomalyKind(
+        name=name,
+        headline=f"{subject[:1].upper()}{subject[1:]} was broken",
+        one=f"case of {words}",
+        many=f"cases of {words}",
+    )
+
+
+def count_findings(result: Result) -> list[Finding]:
+    """Return a finding for each kind of anomaly, the most severe first. None says yet whether it is a bug."""
+    by_kind_and_checker: dict[str, dict[str, list[Anomaly]]] = {}
+    verdicts: dict[str, Verdict] = {}
+    for numbered in list_anomalies(result):
+        if numbered.verdict.answer == "invalid":
+            checker = numbered.verdict.checker
+            verdicts[checker] = numbered.verdict
+            by_checker = by_kind_and_checker.setdefault(numbered.anomaly.name, {})
+            by_checker.setdefault(checker, []).append(numbered.anomaly)
+
+    findings = []
+    for by_checker in by_kind_and_checker.values():
+        candidates = [_count_kind(result, verdicts[checker], anomalies) for checker, anomalies in by_checker.items()]
+        # If several checkers found this kind, take the one that found most. In a tie, avoid one that stops at the first
+        # anomaly of each key.
+        findings.append(max(candidates, key=lambda finding: (finding.count, not verdicts[finding.checker].per_key)))
+    return sorted(findings, key=lambda finding: -finding.kind.severity)
+
+
+def _count_kind(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) -> Finding:
+    """Count the anomalies of one kind that one verdict of the result holds."""
+    guarantee = anomalies[0].guarantee
+    kind = find_kind(anomalies[0].name, guarantee, [verdict, *result.verdicts])
+
+    # Prefer the checker's own count. Its total of all anomalies will do only if they are all of this kind.
+    is_only_kind = len(anomalies) == len(verdict.anomalies)
+    if kind.counted in verdict.counts and (is_only_kind or kind.counted != "anomalies"):
+        count = max(verdict.counts[kind.counted], len(anomalies))
+        at_least = False
+    else:
+        count = len(anomalies)
+        has_only_first_of_each_key = verdict.per_key and kind.witness != "other"
+        at_least = has_only_first_of_each_key or count_anomalies(verdict) != len(verdict.anomalies)
+    if verdict.counts.get(kind.lower_bound):
+        at_least = True
+
+    most_general_guarantee = list(verdict.guarantees)[:1]
+    return Finding(
+        kind=kind,
+        count=count,
+        at_least=at_least,
+        out_of=verdict.counts.get(kind.out_of, 0),
+        checker=verdict.checker,
+        guarantees=tuple(dict.fromkeys([kind.breaks or guarantee, *most_general_guarantee])),
+    )
