@@ -10,7 +10,6 @@
 - `threads`    clients, nemesis, on_threads, each_thread, each_process, reserve
 - `transform`  map_, filter_, f_map, on_update, ignore_updates, trace, validate
 - `keys`       sequential_keys, concurrent_keys
-- `steering`   lets the user pause the clients or hurry a fault
 - `simulate`   runs a generator with no cluster
 
 The design follows the pure generators of Jepsen. Each combinator returns a new value for every operation, so they build

@@ -1,8 +1,8 @@
-"""Shows one run in the terminal, and lets the user steer it.
+"""Shows one run in the terminal.
 
 - The live panel shows the phase, the events and the checkers' progress.
 - A thread feeds it the last log line of each node.
-- On a real cluster, single keys pause the clients, or begin and end faults (`KEY_HELP`).
+- On a real cluster, single keys show the open operations, or end the main phase (`KEY_HELP`).
 - Ctrl-\\, or `kill -QUIT`, prints every open operation and where its client waits, like the thread dump of a Java
   program. The run continues.
 """
@@ -22,7 +22,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
-from splitbrain.harness.generator.steering import Steering
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster
@@ -32,7 +31,7 @@ from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.reports.terminal.live import LivePanel
 
-KEY_HELP: Final = "keys    p pause   f next fault now   h end it now   s open operations   q finish early"
+KEY_HELP: Final = "keys    s open operations   q finish early"
 KEY_POLL_S: Final = 0.2
 LOG_POLL_S: Final = 0.5
 STACK_FRAMES_MAX: Final = 4
@@ -118,9 +117,8 @@ class _LogTails(_WhileClusterRuns):
 
 class _Keys(_WhileClusterRuns):
     def on_start(self, environment: Environment) -> None:
-        self.steering = Steering()
         self._display.panel.say(KEY_HELP)
-        self._running.enter_context(handling_keys(self.steering, self._display.panel.say))
+        self._running.enter_context(handling_keys())
 
 
 # ── the tails of the logs ────────────────────────────────────────────────────────────────────────────────────────────
@@ -150,7 +148,7 @@ def following_logs(cluster: Cluster, show: Callable[[str, str], None]) -> Iterat
 
 
 @contextmanager
-def handling_keys(steering: Steering, say: PrintLine) -> Iterator[None]:
+def handling_keys() -> Iterator[None]:
     """Read single keys from the terminal during the block, and then restore its settings."""
     terminal = sys.stdin.fileno()
     original_settings = termios.tcgetattr(terminal)
@@ -162,10 +160,10 @@ def handling_keys(steering: Steering, say: PrintLine) -> Iterator[None]:
                 readable, _, _ = select.select([terminal], [], [], KEY_POLL_S)
                 if not readable:
                     continue
-                key = sys.stdin.read(1)
+                key = os.read(terminal, 1)  # sys.stdin would buffer a second key, where select does not see it
                 if not key:
                     return
-                _handle_key(key, steering, say)
+                _handle_key(key)
 
     reader = threading.Thread(target=read_keys, name="keys", daemon=True)
     tty.setcbreak(terminal)
@@ -179,23 +177,11 @@ def handling_keys(steering: Steering, say: PrintLine) -> Iterator[None]:
             termios.tcsetattr(terminal, termios.TCSADRAIN, original_settings)
 
 
-def _handle_key(key: str, steering: Steering, say: PrintLine) -> None:
+def _handle_key(key: bytes) -> None:
     match key:
-        case "p":
-            steering.paused = not steering.paused
-            if steering.paused:
-                say("clients paused; p continues")
-            else:
-                say("clients continue")
-        case "f":
-            steering.hurry = "start"
-            say("the next fault begins as soon as none is active")
-        case "h":
-            steering.hurry = "stop"
-            say("the active fault ends")
-        case "q":  # as the first Ctrl-C
+        case b"q":  # as the first Ctrl-C
             os.kill(os.getpid(), signal.SIGINT)
-        case "s" | "t":  # as Ctrl-\
+        case b"s":  # as Ctrl-\
             os.kill(os.getpid(), signal.SIGQUIT)
 
 

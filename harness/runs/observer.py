@@ -2,24 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from splitbrain.harness.generator.steering import Steering
     from splitbrain.harness.history.op import Op
     from splitbrain.harness.interfaces.environment_kind import Environment
     from splitbrain.harness.interfaces.protocols import Cluster
 
 
 class Observer:
-    """Follows a run. Every method does nothing by default. Most are called on the event loop, so they must be quick.
-
-    Attributes:
-        steering: Lets the observer pause the clients and hurry the faults; None if it only looks.
-    """
-
-    steering: Steering | None = None
+    """Follows a run. Every method does nothing by default. Most are called on the event loop, so they must be quick."""
 
     def on_start(self, environment: Environment) -> None:
         """The run begins. Nothing has been started yet."""
@@ -41,11 +33,3 @@ class Observer:
 
     def on_warning(self, text: str) -> None:
         """A client library logged a warning. May be called from any thread."""
-
-
-def find_steering(observers: Sequence[Observer]) -> Steering | None:
-    """Return the steering of the first observer that has one."""
-    for observer in observers:
-        if observer.steering is not None:
-            return observer.steering
-    return None

@@ -22,7 +22,6 @@ from splitbrain.harness.campaigns.cases import Case
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main, plan_arguments
-from splitbrain.harness.generator.steering import Steering
 from splitbrain.harness.products import own_server
 from splitbrain.harness.publishing.terminal import handling_keys
 from splitbrain.harness.runs.execute import execute
@@ -137,7 +136,7 @@ def test_a_closed_terminal_is_no_error(monkeypatch):
     window, terminal = os.openpty()
     with os.fdopen(terminal, "w") as stream, os.fdopen(os.dup(terminal)) as keyboard:
         monkeypatch.setattr(sys, "stdin", keyboard)
-        with handling_keys(Steering(), print):
+        with handling_keys():
             os.close(window)
         guarded = output.Output(stream, vital=True)
         guarded.write("nobody reads this\n")

@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 import pty
+import re
 import subprocess
 import sys
 import threading
@@ -18,7 +19,7 @@ import pytest
 from splitbrain.harness.history.files import read_content
 
 COMMAND = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
-PLAN = ("--on", "local", "--nemesis", "kill", "--interval", "200", "--duration", "200", "--time-limit", "300")
+PLAN = ("--on", "local", "--nemesis", "none", "--time-limit", "300")
 
 
 def events(store: Path) -> list[dict]:
@@ -50,8 +51,7 @@ def terminal(tmp_path: Path) -> Iterator[tuple[subprocess.Popen[bytes], int, lis
     os.close(ours)
 
 
-def test_keys_pause_the_clients_and_move_the_faults_and_end_the_run(terminal, tmp_path: Path) -> None:
-    """The first planned fault is minutes away, so any earlier one was caused by a key."""
+def test_keys_show_the_open_operations_and_end_the_run(terminal, tmp_path: Path) -> None:
     run, ours, shown = terminal
 
     def wait_for(condition, what: str) -> None:
@@ -63,23 +63,11 @@ def test_keys_pause_the_clients_and_move_the_faults_and_end_the_run(terminal, tm
     def has(f: str) -> bool:
         return any(event["f"] == f and event.get("type") == "ok" for event in events(tmp_path))
 
-    def is_quiet() -> bool:
-        before = len(events(tmp_path))
-        time.sleep(2.0)
-        return len(events(tmp_path)) == before
-
     wait_for(lambda: has("read"), "operation")
-    os.write(ours, b"f")
-    wait_for(lambda: has("start-kill"), "fault")
-    os.write(ours, b"h")
-    wait_for(lambda: has("stop-kill"), "end of the fault")
-    os.write(ours, b"p")
-    wait_for(lambda: b"clients paused" in b"".join(shown), "pause")
-    wait_for(is_quiet, "end of the operations")
-    count = len(events(tmp_path))
-    os.write(ours, b"p")
-    wait_for(lambda: len(events(tmp_path)) > count, "operation after the pause")
-    os.write(ours, b"q")
+    wait_for(lambda: b"keys    s open operations" in b"".join(shown), "list of keys")
+
+    os.write(ours, b"s")
+    wait_for(lambda: re.search(rb"\d+ under way", b"".join(shown)), "answer to s")
+    os.write(ours, b"xq")  # two keys that arrive together are both read
     run.wait(120)
-    assert b"keys    p pause" in b"".join(shown)
     assert any(event["f"] == "final-reads" for event in events(tmp_path)), "q ends the main phase only"
