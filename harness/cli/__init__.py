@@ -42,20 +42,6 @@ GROUPS: Final = {
 COMMANDS: Final = {name: summary for group in GROUPS.values() for name, summary in group.items()}
 MODULES: Final = {"list": "listing"}
 """Commands whose module has another name."""
-SUCCESSORS: Final = {
-    "matrix": "run SYSTEM --matrix",
-    "explore": "hunt",
-    "convert": "check HISTORY --convert-to FILE",
-    "view": "show",
-    "open": "show --web",
-    "report": "show --format FORMAT",
-    "summary": "runs summary",
-    "known": "runs known",
-    "index": "runs index",
-    "known-anomalies": "demo anomalies",
-    "completion": "--completion SHELL",
-}
-"""Words that are not commands, and the command that does what they suggest."""
 SIMULATING: Final = frozenset({"run", "hunt", "nightly", "replay", "shrink", "demo"})
 """Commands that may run a simulation, and so need the same order of sets in every process."""
 HELP: Final = ("-h", "--help", "help")
@@ -237,14 +223,11 @@ def _describe_unknown(word: str) -> str:
     from splitbrain.harness.base import registry
 
     unknown = f"Unknown command {word!r}."
-    if word in SUCCESSORS:
-        return f"{unknown} Use `splitbrain {SUCCESSORS[word]}`."
     if word.partition("@")[0] in registry.names("systems") or word.endswith((".py", ".toml")):
         return f"{unknown} Did you mean `splitbrain run {word}`?"
-    matches = get_close_matches(word, [*COMMANDS, *SUCCESSORS], n=1)
+    matches = get_close_matches(word, COMMANDS, n=1)
     if matches:
-        command = SUCCESSORS.get(matches[0], matches[0])
-        return f"{unknown} Did you mean {command!r}?"
+        return f"{unknown} Did you mean {matches[0]!r}?"
     return f"{unknown} `splitbrain --help` lists the commands."
 
 

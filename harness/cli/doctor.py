@@ -32,7 +32,6 @@ def build_parser() -> Parser:
     )
     names = list(all_environments())
     parser.add_argument("environment", nargs="?", choices=names, metavar="ENVIRONMENT", help="details of: %(choices)s")
-    parser.add_argument("--on", choices=names, metavar="ENVIRONMENT", help="the same, as `run` spells it")
     parser.add_argument("--json", action="store_true", help="print every check, as one JSON array")
     arguments.add_options(parser, "machines, for ssh", OPTIONS)
     return parser
@@ -44,9 +43,7 @@ def main(argv: Sequence[str]) -> int:
         raise UsageError(f"doctor examines environments; `splitbrain run {argv[0]} --dry` checks a system.")
     parser = build_parser()
     args = parser.parse_args(argv)
-    if args.environment and args.on not in (None, args.environment):
-        parser.error(f"name one environment, not {args.environment} and {args.on}")
-    name = args.environment or args.on
+    name = args.environment
     from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
     from splitbrain.harness.environments.doctor import examine
     from splitbrain.reports.terminal.doctor import print_details, print_overview

@@ -46,8 +46,7 @@ as `splitbrain run {name}`, install it: pip install -e {folder}
 
 def build_parser() -> Parser:
     parser = Parser(prog="splitbrain init", description="Write a working starter file for your own system.")
-    parser.add_argument("name", metavar="NAME", help="name of the system, such as my-store")
-    parser.add_argument("--folder", type=Path, help="where to write it (default: ./NAME)")
+    parser.add_argument("name", metavar="NAME", help="name of the system and of its new folder, such as my-store")
     return parser
 
 
@@ -64,13 +63,13 @@ def main(argv: Sequence[str]) -> int:
         raise UsageError(f"A product cannot be called {name!r}. Use small letters, digits and single hyphens.")
     if name in registry.names("systems"):
         raise UsageError(f"The name {name!r} is taken. Choose another one.")
-    folder: Path = args.folder or Path(name)
+    folder = Path(name)
     try:
         folder.mkdir(parents=True)
         (folder / f"{module}.py").write_text(_render_skeleton(name, module), encoding="utf-8")
         (folder / "pyproject.toml").write_text(METADATA.format(name=name, module=module), encoding="utf-8")
     except FileExistsError as error:
-        raise UsageError(f"{folder} exists. Remove it, or name another place with --folder.") from error
+        raise UsageError(f"{folder} exists. Remove it, or choose another name.") from error
     except OSError as error:
         raise UsageError(f"{folder} cannot be written: {error.strerror}.") from error
     sys.stdout.write(NEXT.format(file=_quote(folder / f"{module}.py"), folder=_quote(folder), name=name))

@@ -20,12 +20,9 @@ SUFFIXES = ("", ".py", ".md", ".toml", ".yml", ".js", ".html", ".txt", ".sh", ".
 TYPED = re.compile(r"""(?:`|\$ |<code>|bin/|\$\(BIN\)/)splitbrain ([a-z][a-z-]*)(?: ([a-z][a-z-]*))?""")
 IN_A_LIST = re.compile(r'\["splitbrain", "([a-z][a-z-]*)"(?:, "([a-z][a-z-]*)")?')
 IN_A_WORKFLOW = re.compile(r"(?: {6}arguments|SPLITBRAIN_ARGUMENTS):(?: >-\n)? +([a-z][a-z-]*)(?![\w:])(?: ([a-z]+))?")
-# In other places, only the names of commands that were replaced are certain to be mistakes.
-REPLACED = re.compile(rf"\bsplitbrain ({'|'.join(cli.SUCCESSORS)}|list runs)(?![\w-])")
 
 
 def find_wrong_commands(text: str) -> Iterator[str]:
-    yield from (match[1] for match in REPLACED.finditer(text))
     for pattern in (TYPED, IN_A_LIST, IN_A_WORKFLOW):
         for command, subcommand in pattern.findall(text):
             subcommands = {"runs": runs.COMMANDS, "demo": demo.COMMANDS}.get(command)
@@ -58,7 +55,6 @@ def test_every_command_that_is_named_exists() -> None:
     [
         ("Use `splitbrain frobnicate`.", {"frobnicate"}),
         ("$ splitbrain runs merge a b", {"runs merge"}),
-        ('f"splitbrain open {path}"', {"open"}),
         ('["splitbrain", "known", name]', {"known"}),
         ("      arguments: >-\n    explore --seeds 5", {"explore"}),
         ("splitbrain needs Python; `splitbrain demo anomalies --list` and `splitbrain run etcd` work.", set()),

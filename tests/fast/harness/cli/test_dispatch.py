@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from splitbrain.harness.cli import COMMANDS, SUCCESSORS, demo, main, runs
+from splitbrain.harness.cli import COMMANDS, demo, main, runs
 
 Output = pytest.CaptureFixture[str]
 
@@ -39,13 +39,6 @@ def test_every_command_has_a_help_under_its_own_name_that_fits_80_columns(
     assert [line for line in text.splitlines() if len(line) > 80] == []
     assert main(["help", *command.split()]) == 0
     assert capsys.readouterr().out == text
-
-
-@pytest.mark.parametrize("old", SUCCESSORS)
-def test_an_old_name_is_refused_and_names_its_successor(old: str, capsys: Output) -> None:
-    assert main([old, "--help"]) == 254
-    assert capsys.readouterr() == ("", f"splitbrain: Unknown command {old!r}. Use `splitbrain {SUCCESSORS[old]}`.\n")
-    assert SUCCESSORS[old].split()[0] in (*COMMANDS, "--completion")
 
 
 @pytest.mark.parametrize(

@@ -57,7 +57,7 @@ def test_the_details_put_faults_into_one_row_if_the_same_holds_for_them(capsys: 
     ]
 
 
-@pytest.mark.parametrize("words", ["ssh", "--on ssh", "ssh --json"])
+@pytest.mark.parametrize("words", ["ssh", "ssh --json"])
 def test_a_named_environment_that_cannot_work_is_a_failure(words: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["doctor", *words.split()]) == 255
     assert "no machines" in capsys.readouterr().out

@@ -43,7 +43,8 @@ def test_a_new_product_runs_at_once_without_being_installed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, read: str, outcome: str
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    assert cli.main(["init", "my-store", "--folder", str(tmp_path / "my-store")]) == 0
+    monkeypatch.chdir(tmp_path)
+    assert cli.main(["init", "my-store"]) == 0
     faults = ("--nemesis", "partition", "--interval", "1", "--duration", "2")
     done = splitbrain(
         tmp_path,
@@ -75,4 +76,4 @@ def test_names_that_cannot_be_used_are_refused(
     monkeypatch.chdir(tmp_path)
     (tmp_path / "mine").mkdir()
     assert [cli.main(["init", name]) for name in ("My Store", "etcd", "mine")] == [254] * 3
-    assert "mine exists. Remove it, or name another place with --folder." in capsys.readouterr().err
+    assert "mine exists. Remove it, or choose another name." in capsys.readouterr().err
