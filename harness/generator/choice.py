@@ -1,24 +1,23 @@
-"""Generators that choose between others: the earliest, at random, in turn, or by the time.
+"""Generators that choose between others: the earliest, or one at random.
 
-Ties between equally early operations are broken at random, by weight. A pending alternative keeps its new state, such
+Ties between equally early operations are broken at random. A pending alternative keeps its new state, such
 as a timer that it has started. An alternative whose operation was not chosen keeps its old state and is asked again.
 
     >>> from splitbrain.harness.generator.simulate import quick
-    >>> both = flip_flop([Op(f="a"), Op(f="a")], [Op(f="b")])
+    >>> both = any_(Op(f="later", time=50), Op(f="now"))
     >>> [op.f for op in quick(both, concurrency=1) if op.type == "invoke"]
-    ['a', 'b', 'a']
+    ['now', 'later']
 """
 
 from __future__ import annotations
 
 from operator import is_
-from typing import Final, cast
+from typing import Final
 
 import msgspec
 
 from splitbrain.harness.generator.lift import Next, ask, tell
 from splitbrain.harness.generator.protocol import BUSY, PENDING, Context, Generator, Pending
-from splitbrain.harness.generator.timing import SECOND_NS
 from splitbrain.harness.history.op import Op
 
 UNKNOWN_NS: Final = -1
@@ -35,22 +34,6 @@ def mix(*generators: Generator) -> Generator:
     return Mix(tuple(generators))
 
 
-def flip_flop(*generators: Generator) -> Generator:
-    """Take one operation from each generator in turn, until one is exhausted."""
-    return FlipFlop(tuple(generators))
-
-
-def cycle_times(*parts: float | Generator) -> Generator:
-    """Switch between generators by time, until the current one is exhausted.
-
-    `cycle_times(5, a, 10, b)` runs `a` for five seconds and `b` for ten, then resumes `a`, and so on.
-    """
-    periods_s = cast("tuple[float, ...]", parts[::2])
-    generators = cast("tuple[Generator, ...]", parts[1::2])
-    periods_ns = tuple(round(float(seconds) * SECOND_NS) for seconds in periods_s)
-    return CycleTimes(generators, periods_ns)
-
-
 class Offers:
     """Collects the answers of several generators, and picks the earliest operation.
 
@@ -58,25 +41,23 @@ class Offers:
         alternatives: The next state of each generator; None if it is exhausted.
     """
 
-    __slots__ = ("_earliest", "_earliest_ns", "_is_any_pending", "_until_ns", "_weights", "alternatives")
+    __slots__ = ("_earliest", "_earliest_ns", "_is_any_pending", "_until_ns", "alternatives")
 
     def __init__(self, count: int) -> None:
         self.alternatives: list[Generator] = [None] * count
         # The operations that are tied for the earliest time: (index, operation, the generator after it).
         self._earliest: list[tuple[int, Op, Generator]] = []
         self._earliest_ns = 0
-        self._weights: list[int] = []
         self._is_any_pending = False
         self._until_ns: int = BUSY.until_ns or 0  # when the first pending generator wants to be asked again
 
-    def add(self, index: int, before: Generator, step: Next, weight: int = 1) -> None:
+    def add(self, index: int, before: Generator, step: Next) -> None:
         """Add one generator's answer.
 
         Args:
             index: Its position in `alternatives`.
             before: Its state before it was asked, which is kept if its operation is not picked.
             step: Its answer.
-            weight: Its relative chance of winning a tie.
         """
         if step is None:
             return
@@ -92,11 +73,9 @@ class Offers:
         time_ns = op.time or 0
         if not self._earliest or time_ns < self._earliest_ns:
             self._earliest = [(index, op, rest)]
-            self._weights = [weight]
             self._earliest_ns = time_ns
         elif time_ns == self._earliest_ns:
             self._earliest.append((index, op, rest))
-            self._weights.append(weight)
 
     def pick(self, ctx: Context) -> Op | Pending | None:
         """Return the earliest operation and advance its generator. Otherwise return `Pending`, or None at the end."""
@@ -106,27 +85,19 @@ class Offers:
             # The caller may discard a future operation, and the pending alternatives' new states with it. So return
             # `Pending` instead; the operation is offered again when it is due.
             return _wait_until(min(self._until_ns, self._earliest_ns))
-        index, op, rest = self._break_tie(ctx)
+        winner = 0
+        if len(self._earliest) > 1:
+            winner = int(ctx.random.random() * len(self._earliest))
+        index, op, rest = self._earliest[winner]
         self.alternatives[index] = rest
         return op
-
-    def _break_tie(self, ctx: Context) -> tuple[int, Op, Generator]:
-        if len(self._earliest) == 1:
-            return self._earliest[0]
-        # Lay the weights end to end, and take the offer on which a random point falls.
-        point = ctx.random.random() * sum(self._weights)
-        for offer, weight in zip(self._earliest, self._weights, strict=True):
-            point -= weight
-            if point < 0:
-                return offer
-        return self._earliest[-1]
 
 
 def _wait_until(until_ns: int) -> Pending:
     return PENDING if until_ns == UNKNOWN_NS else Pending(until_ns)
 
 
-def replace_at(generators: tuple[Generator, ...], index: int, generator: Generator) -> tuple[Generator, ...]:
+def _replace_at(generators: tuple[Generator, ...], index: int, generator: Generator) -> tuple[Generator, ...]:
     """Copy a tuple of generators, with another one at `index`."""
     return (*generators[:index], generator, *generators[index + 1 :])
 
@@ -175,55 +146,8 @@ class Mix(_Choice, frozen=True):
             if step is not None:
                 op, rest = step
                 chosen = index if isinstance(op, Pending) else None
-                return op, Mix(replace_at(generators, index, rest), chosen)
+                return op, Mix(_replace_at(generators, index, rest), chosen)
             # That one is exhausted: drop it and draw again.
             generators = generators[:index] + generators[index + 1 :]
             index = None
         return None
-
-
-class FlipFlop(_Choice, frozen=True):
-    """See `flip_flop`; `turn` is the index of the next generator."""
-
-    turn: int = 0
-
-    def op(self, ctx: Context) -> Next:
-        step = ask(self.generators[self.turn], ctx)
-        if step is None:
-            return None
-        op, rest = step
-        generators = replace_at(self.generators, self.turn, rest)
-        if isinstance(op, Pending):
-            return op, FlipFlop(generators, self.turn)
-        return op, FlipFlop(generators, (self.turn + 1) % len(generators))
-
-
-class CycleTimes(_Choice, frozen=True):
-    """See `cycle_times`; `began_ns` is when it was first asked."""
-
-    periods_ns: tuple[int, ...]
-    began_ns: int | None = None
-
-    def op(self, ctx: Context) -> Next:
-        began_ns = ctx.time_ns if self.began_ns is None else self.began_ns
-        index, end_ns = self._find_period(began_ns, ctx.time_ns)
-        step = ask(self.generators[index], ctx)
-        if step is None:
-            return None
-        op, rest = step
-        if isinstance(op, Op) and (op.time or 0) >= end_ns:
-            # The operation would begin after this period, so it waits for its generator's next one.
-            return Pending(end_ns), CycleTimes(self.generators, self.periods_ns, began_ns)
-        if isinstance(op, Pending) and op.until_ns is not None:
-            op = Pending(min(op.until_ns, end_ns))
-        return op, CycleTimes(replace_at(self.generators, index, rest), self.periods_ns, began_ns)
-
-    def _find_period(self, began_ns: int, now_ns: int) -> tuple[int, int]:
-        """Return the index of the current generator, and the time at which its period ends."""
-        time_in_round_ns = (now_ns - began_ns) % sum(self.periods_ns)
-        end_ns = now_ns - time_in_round_ns
-        for index, period_ns in enumerate(self.periods_ns):
-            end_ns += period_ns
-            if now_ns < end_ns:
-                return index, end_ns
-        raise AssertionError("the periods cover the whole round")

@@ -1,4 +1,4 @@
-"""Runs generators in sequence, with or without a barrier between them.
+"""Runs generators in sequence, with a barrier between them. A plain list runs them without one.
 
 >>> from splitbrain.harness.generator.simulate import perfect
 >>> from splitbrain.harness.history.op import Op
@@ -12,28 +12,15 @@ from splitbrain.harness.generator.lift import Concat, Next, Wrapper, ask
 from splitbrain.harness.generator.protocol import BUSY, Context, Generator
 
 
-def concat(*generators: Generator) -> Generator:
-    """Start each generator once the previous one is exhausted, even if its operations are still running."""
-    return Concat(generators) if generators else None
-
-
-def synchronize(generator: Generator) -> Generator:
-    """Wait until every thread is free, then run the generator."""
-    return Synchronize(generator)
-
-
 def phases(*generators: Generator) -> Generator:
     """Start each generator once all operations of the previous one have completed."""
-    return concat(*(synchronize(generator) for generator in generators))
-
-
-def then(first: Generator, second: Generator) -> Generator:
-    """Run `first`, wait until its operations have completed, then run `second`."""
-    return concat(first, synchronize(second))
+    if not generators:
+        return None
+    return Concat(tuple(Synchronize(generator) for generator in generators))
 
 
 class Synchronize(Wrapper, frozen=True):
-    """See `synchronize`."""
+    """Waits until every thread is free, then runs the generator."""
 
     def op(self, ctx: Context) -> Next:
         if not ctx.all_free():

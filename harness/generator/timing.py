@@ -53,11 +53,6 @@ def time_limit(seconds: float, generator: Generator) -> TimeLimit:
     return TimeLimit(generator, round(seconds * SECOND_NS))
 
 
-def log(message: str) -> Generator:
-    """Write a message to the history, as an `info` event of the nemesis with the function "log"."""
-    return Op(process=NEMESIS, type="info", f="log", value=message)
-
-
 class Stagger(Wrapper, frozen=True):
     """See `stagger`. Gaps are below `spread_ns`; `next_ns` is the earliest time of the next operation, once asked."""
 

@@ -7,10 +7,8 @@ import pytest
 from splitbrain.harness.generator import (
     any_,
     clients,
-    cycle_times,
     delay,
     limit,
-    log,
     nemesis,
     repeat,
     sleep,
@@ -91,27 +89,6 @@ def test_time_limit_counts_from_when_it_is_first_asked():
 def test_time_limit_ends_a_sleeping_generator():
     history = quick([time_limit(0.1, sleep(100)), Op(f="after")], concurrency=1)
     assert invocations(history, "after")[0].time == 100 * MS
-
-
-def test_log_emits_a_single_info_event():
-    (line,) = quick(log("here"), concurrency=1)
-    assert line.type == "info"
-    assert line.process == NEMESIS
-    assert line.f == "log"
-    assert line.value == "here"
-
-
-@pytest.mark.parametrize("seed", range(5))
-def test_cycle_times_gives_each_its_periods_and_goes_on_where_it_was(seed):
-    a = delay(0.02, repeat(Op(f="a")))
-    b = delay(0.02, repeat(Op(f="b")))
-    history = quick(time_limit(0.9, cycle_times(0.1, a, 0.2, b)), concurrency=2, seed=seed)
-    for op in invocations(history):
-        time_in_cycle = op.time % (300 * MS)
-        expected = "a" if time_in_cycle < 100 * MS else "b"
-        assert op.f == expected, op
-    assert len(invocations(history, "a")) >= 15
-    assert len(invocations(history, "b")) >= 30
 
 
 @pytest.mark.parametrize(("injection_ns", "rush_ns"), [(50 * MS, 50 * MS), (500 * MS, RUSH_NS_MAX)])

@@ -7,10 +7,9 @@ import pytest
 
 from splitbrain.harness.base.errors import SplitbrainError, StoreError
 from splitbrain.harness.generator import (
+    any_,
     clients,
-    each_thread,
     limit,
-    log,
     nemesis,
     on_threads,
     phases,
@@ -164,7 +163,8 @@ def test_a_client_that_never_answers_costs_its_deadline_not_the_run(tmp_path):
         await asyncio.sleep(0.001)
         return op.ok()
 
-    harness, events = run_interpreter(tmp_path, hang, clients(each_thread(limit(30, repeat(READ)))), op_timeout_s=0.2)
+    reads = [on_threads(frozenset({thread}), limit(30, repeat(READ))) for thread in range(3)]
+    harness, events = run_interpreter(tmp_path, hang, any_(*reads), op_timeout_s=0.2)
     assert events[-1].time / 1e9 < 3
     infos = [op for op in events if op.type == "info"]
     assert [(op.process, op.error) for op in infos] == [(0, "timeout")]
@@ -318,7 +318,9 @@ def test_an_exception_in_the_nemesis_is_indeterminate(tmp_path):
 
 
 def test_a_log_line_is_recorded_but_not_executed(tmp_path):
-    _, events = run_interpreter(tmp_path, succeed, [log("begin"), clients(READ)])
+    _, events = run_interpreter(
+        tmp_path, succeed, [Op(process=NEMESIS, type="info", f="log", value="begin"), clients(READ)]
+    )
     assert (events[0].type, events[0].value) == ("info", "begin")
     assert len(pair(events)) == 1
 
