@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.circumstances import ELECTING, FOLLOWER, LEADER
-from splitbrain.harness.history.fault_families import CLOCK, CRASHING, CUTTING, PAUSING
-from splitbrain.harness.history.faults import name_fault
+from splitbrain.harness.history.fault_facts import FaultFacts, find_facts, name_fault
 from splitbrain.harness.verdicts.result import Result
-from splitbrain.reports.text import NOTE_LIMIT, WORD_LIMIT, sanitize
+from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, sanitize
 
-FAMILIES: Final = {
-    "partition": CUTTING,
-    "crash": CRASHING,
-    "pause": PAUSING,
-    "clock fault": CLOCK,
-    "power failure": frozenset({"power"}),
+FAMILIES: Final[Mapping[str, Callable[[FaultFacts], bool]]] = {
+    "partition": lambda facts: facts.effect == "cuts",
+    "crash": lambda facts: facts.crashes,
+    "pause": lambda facts: facts.effect == "pauses",
+    "clock fault": lambda facts: facts.effect == "shifts clocks",
+    "power failure": lambda facts: facts.loses_unsynced,
 }
-"""The faults that find most bugs, each with the kinds that count as one."""
+"""The faults that find most bugs, each with a test for the kinds that count as one."""
 
 
 def list_shown(result: Result) -> list[str]:
@@ -44,10 +44,15 @@ def list_blind_spots(result: Result) -> list[str]:
 
 def _list_absent_faults(result: Result) -> list[str]:
     """Name the FAMILIES that never happened, and any other kind of fault that the plan allowed but that never came."""
-    kinds = {fault.kind for fault in result.faults}
-    families = [name for name, members in FAMILIES.items() if kinds.isdisjoint(members)]
-    covered = kinds.union(*(FAMILIES[name] for name in families))
-    others = [name_fault(sanitize(kind, WORD_LIMIT)) for kind in result.plan.get("nemesis", ()) if kind not in covered]
+    injected = {fault.kind: fault.facts for fault in result.faults}
+    families = [name for name, includes in FAMILIES.items() if not any(map(includes, injected.values()))]
+    others = []
+    for kind in result.plan.get("nemesis", ()):
+        if kind in injected:
+            continue
+        facts = find_facts(kind)
+        if not any(FAMILIES[name](facts) for name in families):
+            others.append(sanitize(name_fault(kind), LABEL_LIMIT))
     return families + others
 
 
@@ -64,7 +69,8 @@ def _describe_spared(result: Result) -> list[str]:
     if not kinds_on_leader:
         sentences.append("No fault hit the leader.")
     elif kinds != kinds_on_leader:
-        nouns = [name_fault(sanitize(kind, WORD_LIMIT)) for kind in sorted(kinds - kinds_on_leader)]
+        injected = {fault.kind: fault.facts for fault in result.faults}
+        nouns = [sanitize(name_fault(kind, injected), LABEL_LIMIT) for kind in sorted(kinds - kinds_on_leader)]
         sentences.append(f"No {join_words(nouns, 'or')} hit the leader.")
     if all(cell.role == LEADER for cell in hits):
         sentences.append(f"No fault hit a {FOLLOWER}.")

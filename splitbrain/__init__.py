@@ -17,7 +17,9 @@ TYPE_CHECKING = False  # importing `typing` would cost every command several mil
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
     from splitbrain.checkers.models import Model
+    from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind
     from splitbrain.harness.history import Header, History
+    from splitbrain.harness.history.fault_facts import Verbs
     from splitbrain.harness.history.op import Op
     from splitbrain.harness.judging.judge import judge
     from splitbrain.harness.plan import Plan
@@ -33,6 +35,8 @@ else:
     _HOMES = {
         "checkers.models": ("Model",),
         "checkers.core.protocol": ("Budget", "Checker", "CheckerInfo"),
+        "harness.faults.fault": ("Evidence", "FaultContext", "FaultKind"),
+        "harness.history.fault_facts": ("Verbs",),
         "harness.history": ("Header", "History"),
         "harness.history.op": ("Op",),
         "harness.verdicts.verdict": ("Anomaly", "AnomalyKind", "Verdict"),
@@ -63,6 +67,9 @@ __all__ = [
     "Budget",
     "Checker",
     "CheckerInfo",
+    "Evidence",
+    "FaultContext",
+    "FaultKind",
     "FinishedRun",
     "Header",
     "History",
@@ -72,6 +79,7 @@ __all__ = [
     "Plan",
     "Result",
     "Test",
+    "Verbs",
     "Verdict",
     "execute",
     "judge",

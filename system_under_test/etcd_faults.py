@@ -60,4 +60,5 @@ DEFRAGMENT_CRASH = sb.product_fault(
     product="etcd",
     summary="a member is killed while it defragments",
     inject=crash_defragmentation,
+    effect="restarts",
 )

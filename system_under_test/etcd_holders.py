@@ -126,4 +126,5 @@ PAUSE_LOCK_HOLDER = dataclasses.replace(
     summary="the holder of the lock is paused",
     needs={*PAUSE.needs, f"system {LOCK.name}"},
     target="leader:holder",
+    noun="",  # reports call it by its name
 )

@@ -13,6 +13,7 @@ from contextlib import suppress
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes
 from splitbrain.harness.faults.links import links_of
 from splitbrain.harness.faults.process import prove_state
+from splitbrain.harness.history.fault_facts import STARTS_AGAIN, Verbs
 from splitbrain.harness.interfaces.protocols import CutsPorts, Processes
 from splitbrain.system_under_test.kafka import SYSTEM as KAFKA
 from splitbrain.system_under_test.kafka_metadata import PartitionState, ask_metadata, broker_id
@@ -84,4 +85,6 @@ LAST_REPLICA = FaultKind(
     slot="cut",  # it never overlaps another fault that cuts links
     holds=True,  # no other fault may kill or pause the node meanwhile
     target="leader",
+    effect="kills",
+    verbs=Verbs(start=("is cut off and then killed", "are cut off and then killed"), end=STARTS_AGAIN),
 )

@@ -35,8 +35,8 @@ from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.fault_effects import assess_faults
-from splitbrain.harness.history.fault_families import NETWORK
-from splitbrain.harness.history.faults import FaultWindow, name_fault
+from splitbrain.harness.history.fault_facts import name_fault
+from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.final_answers import (
     HARMLESS_READS,
     FinalAnswers,
@@ -339,14 +339,15 @@ def _describe_operations(run: RecordedRun) -> str:
 def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[Gap]:
     """Report the kinds of faults that never had an effect. One fault that reached the servers is enough for a kind."""
     for kind in kinds:
+        noun = name_fault(kind, run.history.header.fault_kinds)
         same_kind = [fault for fault in run.faults if fault.kind == kind]
         missed = [fault for fault in same_kind if fault.reached is False]
         if not same_kind:
             errors = [op.error for op in run.history.fault_events if op.f == f"start-{kind}" and op.error]
             why = f" ({errors[-1]})" if errors else ""
-            yield Gap(f"No {name_fault(kind)} was injected{why}.", "Raise --time-limit, or try another --target.")
+            yield Gap(f"No {noun} was injected{why}.", "Raise --time-limit, or try another --target.")
         elif all(fault.hit_nothing for fault in same_kind):
-            yield Gap(f"Every {name_fault(kind)} hit a server that had exited already.", "Try another --target.")
+            yield Gap(f"Every {noun} hit a server that had exited already.", "Try another --target.")
         elif missed and not any(fault.reached for fault in same_kind):
             measured = "".join(missed[-1].evidence[-1:])
             yield Gap(f"No {kind} fault reached the servers: {measured}.", ADVICE_LONGER_FAULTS)
@@ -402,7 +403,7 @@ def _need_unrefuted_faults(run: RecordedRun) -> Iterator[Gap]:
 def _need_affected_traffic(run: RecordedRun) -> Iterator[Gap]:
     """A short fault may drop no packet. If none of the faults dropped one, the run tested nothing."""
     faults = run.faults
-    if any(fault.kind not in NETWORK or fault.reached for fault in faults):
+    if any(not fault.facts.hits_network or fault.reached for fault in faults):
         return
     if any(fault.is_unmet for fault in faults):
         yield Gap(
@@ -464,7 +465,8 @@ def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[Gap]:
         if position not in injected and fault.after is not None:
             reasons.append(f"its trigger never fired: {fault.after.describe()}")
 
-    kinds = ", ".join(format_count(count, name_fault(kind)) for kind, count in skipped.items())
+    stored = run.history.header.fault_kinds
+    kinds = ", ".join(format_count(count, name_fault(kind, stored)) for kind, count in skipped.items())
     detail = f"{format_count(skipped.total(), 'planned fault')} did not run: {kinds}"
     if reasons:
         [(commonest_reason, _)] = Counter(reasons).most_common(1)

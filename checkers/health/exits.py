@@ -15,7 +15,6 @@ from typing import Final
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history.fault_families import PERMANENT_DAMAGE, TEMPORARY_DAMAGE
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.servers import (
     NOT_LISTENING,
@@ -108,8 +107,8 @@ def find_excuse(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> str:
 def may_stay_down(node: str, faults: Sequence[FaultWindow]) -> bool:
     """Whether a fault has left this node in a state in which its server need not serve."""
     for fault in faults:
-        is_in_force = fault.kind in TEMPORARY_DAMAGE and fault.stop_ns is None
-        if node in fault.nodes and (fault.kind in PERMANENT_DAMAGE or is_in_force):
+        is_in_force = fault.facts.damage != "none" and fault.stop_ns is None
+        if node in fault.nodes and (fault.facts.damage == "permanent" or is_in_force):
             return True
     return False
 
@@ -118,7 +117,7 @@ def find_excused_logs(servers: Servers | None, faults: Sequence[FaultWindow]) ->
     """Find the logs that may report an allowed crash: "n1" for all of a node, "n1/manager.log" for one program's."""
     logs: set[str] = set()
     for fault in faults:
-        if fault.kind in PERMANENT_DAMAGE | TEMPORARY_DAMAGE:
+        if fault.facts.damage != "none":
             logs.update(fault.nodes)
     if servers is not None:
         for server_exit in servers.exits or ():
@@ -147,14 +146,15 @@ def describe_exit_status(server_exit: ServerExit) -> str:
 
 
 def _is_possible_cause(fault: FaultWindow, server_exit: ServerExit) -> bool:
-    if fault.kind not in PERMANENT_DAMAGE | TEMPORARY_DAMAGE or server_exit.noticed_s < fault.start_ns / 1e9:
+    damage = fault.facts.damage
+    if damage == "none" or server_exit.noticed_s < fault.start_ns / 1e9:
         return False
-    if fault.kind in PERMANENT_DAMAGE or fault.stop_ns is None:
+    if damage == "permanent" or fault.stop_ns is None:
         return True
     if server_exit.noticed_s > fault.stop_ns / 1e9 + GRACE_S:
         return False
     # A server that is started on a repaired disk has not met the fault. One that joins a cluster again is still in it.
-    return fault.kind == "membership" or server_exit.started_s < fault.lifting_ns / 1e9
+    return damage == "while recovering" or server_exit.started_s < fault.lifting_ns / 1e9
 
 
 def _describe_absence(node: str, state: str, servers: Servers) -> str:

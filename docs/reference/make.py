@@ -6,6 +6,7 @@ The pages are committed, so that they can be read without building the site. A t
 from __future__ import annotations
 
 import argparse
+import inspect
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from importlib import import_module
@@ -18,6 +19,8 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.cli import demo, matrix, run_options, runs
 from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.faults.catalogue import general_faults, usable_faults
+from splitbrain.harness.faults.fault import FaultKind
+from splitbrain.harness.history.fault_facts import FaultFacts
 from splitbrain.harness.interfaces.arguments import add_options
 from splitbrain.harness.interfaces.environment_kind import all_environments
 from splitbrain.harness.interfaces.protocols import Option
@@ -229,6 +232,9 @@ def describe_environments() -> Blocks:
 # ── faults and checkers ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
+FAULT_COLUMNS = ("what happens", "[effect](#facts)", "[damage](#facts)")
+
+
 def describe_faults() -> Blocks:
     """Every kind of fault, under the fault interface that injects it."""
     yield "# Faults"
@@ -249,16 +255,30 @@ def describe_faults() -> Blocks:
     for need, heading in headings.items():
         names = [name for name, kind in unlisted.items() if need in kind.needs]
         yield f"## {heading}"
-        rows = [[f"`{name}`", escape(unlisted.pop(name).summary)] for name in names]
-        yield format_table(["fault", "what happens"], rows)
+        rows = [[f"`{name}`", *list_fault_cells(unlisted.pop(name))] for name in names]
+        yield format_table(["fault", *FAULT_COLUMNS], rows)
     assert not unlisted, f"these faults fit under no heading: {', '.join(unlisted)}"
 
     yield "## Faults of one system"
     rows = []
     for name, kind in usable_faults().items():
         if kind.system:
-            rows.append([f"`{name}`", f"[{kind.system}](systems.md#{kind.system})", escape(kind.summary)])
-    yield format_table(["fault", "system", "what happens"], rows)
+            rows.append([f"`{name}`", f"[{kind.system}](systems.md#{kind.system})", *list_fault_cells(kind)])
+    yield format_table(["fault", "system", *FAULT_COLUMNS], rows)
+
+    yield "## Facts"
+    yield "Checkers and reports know a fault only by its facts, and never by its name."
+    facts = inspect.getdoc(FaultFacts) or ""
+    _, _, attributes = facts.partition("Attributes:")
+    entries = re.split(r"\n {4}(\w+): ", attributes)[1:]  # name, meaning, name, meaning, ...
+    meanings = zip(entries[::2], entries[1::2], strict=True)
+    yield format_table(["fact", "meaning"], [[f"`{name}`", escape(" ".join(text.split()))] for name, text in meanings])
+
+
+def list_fault_cells(kind: FaultKind) -> list[str]:
+    """Return the cells of a kind of fault under FAULT_COLUMNS."""
+    effect = f"{kind.effect}, and loses unsynced data" if kind.loses_unsynced else kind.effect
+    return [escape(kind.summary), effect, kind.damage]
 
 
 def describe_checkers() -> Blocks:

@@ -2,7 +2,7 @@
 
     store/<system>-<workload>/<utc time>-<id>/
         plan.json  history.jsonl  verdict.json  story.json  report.html  junit.xml  log.jsonl  nodes/<node>/…
-        servers.json (exits, states and leaders)
+        servers.json (exits, states and leaders)  faults.json (what each kind of fault does)
         certificates/  product.json (version and image of a product)  clients.log (what client libraries logged)
     store/<system>-<workload>/latest and store/latest link to the newest.
 

@@ -18,8 +18,8 @@ from splitbrain.harness.base.errors import MissingDriverError, PlanError, sugges
 from splitbrain.harness.faults.fault import INTERFACES, FaultKind
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate
+from splitbrain.harness.history.fault_facts import FaultFacts
 from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.fail_over import find_fail_over
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS, ChangesMembers, Tunable
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
@@ -77,15 +77,9 @@ def find_needs(plan: Plan) -> frozenset[str]:
     return frozenset(needs)
 
 
-def summarize_own_faults(names: Set[str]) -> dict[str, str]:
-    """Return the summary of each named kind of fault that belongs to one system."""
-    summaries = {}
-    for name in sorted(names):
-        with suppress(PlanError):  # a run from another machine may have faults that are not installed here
-            kind = find_fault(name)
-            if kind.system:
-                summaries[name] = kind.summary
-    return summaries
+def list_facts(plan: Plan) -> dict[str, FaultFacts]:
+    """Return the facts of each kind of fault that a run of this plan may inject."""
+    return {name: find_fault(name).facts for name in sorted(plan.nemesis)}
 
 
 def validate_names(plan: Plan) -> None:
@@ -114,9 +108,10 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
     for name in plan.nemesis:
         _validate_needs(plan, name, offered, lacking)
         if plan.nodes == 1 and plan.faults is None:
-            if name == "partition":
-                raise PlanError("A single node cannot be cut off from others, so partition cannot be injected.")
-            if name == find_fail_over(plan.system):
+            effect = find_fault(name).effect
+            if effect == "cuts":
+                raise PlanError(f"A single node cannot be cut off from others, so {name} cannot be injected.")
+            if effect == "fails over":
                 raise PlanError(f"The fault {name} promotes another node, so it needs --nodes 2 or more.")
     has_crash_points = CRASH_POINTS in offered and CRASH_POINTS not in lacking
     if plan.traces_files and not has_crash_points:

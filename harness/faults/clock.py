@@ -10,14 +10,14 @@ round (some systems refuse large steps). A system that measures its timeouts on 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import (
     Evidence,
-    Fault,
     FaultContext,
     FaultKind,
     Nodes,
@@ -26,6 +26,7 @@ from splitbrain.harness.faults.fault import (
     on_each_node,
     repeat_until_lifted,
 )
+from splitbrain.harness.history.fault_facts import HAS_THE_RIGHT_TIME, Verbs
 from splitbrain.harness.interfaces.protocols import Clocks, DriftsClocks
 
 MILLISECOND_NS: Final = 1_000_000
@@ -116,8 +117,8 @@ class DriftSample:
 class WrongRate:
     """Wall clocks that run fast or slow, or stand still."""
 
-    def __init__(self, context: FaultContext) -> None:
-        self._freezes = context.kind == "clock-freeze"
+    def __init__(self, context: FaultContext, *, freezes: bool) -> None:
+        self._freezes = freezes
         self._clocks = context.interface(DriftsClocks)
         self._random = context.random
         self._nodes = context.cluster.nodes
@@ -278,11 +279,25 @@ def format_offsets(offsets: Offsets) -> str:
     return ", ".join(f"{node} {round(offset / MILLISECOND_NS):+d} ms" for node, offset in offsets.items())
 
 
-def _clock_fault(summary: str, make: Callable[[FaultContext], Fault], *capabilities: str) -> FaultKind:
-    return FaultKind(summary, needs={"clocks", *capabilities}, make=make, slot="clock")
+_clock_fault = partial(FaultKind, needs={"clocks"}, slot="clock", effect="shifts clocks")
 
-
-CLOCK: Final = _clock_fault("let wall clocks jump", Jump)
-CLOCK_DRIFT: Final = _clock_fault("let wall clocks run fast or slow", WrongRate, "rates")
-CLOCK_FREEZE: Final = _clock_fault("let wall clocks stand still", WrongRate, "rates")
-CLOCK_STROBE: Final = _clock_fault("let wall clocks jump back and forth", Strobe)
+CLOCK: Final = _clock_fault("let wall clocks jump", make=Jump, noun="clock jump")
+CLOCK_DRIFT: Final = _clock_fault(
+    "let wall clocks run fast or slow",
+    needs={"clocks", "rates"},
+    make=partial(WrongRate, freezes=False),
+    verbs=Verbs(start=("has a drifting clock", "have drifting clocks"), end=HAS_THE_RIGHT_TIME),
+)
+CLOCK_FREEZE: Final = _clock_fault(
+    "let wall clocks stand still",
+    needs={"clocks", "rates"},
+    make=partial(WrongRate, freezes=True),
+    verbs=Verbs(start=("has its clock stopped", "have their clocks stopped"), end=HAS_THE_RIGHT_TIME),
+)
+CLOCK_STROBE: Final = _clock_fault(
+    "let wall clocks jump back and forth",
+    make=Strobe,
+    verbs=Verbs(
+        start=("has its clock set back and forth", "have their clocks set back and forth"), end=HAS_THE_RIGHT_TIME
+    ),
+)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import glob
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
@@ -23,6 +24,7 @@ from splitbrain.harness.faults.fault import (
     draw_log_uniform,
     on_each_node,
 )
+from splitbrain.harness.history.fault_facts import STARTS_AGAIN, Damage, Verbs
 from splitbrain.harness.interfaces.protocols import BreaksDisks, Disks, FindsUsedFiles, Processes
 from splitbrain.harness.randomness.streams import Streams
 
@@ -41,10 +43,10 @@ async def is_unused(disks: Disks, nodes: Nodes) -> bool:
 
 
 class BrokenDisk:
-    """Breaks the whole disk of a node."""
+    """Breaks the whole disk of a node. `breakage` says how, as `BreaksDisks.break_disk` takes it."""
 
-    def __init__(self, context: FaultContext) -> None:
-        self._breakage = context.kind.removeprefix("disk-")
+    def __init__(self, context: FaultContext, breakage: str) -> None:
+        self._breakage = breakage
         self._disks = context.interface(BreaksDisks)
         self._processes = context.interface(Processes)
 
@@ -116,14 +118,23 @@ def nodes_to_damage(nodes: Sequence[str], seed: int) -> tuple[str, ...]:
     return tuple(sorted(minority))
 
 
-def _disk_fault(summary: str) -> FaultKind:
-    return FaultKind(summary, needs=NEEDS, make=BrokenDisk, holds=True)
+def _disk_fault(summary: str, breakage: str, damage: Damage) -> FaultKind:
+    return FaultKind(summary, needs=NEEDS, make=partial(BrokenDisk, breakage=breakage), holds=True, damage=damage)
 
 
-DISK_FULL: Final = _disk_fault("fill disks")
-DISK_READ_ONLY: Final = _disk_fault("make disks refuse writes")
-DISK_SLOW: Final = _disk_fault("make disks slow")
-DISK_HUNG: Final = _disk_fault("make disks answer nothing")
-DISK_ERROR: Final = _disk_fault("make fsync fail")
-DISK_LYING_FSYNC: Final = _disk_fault("make fsync do nothing")
-CORRUPT: Final = FaultKind("truncate files or flip bits in them", needs=NEEDS, make=Corruption, holds=True)
+DISK_FULL: Final = _disk_fault("fill disks", "full", damage="while active")
+DISK_READ_ONLY: Final = _disk_fault("make disks refuse writes", "read-only", damage="while active")
+DISK_SLOW: Final = _disk_fault("make disks slow", "slow", damage="while active")
+DISK_HUNG: Final = _disk_fault("make disks answer nothing", "hung", damage="while active")
+DISK_ERROR: Final = _disk_fault("make fsync fail", "error", damage="permanent")
+DISK_LYING_FSYNC: Final = _disk_fault("make fsync do nothing", "lying-fsync", damage="permanent")
+CORRUPT: Final = FaultKind(
+    "truncate files or flip bits in them",
+    needs=NEEDS,
+    make=Corruption,
+    holds=True,
+    effect="kills",
+    damage="permanent",
+    noun="file corruption",
+    verbs=Verbs(start=("is killed and has a file damaged", "are killed and have files damaged"), end=STARTS_AGAIN),
+)

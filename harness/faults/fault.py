@@ -22,7 +22,11 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol, TypeVar, runtime_checkable
 
+import msgspec
+
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.faults.targets import Scene
+from splitbrain.harness.history.fault_facts import Damage, Effect, FaultFacts, Verbs
 from splitbrain.harness.interfaces.protocols import Cluster, RunsPrograms
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
@@ -138,6 +142,12 @@ class FaultKind:
             node, and link faults with the same slot never overlap. "" if the fault conflicts with no other.
         target: A fixed target that overrides the plan's; "" for none.
         hits_programs: Whether it can hit one program of a node, if the target names one.
+        is_instant: Whether it is a plain kill, power failure or cut, which the simulation can inject inside the very
+            call that triggers it.
+        effect, damage, loses_unsynced, noun, verbs: What checkers and reports know of it; see `FaultFacts`.
+
+    Raises:
+        PlanError: One of these facts has a value that it cannot have.
     """
 
     summary: str
@@ -147,6 +157,30 @@ class FaultKind:
     slot: str = ""
     target: str = ""
     hits_programs: bool = False
+    is_instant: bool = False
+    effect: Effect = "other"
+    damage: Damage = "none"
+    loses_unsynced: bool = False
+    noun: str = ""
+    verbs: Verbs | None = None
+
+    def __post_init__(self) -> None:
+        try:
+            msgspec.convert(msgspec.to_builtins(self.facts), FaultFacts)
+        except msgspec.ValidationError as error:
+            raise PlanError(f"The fault {self.summary!r} has a wrong fact: {error}.") from error
+
+    @property
+    def facts(self) -> FaultFacts:
+        """What a run stores about this kind."""
+        return FaultFacts(
+            summary=self.summary,
+            effect=self.effect,
+            damage=self.damage,
+            loses_unsynced=self.loses_unsynced,
+            noun=self.noun,
+            verbs=self.verbs,
+        )
 
     @property
     def needs_process(self) -> bool:
@@ -160,6 +194,16 @@ class FaultKind:
             if need.startswith("system "):
                 return need.removeprefix("system ")
         return ""
+
+    @property
+    def is_partition(self) -> bool:
+        """Whether it is a plain cut of links, in the shape that the plan names."""
+        return self.is_instant and self.effect == "cuts"
+
+    @property
+    def is_plain_crash(self) -> bool:
+        """Whether it is a kill or a power failure, and nothing more."""
+        return self.is_instant and self.effect == "kills"
 
     @property
     def sets_links(self) -> bool:

@@ -28,7 +28,7 @@ from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.history.circumstances import Situation
-from splitbrain.harness.history.fault_families import KILLING, PAUSING
+from splitbrain.harness.history.fault_facts import find_facts
 from splitbrain.harness.history.functions import may_write
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFilters, Traffic
@@ -56,7 +56,6 @@ WRITES_MIN: Final = 5
 """How many writes in a row one node must acknowledge to count as the leader."""
 ANSWERS_S: Final = 1.0
 """How long to rely on traffic alone at first. It is better evidence than answers, as a client may ask only one node."""
-SILENCING_STARTS: Final = frozenset(f"start-{kind}" for kind in KILLING | PAUSING)
 NO_TRAFFIC: Final = Traffic(packets=0, bytes=0)
 
 
@@ -143,7 +142,7 @@ class Leaders:
             # What was measured before this fault began or ended says nothing about the leader after it.
             self._samples.clear()
             self._acknowledgers.clear()
-            if op.f in SILENCING_STARTS:
+            if op.f.startswith("start-") and find_facts(op.f.removeprefix("start-")).silences:
                 self._silenced[op.value["fault"]] = set(op.value["nodes"])
             else:
                 self._silenced.pop(op.value.get("fault", ""), None)

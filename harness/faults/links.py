@@ -10,12 +10,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from statistics import median
 from typing import Final, Protocol, runtime_checkable
 
 from msgspec.structs import asdict
 
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, draw_log_uniform
+from splitbrain.harness.history.fault_facts import Verbs
 from splitbrain.harness.interfaces.protocols import ClogsLinks, Cut, LinkShape, Net, ShapesLinks
 
 RoundTrips = Sequence[float | None]
@@ -30,15 +32,6 @@ RANGES: Final = {
     "duplicate": (0.1, 0.5),
 }
 """The range from which each field of `LinkShape` is drawn."""
-KINDS: Final = {
-    "latency": "delay_ms",
-    "loss": "loss",
-    "bandwidth": "rate_kbit",
-    "packet-reorder": "reorder",
-    "packet-duplicate": "duplicate",
-    "packet-corrupt": "corrupt",
-}
-"""The field that each kind of fault sets. The kind "packet" sets one or two of them, at random."""
 PROBES: Final = 30
 """If a link loses a tenth of all packets in each direction, 30 round trips all succeed once in 500 times."""
 PROBES_PER_BATCH: Final = 6
@@ -73,10 +66,10 @@ class ProbesOrder(Protocol):
 
 
 class ShapedLinks:
-    """Slow, lossy or bandwidth-limited links."""
+    """Slow, lossy or bandwidth-limited links. `field` is the field of `LinkShape` to set; "" draws one or two."""
 
-    def __init__(self, context: FaultContext) -> None:
-        self._kind = context.kind
+    def __init__(self, context: FaultContext, field: str) -> None:
+        self._field = field
         self._random = context.random
         self._nodes = context.cluster.nodes
         self._net = context.interface(ShapesLinks)
@@ -114,8 +107,8 @@ class ShapedLinks:
 
     def _draw_shape(self) -> LinkShape:
         """Draw a shape of this kind, from the fields that the environment supports."""
-        if self._kind in KINDS:
-            return self._draw_field(KINDS[self._kind])
+        if self._field:
+            return self._draw_field(self._field)
         supported = [name for name in RANGES if name in self._net.shapes()]
         count = self._random.randint(1, min(2, len(supported)))
         names = self._random.sample(supported, count)
@@ -354,23 +347,36 @@ def format_round_trips(measured: Mapping[Cut, RoundTrips]) -> str:
     return "; ".join(texts)
 
 
-def _shaping_kind(summary: str) -> FaultKind:
-    return FaultKind(summary, needs={"net", "shapes"}, make=ShapedLinks, slot="shape")
+def _shaping_kind(summary: str, field: str) -> FaultKind:
+    return FaultKind(
+        summary, needs={"net", "shapes"}, make=partial(ShapedLinks, field=field), slot="shape", effect="degrades"
+    )
 
 
-PACKET: Final = _shaping_kind("disturb packets in any of the ways below, or in two at once")
-LATENCY: Final = _shaping_kind("delay packets")
-LOSS: Final = _shaping_kind("lose packets")
-BANDWIDTH: Final = _shaping_kind("limit the bandwidth of links")
-PACKET_REORDER: Final = _shaping_kind("let packets overtake others")
-PACKET_DUPLICATE: Final = _shaping_kind("deliver packets twice")
-PACKET_CORRUPT: Final = _shaping_kind("damage packets on their way")
+PACKET: Final = _shaping_kind("disturb packets in one or two ways, drawn at random", field="")
+LATENCY: Final = _shaping_kind("delay packets", field="delay_ms")
+LOSS: Final = _shaping_kind("lose packets", field="loss")
+BANDWIDTH: Final = _shaping_kind("limit the bandwidth of links", field="rate_kbit")
+PACKET_REORDER: Final = _shaping_kind("let packets overtake others", field="reorder")
+PACKET_DUPLICATE: Final = _shaping_kind("deliver packets twice", field="duplicate")
+PACKET_CORRUPT: Final = _shaping_kind("damage packets on their way", field="corrupt")
+HELD_BACK: Final = Verbs(
+    start=("has its messages held back", "have their messages held back"),
+    end=("has its messages delivered", "have their messages delivered"),
+)
 CLOG: Final = FaultKind(
-    "hold back all messages on a link, then deliver them at once", needs={"net", "clogs"}, make=Clog, slot="cut"
+    "hold back all messages on a link, then deliver them at once",
+    needs={"net", "clogs"},
+    make=Clog,
+    slot="cut",
+    effect="cuts",
+    verbs=HELD_BACK,
 )
 SWIZZLE: Final = FaultKind(
     "clog the links of one node after another, and release them in another order",
     needs={"net", "clogs"},
     make=Swizzle,
     slot="cut",
+    effect="cuts",
+    verbs=HELD_BACK,
 )

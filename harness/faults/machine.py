@@ -15,6 +15,7 @@ from splitbrain.harness.faults.fault import (
     draw_log_uniform,
     on_each_node,
 )
+from splitbrain.harness.history.fault_facts import RESUMES, Verbs
 from splitbrain.harness.interfaces.protocols import FreezesMachines, LimitsProcesses, Processes, TellsLimits
 
 CPU_SHARES: Final = (0.02, 0.3)
@@ -140,6 +141,19 @@ CPU: Final = FaultKind(
     "limit nodes to a share of a core", needs={"processes", "limits"}, make=SlowCpu, slot="cpu", hits_programs=True
 )
 MEMORY: Final = FaultKind(
-    "leave nodes little memory", needs={"processes", "limits"}, make=LittleMemory, holds=True, hits_programs=True
+    "leave nodes little memory",
+    needs={"processes", "limits"},
+    make=LittleMemory,
+    holds=True,
+    hits_programs=True,
+    damage="while active",
 )
-FREEZE: Final = FaultKind("stop everything on a node", needs={"processes", "freezes"}, make=Freeze, holds=True)
+FREEZE: Final = FaultKind(
+    "stop everything on a node",
+    needs={"processes", "freezes"},
+    make=Freeze,
+    holds=True,
+    effect="pauses",
+    noun="freeze",
+    verbs=Verbs(start=("is frozen", "are frozen"), end=RESUMES),
+)

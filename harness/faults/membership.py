@@ -69,5 +69,10 @@ def _make_membership(context: FaultContext) -> Membership:
 
 
 MEMBERSHIP: Final = FaultKind(
-    "remove nodes from the cluster and add them again", needs={"membership"}, make=_make_membership, slot="members"
+    "remove nodes from the cluster and add them again",
+    needs={"membership"},
+    make=_make_membership,
+    slot="members",
+    damage="while recovering",  # a server that is started to join again may still learn of its removal
+    noun="membership change",
 )

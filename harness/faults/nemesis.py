@@ -20,7 +20,6 @@ from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import NO_ROLES, VOTER, Scene, needs_leader, resolve_cuts
 from splitbrain.harness.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, Situation
-from splitbrain.harness.history.fault_families import CLOCK, NETWORK
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -80,7 +79,7 @@ class FaultNemesis:
     def find_occupied(self) -> frozenset[str]:
         """Return the nodes whose programs, disks or membership a fault controls now. Nobody else may restart them."""
         runners = self._runners.values()
-        return _nodes_hit_by(runner for runner in runners if runner.context.kind not in NETWORK | CLOCK)
+        return _nodes_hit_by(runner for runner in runners if _occupies_nodes(runner.kind))
 
     def overdue_ops(self, struck: Iterable[tuple[int, str]]) -> list[Op]:
         """Return operations that record and prove the faults which a trigger injected as the main phase ended.
@@ -122,7 +121,7 @@ class FaultNemesis:
             return op.fail(NOTHING_TO_LIFT)
 
         others = [other for other in self._runners.values() if other is not runner and other.active is not None]
-        frozen_nodes = _nodes_hit_by(other for other in others if other.context.kind == "freeze")
+        frozen_nodes = _nodes_hit_by(other for other in others if "freezes" in other.kind.needs)
         if frozen_nodes:
             return op.fail(f"not-now: {' '.join(sorted(frozen_nodes))} stands still, so no fault can be changed")
 
@@ -278,6 +277,10 @@ def _with_crash_point(completion: Op, runner: FaultRunner, trigger_node: str | N
     return replace(completion, value={**completion.value, **fields})
 
 
+def _occupies_nodes(kind: FaultKind) -> bool:
+    return not kind.facts.hits_network and kind.effect != "shifts clocks"
+
+
 def _nodes_hit_by(runners: Iterable[FaultRunner]) -> frozenset[str]:
     nodes: set[str] = set()
     for runner in runners:
@@ -296,7 +299,7 @@ def _build_scene(
 ) -> Scene:
     """Collect what a fault has to know about the cluster and the other active faults."""
     held = _nodes_hit_by(other for other in others if other.kind.holds)
-    offline = _nodes_hit_by(other for other in others if other.context.kind == "power")
+    offline = _nodes_hit_by(other for other in others if other.kind.loses_unsynced)
     if held:
         offline |= cluster.offline
     return Scene(leader=leader, held=held, offline=offline, roles=roles, taken=taken)

@@ -20,6 +20,7 @@ from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_lifted
 from splitbrain.harness.faults.shapes import Shape, draw_shape, shape_from_cuts
 from splitbrain.harness.faults.targets import Scene, resolve, resolve_cuts
+from splitbrain.harness.history.fault_facts import Verbs
 from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ProbesPorts, ReadsFilters
 
 HEAL_RETRIES: Final = 5
@@ -220,16 +221,30 @@ class PortNet:
         return await self._net.connects(source, destination, self._port) == "open"
 
 
-PARTITION: Final = FaultKind("cut links between nodes, one way or both", needs={"net"}, make=Partition, slot="cut")
+CONNECTS_AGAIN: Final = ("can connect again", "can connect again")
+PARTITION: Final = FaultKind(
+    "cut links between nodes, one way or both",
+    needs={"net"},
+    make=Partition,
+    slot="cut",
+    is_instant=True,
+    effect="cuts",
+    noun="partition",
+)
 RESET: Final = FaultKind(
     "reset connections between nodes",
     needs={"net", "ports"},
     make=lambda context: Partition(context, ResetNet(context)),
     slot="cut",
+    effect="cuts",
+    noun="connection reset",
+    verbs=Verbs(start=("has connections reset", "have connections reset"), end=CONNECTS_AGAIN),
 )
 PORT: Final = FaultKind(
     "cut only the port of the servers",
     needs={"net", "ports"},
     make=lambda context: Partition(context, PortNet(context), between_servers=True),
     slot="cut",
+    effect="cuts",
+    verbs=Verbs(start=("has its server's port cut off", "have their servers' ports cut off"), end=CONNECTS_AGAIN),
 )

@@ -8,13 +8,13 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.disk import UNUSED, is_unused
 from splitbrain.harness.faults.fault import (
     Evidence,
-    Fault,
     FaultContext,
     FaultKind,
     Nodes,
@@ -22,6 +22,7 @@ from splitbrain.harness.faults.fault import (
     on_each_node,
     repeat_until_lifted,
 )
+from splitbrain.harness.history.fault_facts import STARTS_AGAIN, Verbs
 from splitbrain.harness.interfaces.protocols import Disks, Processes, ProcessState, StopsProcesses
 
 UPTIME_S: Final = (0.2, 1.5)
@@ -123,8 +124,8 @@ class RepeatedRestart:
     The first restart happens during the injection, which proves it. The others are counted, and reported at the end.
     """
 
-    def __init__(self, context: FaultContext) -> None:
-        self._restarts_all_at_once = context.kind == "crash-loop"
+    def __init__(self, context: FaultContext, *, all_at_once: bool) -> None:
+        self._restarts_all_at_once = all_at_once
         self._random = context.random
         self._single_restart = Restart(context)
         self._task: asyncio.Task[None] | None = None
@@ -189,16 +190,41 @@ def _pause(context: FaultContext) -> Silenced:
     return Silenced(processes, silence=processes.pause, resume=processes.resume, state="paused")
 
 
-def _process_fault(summary: str, make: Callable[[FaultContext], Fault], *capabilities: str) -> FaultKind:
-    return FaultKind(summary, needs={"processes", *capabilities}, make=make, holds=True, hits_programs=True)
+_process_fault = partial(FaultKind, needs={"processes"}, holds=True, hits_programs=True)
 
-
-KILL: Final = _process_fault("kill servers, then start them", _kill)
-PAUSE: Final = _process_fault("pause servers (SIGSTOP), then let them continue", _pause)
-STOP: Final = _process_fault("ask servers to end (SIGTERM), then start them", Stop, "stops")
-RESTART: Final = _process_fault("kill servers and start them at once", Restart)
-ROLLING_RESTART: Final = _process_fault("restart servers one after another", RepeatedRestart)
-CRASH_LOOP: Final = _process_fault("restart servers again and again", RepeatedRestart)
+KILL: Final = _process_fault("kill servers, then start them", make=_kill, is_instant=True, effect="kills", noun="kill")
+PAUSE: Final = _process_fault(
+    "pause servers (SIGSTOP), then let them continue", make=_pause, effect="pauses", noun="pause"
+)
+STOP: Final = _process_fault(
+    "ask servers to end (SIGTERM), then start them",
+    needs={"processes", "stops"},
+    make=Stop,
+    effect="kills",
+    noun="graceful stop",
+    verbs=Verbs(start=("is stopped", "are stopped"), end=STARTS_AGAIN),
+)
+RESTART: Final = _process_fault("kill servers and start them at once", make=Restart, effect="restarts", noun="restart")
+ROLLING_RESTART: Final = _process_fault(
+    "restart servers one after another",
+    make=partial(RepeatedRestart, all_at_once=False),
+    effect="restarts",
+    noun="rolling restart",
+)
+CRASH_LOOP: Final = _process_fault(
+    "restart servers again and again",
+    make=partial(RepeatedRestart, all_at_once=True),
+    effect="restarts",
+    noun="crash loop",
+)
 POWER: Final = FaultKind(
-    "cut the power: data that was never fsynced is lost", needs={"processes", "disks"}, make=PowerFailure, holds=True
+    "cut the power: data that was never fsynced is lost",
+    needs={"processes", "disks"},
+    make=PowerFailure,
+    holds=True,
+    is_instant=True,
+    effect="kills",
+    loses_unsynced=True,
+    noun="power failure",
+    verbs=Verbs(start=("loses power", "lose power"), end=STARTS_AGAIN),
 )

@@ -14,24 +14,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Final
 
 import numpy as np
 
-from splitbrain.harness.history.fault_families import KILLING, PAUSING, SILENCING
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.servers import SERVER, ServerExit
 
-NEED_A_SERVER: Final = KILLING | PAUSING | {"restart"}
-"""Kinds of faults that need a living server."""
-
 
 def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[FaultWindow]:
     """Return the faults of a history in order of injection, and mark those that were refuted or hit nothing."""
     faults = []
-    for fault in fault_windows(history.fault_events):
+    for fault in fault_windows(history.fault_events, history.header.fault_kinds):
         refutation = _find_refutation(history, fault)
         if refutation:
             faults.append(replace(fault, refutation=refutation, evidence=(*fault.evidence, refutation)))
@@ -45,7 +40,8 @@ def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[Fa
 
 def _has_hit_nothing(history: History, fault: FaultWindow, exits: Sequence[ServerExit]) -> bool:
     """Whether every server that the fault was aimed at had exited by itself, and was still down."""
-    if fault.kind not in NEED_A_SERVER or not fault.nodes:
+    needs_a_server = fault.facts.interrupts and fault.facts.damage == "none"  # files can be damaged without one
+    if not needs_a_server or not fault.nodes:
         return False
     began_s = fault.start_ns / 1e9
     injected_s = (history.events[fault.certain_from].time or 0) / 1e9  # the injection itself may notice the exit
@@ -61,7 +57,7 @@ def _has_hit_nothing(history: History, fault: FaultWindow, exits: Sequence[Serve
 
 def _find_refutation(history: History, fault: FaultWindow) -> str:
     """Describe an operation that a node answered while the fault should have silenced it; "" if there is none."""
-    if fault.kind not in SILENCING or not fault.injected_proven or fault.certain_until is None:
+    if not fault.facts.silences or not fault.injected_proven or fault.certain_until is None:
         return ""
     if fault.program:  # another program of the node may have answered
         return ""

@@ -21,37 +21,16 @@ unproven and named by its kind and number. A stop that matches no open window is
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from splitbrain.harness.history.fault_facts import NO_KINDS, FaultFacts, find_facts
 from splitbrain.harness.history.op import NEMESIS, Op
 
 NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
 """The error codes with which the nemesis reports that it didn't attempt a fault."""
 NOTHING_TO_LIFT: Final = "nothing-to-lift"
-_NOUNS: Final = {
-    "clock": "clock jump",
-    "corrupt": "file corruption",
-    "crash-loop": "crash loop",
-    "membership": "membership change",
-    "power": "power failure",
-    "reset": "connection reset",
-    "rolling-restart": "rolling restart",
-    "stop": "graceful stop",
-}
-_PLAIN_NOUNS: Final = frozenset({"partition", "kill", "pause", "restart", "freeze"})
-
-
-def name_fault(kind: str) -> str:
-    """Return the noun for one fault of a kind. Its plural ends in "s".
-
-    >>> [name_fault(kind) for kind in ("kill", "clock", "latency")]
-    ['kill', 'clock jump', 'latency fault']
-    """
-    if kind in _PLAIN_NOUNS:
-        return kind
-    return _NOUNS.get(kind, f"{kind} fault")
 
 
 @dataclass(frozen=True)
@@ -81,6 +60,7 @@ class FaultWindow:
         certain_from, certain_until: It was certainly in force between these two events: the completion of the
             injection, and the first attempt to lift it (None if there was none).
         refutation: A sentence that refutes the evidence, from `harness.history.fault_effects`; else "".
+        stored_facts: The facts of its kind, if the history brings them. Use `facts`.
     """
 
     id: str
@@ -105,6 +85,12 @@ class FaultWindow:
     is_unmet: bool = False
     lifting_ns: int = 0
     hit_nothing: bool = False
+    stored_facts: FaultFacts | None = None
+
+    @property
+    def facts(self) -> FaultFacts:
+        """What its kind does. If the history does not say, the registry is asked."""
+        return self.stored_facts or find_facts(self.kind)
 
     @property
     def had_effect(self) -> bool:
@@ -136,13 +122,13 @@ class FaultWindow:
         return self.start_index <= last_index and (self.stop_index is None or first_index <= self.stop_index)
 
 
-def fault_windows(events: Iterable[Op]) -> list[FaultWindow]:
-    """Return the windows of a history, in order of injection."""
+def fault_windows(events: Iterable[Op], kinds: Mapping[str, FaultFacts] = NO_KINDS) -> list[FaultWindow]:
+    """Return the windows of a history, in order of injection. `kinds` is its `Header.fault_kinds`."""
     builder = _WindowBuilder()
     for op in events:
         if op.process == NEMESIS and isinstance(op.f, str):
             builder.add(op)
-    return list(builder.windows.values())
+    return [replace(window, stored_facts=kinds.get(window.kind)) for window in builder.windows.values()]
 
 
 class _WindowBuilder:

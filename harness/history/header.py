@@ -6,6 +6,8 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from splitbrain.harness.history.fault_facts import FaultFacts
+
 FailedCas = Literal["drop", "mismatch", "returned"]
 NilReads = Literal["null", "unknown"]
 EDN_HEADER: Final = b"; splitbrain header: "
@@ -33,6 +35,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         final_reads: "guessed" if the reads marked `final?` are only the last ones of a run that may have been cut off.
             Then they can show that the nodes converged, but not that they failed to.
         expected: The verdict that the file's author expects. Checkers ignore it.
+        fault_kinds: What each kind of fault in the history does. A run keeps this in `faults.json` instead.
     """
 
     splitbrain: Literal[0, 1] = 0
@@ -47,6 +50,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
     order: Literal["", "session", "time"] = ""
     expected: bool | None = None
     final_reads: Literal["", "guessed"] = ""
+    fault_kinds: dict[str, FaultFacts] = msgspec.field(default_factory=dict)
 
     def is_mismatch(self, error: str | None) -> bool:
         """Whether a compare-and-set that failed with this error has observed the state.

@@ -31,6 +31,7 @@ from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import normalize
+from splitbrain.harness.history.fault_facts import read_facts
 from splitbrain.harness.history.files import NAMES, open_history, read_content, size_of
 from splitbrain.harness.history.header import EDN_HEADER, Header
 from splitbrain.harness.history.history import History
@@ -147,9 +148,13 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
 def override_header(path: Path, header: Header, changes: Mapping[str, Any]) -> Header:
     """Override fields of the header of the file `path`, and validate the result.
 
+    The history of a run also gets the facts of its faults, from the file beside it.
+
     Raises:
         HistoryError: The resulting header is invalid.
     """
+    if path.name in NAMES and not header.fault_kinds:
+        header = msgspec.structs.replace(header, fault_kinds=read_facts(path.parent))
     header = msgspec.structs.replace(header, **changes)
     try:
         check_header(header)

@@ -61,7 +61,9 @@ def _encode_header(header: Header) -> bytes:
 def _needs_header(history: History) -> bool:
     """Whether the header says something that a reader would not take from the operations."""
     header = history.header
-    meaning = msgspec.structs.replace(header, splitbrain=0, model="", workload="", plan="", source="", expected=None)
+    meaning = msgspec.structs.replace(
+        header, splitbrain=0, model="", workload="", plan="", source="", expected=None, fault_kinds={}
+    )
     if meaning != Header() or header.model not in _EVIDENT_MODELS:
         return True
     return header.model not in ("", guess_model(history.events).model)

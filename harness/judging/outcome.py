@@ -26,7 +26,8 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import format_count, join_words
 from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import count_hits, list_circumstances
-from splitbrain.harness.history.faults import FaultWindow, name_fault
+from splitbrain.harness.history.fault_facts import name_fault
+from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
 from splitbrain.harness.plan import Plan
@@ -220,6 +221,7 @@ def _list_fault_evidence(
             sides=fault.sides,
             program=fault.program,
             crash_point=fault.crash_point,
+            facts=fault.facts,
         )
         evidence.append(fault_evidence)
     return tuple(evidence)
@@ -260,7 +262,8 @@ def _describe_outcome(decision: Decision, faults: Sequence[FaultWindow]) -> str:
     kinds = Counter(fault.kind for fault in faults)
     if len(kinds) > KINDS_NAMED_MAX:
         return f"{decision.clause} under {len(faults)} faults of {len(kinds)} kinds."
-    named = [format_count(count, name_fault(kind)) for kind, count in kinds.items()]
+    facts = {fault.kind: fault.facts for fault in faults}
+    named = [format_count(count, name_fault(kind, facts)) for kind, count in kinds.items()]
     return f"{decision.clause} under {join_words(named)}."
 
 

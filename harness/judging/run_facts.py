@@ -118,7 +118,8 @@ def find_log_checkers(run: Run, plan: Plan, system: System, history: History) ->
         return [], unread
 
     pattern = f"{PATTERN}|{system.crash_log}" if system.crash_log else PATTERN
-    excused = find_excused_logs(read_servers(run), fault_windows(history.fault_events))
+    faults = fault_windows(history.fault_events, history.header.fault_kinds)
+    excused = find_excused_logs(read_servers(run), faults)
     for node in files_by_node:
         excused |= {f"{node}/{kept}" for kept in system.kept_folders}  # these hold data, not log lines
     checker = LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log, excused=excused)

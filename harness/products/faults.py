@@ -14,6 +14,7 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, on_each_node
 from splitbrain.harness.faults.links import links_of
+from splitbrain.harness.history.fault_facts import Damage, Effect
 from splitbrain.harness.interfaces.protocols import Net
 from splitbrain.harness.interfaces.system import System
 
@@ -26,6 +27,8 @@ def product_fault(
     *,
     isolated: bool = False,
     target: str = "",
+    effect: Effect = "other",
+    damage: Damage = "none",
 ) -> FaultKind:
     """Define a fault that calls a product's own code for each target node.
 
@@ -37,6 +40,7 @@ def product_fault(
         lift: Undoes the fault, with the same arguments; None if there is nothing to undo.
         target: Which nodes it hits, as for `--target`; "" leaves that to the user.
         isolated: Whether the nodes are cut off from all others meanwhile, from before `inject` until before `lift`.
+        effect, damage: What it does to the servers, and whether they may exit because of it; see `FaultFacts`.
     """
     needs = {f"system {product}"}
     if isolated:
@@ -52,13 +56,15 @@ def product_fault(
         make=make,
         slot="cut" if isolated else "",
         target=target,
+        effect=effect,
+        damage=damage,
     )
 
 
 def fail_over_fault(product: str, promote: Callable[..., Any], rejoin: Callable[..., Any]) -> FaultKind:
     """Define the fail-over of a `product`: cut off the primary and call `promote`; later heal, and call `rejoin`."""
     summary = "the primary is cut off, and a standby promoted"
-    return product_fault(product, summary, promote, rejoin, isolated=True, target="leader")
+    return product_fault(product, summary, promote, rejoin, isolated=True, target="leader", effect="fails over")
 
 
 class Command:

@@ -75,13 +75,11 @@ def _find_promises(result: Result, system: System) -> RunPromises | None:
 
 def load_stored(run: Run, result: Result, system: System | None = None) -> RunContents:
     """Read the history and the logs of a run, with the log patterns and promises of its system."""
-    from splitbrain.harness.faults.catalogue import summarize_own_faults
     from splitbrain.harness.runs.resolve import find_system
     from splitbrain.reports.story.stored import read_run_contents
 
     system = system or find_system(str(result.plan.get("system", "")))
-    summaries = summarize_own_faults({fault.kind for fault in result.faults})
-    return read_run_contents(run, result, system.events, _find_promises(result, system), summaries)
+    return read_run_contents(run, result, system.events, _find_promises(result, system))
 
 
 def build_story_within(limit_s: float | None, result: Result, history: History | None) -> Story:

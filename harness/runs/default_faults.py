@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 NEEDED: Final = ("partition", "kill")
 """A default run that cannot inject these would test little. It is refused, with advice."""
 KINDS: Final = (*NEEDED, "pause", "clock", "power")
-KINDS_THAT_LOSE_MEMORY: Final = ("kill", "power")
 FIRST_EPISODES: Final = (
     "cut-leader",
     "kill-leader",
@@ -55,7 +54,7 @@ def drop_unasked_kills(test: Test, kinds: Collection[str], fields: Collection[st
     is_asked = any(name in fields for name in ("nemesis", "target", "faults", "episodes"))
     if not is_own_server or is_asked or may_kill_all(test):
         return tuple(kinds)
-    return tuple(kind for kind in kinds if kind not in KINDS_THAT_LOSE_MEMORY)
+    return tuple(kind for kind in kinds if not find_fault(kind).facts.crashes)
 
 
 def with_default_faults(test: Test) -> Plan:

@@ -28,6 +28,8 @@ from splitbrain.harness.base.errors import BudgetError, HistoryError, Splitbrain
 from splitbrain.harness.environments.ledger import temporary_folder
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.recording import MESSAGES
+from splitbrain.harness.faults.catalogue import list_facts
+from splitbrain.harness.history.fault_facts import FAULTS_FILE, encode_facts
 from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.plan import Plan
@@ -72,6 +74,8 @@ def execute(
     """
     folder.mkdir(parents=True, exist_ok=True)
     run = Run(folder)
+    if test.plan.nemesis:
+        run.write(FAULTS_FILE, encode_facts(list_facts(test.plan)))
     environment = test.build_environment()
     if isinstance(environment, SimEnvironment):
         environment.record = _SIMULATION_RECORDS[record]

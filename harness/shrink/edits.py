@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 from splitbrain.harness.shrink.draws import with_gaps
@@ -318,7 +319,7 @@ def _list_simple_targets(plan: Plan) -> tuple[str, ...]:
 def _rank_complexity(fault: PlannedFault, plan: Plan) -> tuple[float, ...]:
     """Rank a fault. Every simplification must lower the rank, so simplifying terminates."""
     shape_rank = 0
-    if fault.kind == "partition":
+    if find_fault(fault.kind).is_partition:
         shape_rank = {"isolate": 0, "halves": 1}.get(fault.partition, 2)
     simple_targets = _list_simple_targets(plan)
     target_rank = len(simple_targets)
@@ -337,7 +338,7 @@ def _simplify_fault(fault: PlannedFault, plan: Plan) -> Iterator[PlannedFault]:
     """Yield variants of a fault with a simple target, without random choices, or with a shorter, rounder duration."""
     unit = unit_s(plan)
     for target in _list_simple_targets(plan):
-        if fault.kind == "partition":
+        if find_fault(fault.kind).is_partition:
             yield replace(fault, partition="isolate", target=target, cuts=None, draw=0, hit="")
         else:
             yield replace(fault, target=target, draw=0, hit="")

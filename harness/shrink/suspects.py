@@ -14,6 +14,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.pacing import WAIT_SHARE
 from splitbrain.harness.faults.targets import FOLLOWER, VOTER
 from splitbrain.harness.history.circumstances import ELECTING, LEADER, LEASE_HOLDER, OLD_LEADER
@@ -276,13 +277,6 @@ def _aim_at_roles(suspect: Suspect, roles: Sequence[str], nodes: Sequence[str]) 
 
 # ── in words ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-_NOUNS: Final = {
-    "kill": "a kill",
-    "power": "a power failure",
-    "pause": "a pause",
-    "partition": "a partition",
-    "clock": "a jump of the clock",
-}
 _TARGETS: Final = {
     LEADER: "the leader",
     OLD_LEADER: "the old leader",
@@ -302,7 +296,8 @@ def describe_fault(fault: PlannedFault) -> str:
     >>> describe_fault(PlannedFault(kind="kill", target="leader,follower-2"))
     'a kill of the leader and a follower'
     """
-    noun = _NOUNS.get(fault.kind, f"the fault {fault.kind}")
+    kind = find_fault(fault.kind)
+    noun = f"a {kind.noun}" if kind.noun else f"the fault {fault.kind}"
     nodes, _ = split_target(fault.target)
     target = _describe_target(nodes)
     if fault.target == THERE and fault.episode:
@@ -314,11 +309,11 @@ def describe_fault(fault: PlannedFault) -> str:
         text = f"{noun} of the links {links}"
     elif not target:
         text = noun
-    elif fault.kind == "partition" and fault.partition in ("auto", "isolate"):
+    elif kind.is_partition and fault.partition in ("auto", "isolate"):
         text = f"{noun} that cuts off {target}"
-    elif fault.kind == "partition":
+    elif kind.is_partition:
         text = f"{noun} ({fault.partition}) around {target}"
-    elif fault.kind in _NOUNS:
+    elif kind.noun:
         text = f"{noun} of {target}"
     else:
         text = f"{noun} on {target}"

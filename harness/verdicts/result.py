@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.history.fault_facts import UNKNOWN, FaultFacts, find_facts
 from splitbrain.harness.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE, AnomalyKind, Outcome, Verdict
 
 
@@ -34,6 +35,7 @@ class FaultEvidence(msgspec.Struct, frozen=True):
         sides: The groups of nodes that a complete partition separates; empty for any other fault or shape.
         program: The only program of its nodes that it hit; empty if it hit whole nodes.
         crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else empty.
+        facts: What its kind does. An older verdict lacks them, and gets them from the registry.
     """
 
     fault: str
@@ -53,6 +55,11 @@ class FaultEvidence(msgspec.Struct, frozen=True):
     sides: tuple[tuple[str, ...], ...] = ()
     program: str = ""
     crash_point: str = ""
+    facts: FaultFacts = UNKNOWN
+
+    def __post_init__(self) -> None:
+        if self.facts is UNKNOWN:
+            msgspec.structs.force_setattr(self, "facts", find_facts(self.kind))
 
 
 class FaultHits(msgspec.Struct, frozen=True):

@@ -13,7 +13,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -73,7 +73,6 @@ class StorySources:
         events: The events in the nodes' logs, by time.
         promises: What the system promises, for the anomalies that only the story finds; None if it does not say.
         lost_writes: The invocation indices of all lost writes, if the checker's certificate lists them.
-        fault_summaries: What the system's own faults do, by kind.
         tried: What experiments showed about the cause, as sentences.
         needed_faults: The ids of the faults that were enough to repeat the failure; None if it was not repeated.
     """
@@ -82,7 +81,6 @@ class StorySources:
     events: Sequence[LogEvent] = ()
     promises: RunPromises | None = None
     lost_writes: Sequence[int] = ()
-    fault_summaries: Mapping[str, str] = field(default_factory=dict)
     tried: Sequence[str] = ()
     needed_faults: Sequence[str] | None = None
 
@@ -276,7 +274,6 @@ def _tell_example(
         operations=history.operations,
         relations=relations,
         names=names,
-        fault_summaries=sources.fault_summaries,
         injected_ns=find_injections_ns(history.fault_events),
     )
     moments = narrator.build_moments()

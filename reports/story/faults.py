@@ -3,41 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from msgspec.structs import replace
 
 from splitbrain.harness.base.words import join_words
+from splitbrain.harness.history.fault_facts import USUAL_VERBS, Verbs
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, sanitize
 
-
-class _Verb(NamedTuple):
-    singular: str
-    plural: str
-
-    def agree_with(self, nodes: Sequence[str]) -> str:
-        return self.singular if len(nodes) == 1 else self.plural
-
-
 _NUMBER_WORDS: Final = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten")
-_START_VERBS: Final = {
-    "kill": _Verb("is killed", "are killed"),
-    "power": _Verb("loses power", "lose power"),
-    "pause": _Verb("is paused", "are paused"),
-    "freeze": _Verb("is frozen", "are frozen"),
-    "stop": _Verb("is stopped", "are stopped"),
-    "clock": _Verb("has its clock changed", "have their clocks changed"),
-}
-_END_VERBS: Final = {
-    "kill": _Verb("starts again", "start again"),
-    "power": _Verb("starts again", "start again"),
-    "stop": _Verb("starts again", "start again"),
-    "pause": _Verb("resumes", "resume"),
-    "freeze": _Verb("resumes", "resume"),
-    "clock": _Verb("has the right time again", "have the right time again"),
-}
 
 
 def backdate_fault_ends(faults: Iterable[FaultEvidence], events: Iterable[Op]) -> tuple[FaultEvidence, ...]:
@@ -77,40 +53,54 @@ def find_sides(fault: FaultEvidence) -> list[list[str]]:
     return [[sanitize(node, limit=80) for node in side] for side in fault.sides]
 
 
-def describe_fault_start(fault: FaultEvidence, summary: str) -> str:
-    """Say how a fault begins. For a product's own fault, `summary` says what it does; for any other, it is ""."""
-    if fault.kind == "partition":
+def describe_fault_start(fault: FaultEvidence) -> str:
+    """Say how a fault begins, such as "n2, the leader, is killed"."""
+    if _is_plain_cut(fault):
         return _describe_partition(fault)
     kind = sanitize(fault.kind, WORD_LIMIT)
     if not fault.nodes:
         return f"The fault {kind} begins."
-    verb = _START_VERBS.get(fault.kind)
+    verbs = _find_verbs(fault)
     if fault.program:
         program = sanitize(fault.program, WORD_LIMIT)
-        if verb is not None:
-            return f"The program {program} on {_name_targets(fault)} {verb.singular}."
+        if verbs is not None:
+            return f"The program {program} on {_name_targets(fault)} {_inflect(verbs.start, 1)}."
         return f"The fault {kind} begins for the program {program} on {_join_nodes(fault.nodes)}."
-    if verb is not None:
+    if verbs is not None:
         crash_point = f" {sanitize(fault.crash_point, limit=120)}" if fault.crash_point else ""
-        return f"{_name_targets(fault)} {verb.agree_with(fault.nodes)}{crash_point}."
-    meaning = f": {sanitize(summary, limit=120)}" if summary else ""
+        return f"{_name_targets(fault)} {_inflect(verbs.start, len(fault.nodes))}{crash_point}."
+    meaning = f": {sanitize(fault.facts.summary, limit=120)}" if fault.facts.summary else ""
     return f"The fault {kind} begins on {_join_nodes(fault.nodes)}{meaning}."
 
 
 def describe_fault_end(fault: FaultEvidence) -> str:
     """Say how a fault ends, such as "n2 starts again"."""
-    if fault.kind == "partition":
+    if _is_plain_cut(fault):
         return "The network is whole again."
     kind = sanitize(fault.kind, WORD_LIMIT)
     if not fault.nodes:
         return f"The fault {kind} ends."
     nodes = _join_nodes(fault.nodes)
-    verb = _END_VERBS.get(fault.kind)
-    if verb is None:
+    verbs = _find_verbs(fault)
+    if verbs is None:
         return f"The fault {kind} on {nodes} ends."
     if fault.program:
-        return f"The program {sanitize(fault.program, WORD_LIMIT)} on {nodes} {verb.singular}."
-    return f"{nodes} {verb.agree_with(fault.nodes)}."
+        return f"The program {sanitize(fault.program, WORD_LIMIT)} on {nodes} {_inflect(verbs.end, 1)}."
+    return f"{nodes} {_inflect(verbs.end, len(fault.nodes))}."
+
+
+def _is_plain_cut(fault: FaultEvidence) -> bool:
+    """Whether a fault cuts links and has no words of its own. Then the sentence is about the network."""
+    return fault.facts.effect == "cuts" and fault.facts.verbs is None
+
+
+def _find_verbs(fault: FaultEvidence) -> Verbs | None:
+    return fault.facts.verbs or USUAL_VERBS.get(fault.facts.effect)
+
+
+def _inflect(verb: tuple[str, str], subject_count: int) -> str:
+    singular, plural = verb
+    return sanitize(singular if subject_count == 1 else plural, limit=120)
 
 
 def _describe_partition(fault: FaultEvidence) -> str:

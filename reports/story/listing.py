@@ -41,7 +41,7 @@ def _list_entries(result: Result, sources: StorySources) -> Iterator[tuple[int, 
     if history is None:
         return
     for fault in backdate_fault_ends(result.faults, history.fault_events):
-        yield fault.start_ns, describe_fault_start(fault, sources.fault_summaries.get(fault.kind, ""))
+        yield fault.start_ns, describe_fault_start(fault)
         if fault.stop_ns is not None:
             yield fault.stop_ns, describe_fault_end(fault)
     for row in range(len(history.operations)):

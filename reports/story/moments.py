@@ -24,7 +24,6 @@ import numpy as np
 
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import Operations
-from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.upgrades import NEW, OLD
 from splitbrain.harness.verdicts.result import FaultEvidence
@@ -85,14 +84,12 @@ class Narrator:
         operations: All client operations of the history.
         relations: The example, and the events that have to do with it.
         names: The names of the example's transactions, by invocation index.
-        fault_summaries: What the system's own faults do, by kind.
         injected_ns: When the injection of each fault was complete, by its id.
     """
 
     operations: Operations
     relations: Relations
     names: Mapping[int, str]
-    fault_summaries: Mapping[str, str]
     injected_ns: Mapping[str, int]
 
     @property
@@ -149,7 +146,7 @@ class Narrator:
             return call.stop_ns  # the answer ends a slow recovery
         awaited_ns = []
         for fault in self.relations.faults:
-            if fault.kind in CRASHING | PAUSING and call.node in fault.nodes and fault.stop_ns is not None:
+            if fault.facts.interrupts and call.node in fault.nodes and fault.stop_ns is not None:
                 awaited_ns.append(fault.stop_ns)
         election = self.relations.find_leader(call)
         if election is not None and election in self.relations.elections:
@@ -175,7 +172,7 @@ class Narrator:
         return _DraftMoment(
             time_ns=self._place_fault_ns(fault),
             form="fault",
-            text=describe_fault_start(fault, self.fault_summaries.get(fault.kind, "")),
+            text=describe_fault_start(fault),
             weight=weight,
             nodes=fault.nodes,
             stop_ns=fault.stop_ns,
@@ -188,13 +185,13 @@ class Narrator:
         A kill or a pause takes a moment. If its victim still answered an operation, the fault struck after that.
         """
         start_ns = fault.start_ns
-        if fault.kind not in CRASHING | PAUSING or fault.stop_ns is None:
+        if not fault.facts.interrupts or fault.stop_ns is None:
             return start_ns
         for call in self.example.calls:
             was_answered_meanwhile = fault.start_ns <= (call.start_ns or 0) and answer_ns(call) < fault.stop_ns
             if call.node in fault.nodes and call.status == "ok" and was_answered_meanwhile:
                 start_ns = max(start_ns, answer_ns(call))
-        if fault.kind == "power":
+        if fault.facts.loses_unsynced:
             # A power failure waits for unsynced data. Until it strikes, its victims still help other nodes to answer.
             struck_ns = self.injected_ns.get(fault.fault, 0)
             for call in self.example.calls:

@@ -15,7 +15,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.upgrades import UPGRADE, NodeUpgrade
 from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.story.faults import find_sides
@@ -35,11 +34,11 @@ _MARK_FORMS: Final = {"dropped": "deleted", "standing": "candidate", "up": "star
 
 def find_condition(fault: FaultEvidence) -> str:
     """Return the condition of a fault's nodes: "cut off", "paused", "off", or else the fault's kind."""
-    if fault.kind in PAUSING and not fault.program:
+    if fault.facts.effect == "pauses" and not fault.program:
         return "paused"
-    if fault.kind in CRASHING and not fault.program:
+    if fault.facts.crashes and not fault.program:
         return "off"
-    if fault.kind == "partition" and find_sides(fault):
+    if fault.facts.effect == "cuts" and find_sides(fault):
         return "cut off"
     return sanitize(fault.kind, WORD_LIMIT)
 

@@ -31,7 +31,6 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
-from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.story.calls import ClientCall
 from splitbrain.reports.story.examples import AnomalyExample
@@ -47,8 +46,6 @@ TOUCHES: Final = 70
 """The weight of a fault that hit an operation, or led to what explains the anomaly."""
 POSSIBLE: Final = 60
 """The weight of a possible cause."""
-_SILENCING: Final = frozenset({"partition", *CRASHING, *PAUSING})
-"""The kinds of faults under which a node does not answer its leader."""
 
 
 @dataclass(frozen=True)
@@ -140,7 +137,7 @@ class Relations:
     @cached_property
     def restart(self) -> LogEvent | None:
         """A start of the last operation's node between the operations, unless a fault or an upgrade explains it."""
-        crashes = [fault for fault in self.faults if fault.kind in CRASHING and self.last.node in fault.nodes]
+        crashes = [fault for fault in self.faults if fault.facts.crashes and self.last.node in fault.nodes]
         if any(fault.start_ns <= self.end_ns for fault in crashes) or self.upgrades:
             return None
         return next((event for event in self._list_since_origin("up") if event.node == self.last.node), None)
@@ -334,7 +331,7 @@ class Relations:
                     yield fault, TOUCHES
 
         causes_of_loss = self._find_causes_of_loss(faults)
-        has_restarted = any(fault.kind in CRASHING for fault in causes_of_loss)
+        has_restarted = any(fault.facts.crashes for fault in causes_of_loss)
         for election, weight in self.elections.items():
             # If the winner had the change, a restart explains its absence better than whatever led to the election.
             if has_restarted and self._had_change(election):
@@ -347,7 +344,7 @@ class Relations:
 
     def _is_late_cut(self, fault: FaultEvidence) -> bool:
         """Whether a partition began long after the follower that answered should have had the origin's change."""
-        if fault.kind != "partition" or self.origin is None or not self._is_read_of_follower:
+        if fault.facts.effect != "cuts" or self.origin is None or not self._is_read_of_follower:
             return False
         return fault.start_ns > answer_ns(self.origin) + NOTICE_NS
 
@@ -373,9 +370,10 @@ class Relations:
             if not _overlaps(fault, former.time_ns, ended_ns):
                 continue
             if former.node not in fault.nodes:
-                if fault.kind in _SILENCING and _overlaps(fault, ended_ns, ended_ns):
+                hides_follower = fault.facts.effect == "cuts" or fault.facts.interrupts
+                if hides_follower and _overlaps(fault, ended_ns, ended_ns):
                     hits_on_others.append(fault)
-            elif fault.kind in CRASHING:
+            elif fault.facts.crashes:
                 if fault.start_ns >= former.time_ns:
                     crashes.append(fault)
             elif _overlaps(fault, ended_ns - NOTICE_NS, ended_ns):
@@ -405,23 +403,23 @@ class Relations:
         since_ns, _ = _span_ns(self.example.last_sight or origin)
         until_ns = self.end_ns if election is None else election.time_ns
         later = [fault for fault in faults if since_ns <= fault.start_ns <= until_ns]
-        restarts = [fault for fault in later if fault.kind in CRASHING and self._victim in fault.nodes]
+        restarts = [fault for fault in later if fault.facts.crashes and self._victim in fault.nodes]
         on_victim = self._find_faults_on_victim()
 
         if election is not None:
             # A node that is only stopped keeps what it has written, unless it mistreats its files.
-            power_failures = [fault for fault in restarts if fault.kind == "power"]
+            power_failures = [fault for fault in restarts if fault.facts.loses_unsynced]
             return on_victim or power_failures[:1] or restarts[-1:]
         if self.deletion is not None:
             return []
         if self._all_elections:
             # The last restart built the state that answered. The first one may have lost what was not saved yet.
-            unsaved = [fault for fault in restarts[:1] if fault.kind == "power" or origin.version is None]
+            unsaved = [fault for fault in restarts[:1] if fault.facts.loses_unsynced or origin.version is None]
             return on_victim + unsaved + restarts[-1:]
         # No log shows the elections. The first fault that hit the origin's node or a leader may have caused one.
         suspects = [fault for fault in later if origin.node in fault.nodes or "leader" in fault.roles]
         if not suspects and not origin.node:
-            suspects = [fault for fault in later if fault.kind in CRASHING]
+            suspects = [fault for fault in later if fault.facts.crashes]
         return on_victim + restarts[:1] + suspects[:1]
 
 

@@ -70,14 +70,12 @@ def read_run_contents(
     result: Result,
     patterns: Mapping[str, str],
     promises: RunPromises | None,
-    fault_summaries: Mapping[str, str],
 ) -> RunContents:
     """Read a run directory, and leave out what cannot be read.
 
     Args:
         patterns: A regular expression for each kind of log event (see `logs.py`). If empty, COMMON_EVENTS are used.
         promises: None if the system makes none.
-        fault_summaries: What the system's own faults do, by kind.
     """
     environment = environment_traits(result.plan.get("on"))
     # The clocks of remote machines were never compared with ours.
@@ -98,7 +96,6 @@ def read_run_contents(
         events=events,
         promises=promises,
         lost_writes=_read_lost_writes(run, result),
-        fault_summaries=fault_summaries,
         tried=experiments.sentences,
         needed_faults=experiments.faults,
     )
@@ -108,7 +105,7 @@ def read_run_contents(
 
 
 def _find_skewed_nodes(result: Result) -> set[str]:
-    return {node for fault in result.faults if fault.kind.startswith("clock") for node in fault.nodes}
+    return {node for fault in result.faults if fault.facts.effect == "shifts clocks" for node in fault.nodes}
 
 
 def _find_error_lines(result: Result) -> set[tuple[str, int]]:

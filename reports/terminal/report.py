@@ -517,7 +517,7 @@ class _ReportWriter:
         if self._result.outcome != "valid" or environment_traits(plan.get("on")).attaches:
             return ""
         fail_over = find_fail_over(str(plan.get("system")))
-        was_tried = any(fault.kind == fail_over for fault in self._result.faults)
+        was_tried = any(fault.facts.effect == "fails over" for fault in self._result.faults)
         return "" if was_tried else fail_over
 
     def _pack_commands(self, label: str, suggestions: Sequence[_Suggestion]) -> list[Text]:

@@ -437,7 +437,7 @@ def _list_fault_sentences(fault: Json) -> list[str]:
         verb = plural if len(nodes) > 1 else singular
         return [f"{subject} {verb}."]
     if kind != "partition":
-        return [f"The fault {kind} begins on {_join_names(nodes)}."]
+        return [f"The fault {kind} begins on {_join_names(nodes)}: {fault['facts']['summary']}."]
 
     sentences = [f"The network is cut: {fault.get('detail')}."]
     sides = fault.get("detail", "").split(" | ")

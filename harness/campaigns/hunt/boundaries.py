@@ -30,6 +30,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.health.evidence import SUCCESSES_MIN
 from splitbrain.harness.base.errors import InfrastructureError, UsageError
+from splitbrain.harness.faults.catalogue import find_fault, general_faults
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import DISK_EVENTS, SEND, SENT, THERE, PlannedFault, Trigger
@@ -40,9 +41,6 @@ from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.edits import unit_s, with_faults
 from splitbrain.harness.verdicts.verdict import FAILED
 
-CRASH_KINDS: Final = ("kill", "power")
-CUT: Final = "partition"
-KINDS: Final = (*CRASH_KINDS, CUT)
 """The kinds of faults that can be placed at a boundary."""
 UNREACHABLE_COUNT: Final = 1_000_000_000
 """A count of events that no run reaches."""
@@ -137,7 +135,7 @@ def list_rounds(test: Test, round_count: int | None) -> SingleFaultRounds:
             out evenly. With more, random pairs follow.
 
     Raises:
-        UsageError: The test is not simulated, it has other kinds of faults than `KINDS`, or it has no boundary.
+        UsageError: The test is not simulated, it has a kind of fault that is not instant, or it has no boundary.
     """
     plan = test.plan
     kinds = _choose_kinds(test)
@@ -165,11 +163,13 @@ def _choose_kinds(test: Test) -> Sequence[str]:
         raise UsageError(f"--single-faults repeats one run exactly, which is impossible on {plan.on}: leave it out.")
     if plan.target != Plan().target or plan.partition != Plan().partition:
         raise UsageError("--single-faults hits every node and every link: leave out --target and --partition.")
-    kinds = [kind for kind in KINDS if kind in plan.nemesis]
+    instant = {name: kind for name, kind in general_faults().items() if kind.is_instant}
+    possible = sorted(instant, key=lambda name: (instant[name].is_partition, instant[name].loses_unsynced))
+    kinds = [kind for kind in possible if kind in plan.nemesis]
     others = [kind for kind in plan.nemesis if kind not in kinds]
     if others or not kinds:
         asked = ", ".join(others) or "none"
-        raise UsageError(f"--single-faults needs --nemesis with some of {', '.join(KINDS)}, not {asked}.")
+        raise UsageError(f"--single-faults needs --nemesis with some of {', '.join(possible)}, not {asked}.")
     return kinds
 
 
@@ -206,7 +206,7 @@ def list_single_faults(boundaries: Sequence[Boundary], kinds: Sequence[str], dur
 
     Args:
         boundaries: The boundaries of the run without faults.
-        kinds: Some of `KINDS`.
+        kinds: Instant kinds of faults (`FaultKind.is_instant`).
     """
     return [fault for boundary in boundaries for fault in _faults_at(boundary, kinds, duration_s)]
 
@@ -216,9 +216,9 @@ def _faults_at(boundary: Boundary, kinds: Sequence[str], duration_s: float) -> I
     # A crash just after a message equals a crash just before the node's next event, if there is one in that instant.
     is_distinct_crash = boundary.event != SENT or boundary.is_last
     for kind in kinds:
-        if kind in CRASH_KINDS and is_distinct_crash:
+        if find_fault(kind).is_plain_crash and is_distinct_crash:
             yield PlannedFault(kind=kind, after=after, duration_s=duration_s, target=THERE)
-        elif kind == CUT and boundary.link is not None:
+        elif find_fault(kind).is_partition and boundary.link is not None:
             sender, receiver = boundary.link
             cuts = ((sender, receiver), (receiver, sender))
             yield PlannedFault(kind=kind, after=after, duration_s=duration_s, target=THERE, cuts=cuts)

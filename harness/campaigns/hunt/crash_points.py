@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Literal
 
+from splitbrain.harness.history.fault_facts import name_fault
 from splitbrain.harness.plan.script import THERE, FileOperation, PlannedFault, Trigger
 from splitbrain.harness.verdicts.hunt import Column
 
@@ -47,8 +48,7 @@ class Crash:
     def describe(self) -> str:
         """Return a phrase such as "kill of all nodes just after `dump` is renamed"."""
         nodes = "all nodes" if self.target == ALL else "one node"
-        fault_name = "power failure" if self.kind == "power" else self.kind
-        return f"{fault_name} of {nodes} {self.trigger.describe()}"
+        return f"{name_fault(self.kind)} of {nodes} {self.trigger.describe()}"
 
     def plan(self, at_s: float, duration_s: float) -> PlannedFault:
         """Plan the fault, which waits for the file call from `at_s` on."""

@@ -23,7 +23,7 @@ from splitbrain.harness.campaigns.hunt.crash_points import Crash, CrashPointCata
 from splitbrain.harness.campaigns.hunt.dealer import Dealer
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
 from splitbrain.harness.faults.blind_spots import BUGS, describe_blind_spots
-from splitbrain.harness.faults.catalogue import available_faults, find_fault
+from splitbrain.harness.faults.catalogue import available_faults, find_fault, general_faults
 from splitbrain.harness.faults.schedule.episodes import (
     ELECTION_S_MIN,
     EPISODES,
@@ -31,7 +31,7 @@ from splitbrain.harness.faults.schedule.episodes import (
     find_episode,
     list_feasible,
 )
-from splitbrain.harness.history.faults import name_fault
+from splitbrain.harness.history.fault_facts import name_fault
 from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS
 from splitbrain.harness.plan import Plan, Setting
@@ -127,13 +127,13 @@ class Swarm:
         self._fields = dict(fields)
         selected = select(fields).plan
         if selected.nodes == 1 and FAULT_FIELDS.isdisjoint(fields):
-            self._fields["nemesis"] = tuple(kind for kind in selected.nemesis if kind != "partition")
+            self._fields["nemesis"] = tuple(kind for kind in selected.nemesis if find_fault(kind).effect != "cuts")
         # Resolve twice: the first test shows which faults are available, and the second one has them.
         described = resolve(self._fields, base_image=base_image)
         self._user_fields = {*fields, *described.system.defaults}
         self._available = available_faults(described.build_environment(), described.plan.options)
         if described.plan.nodes == 1:
-            self._available -= {"partition"}
+            self._available -= {name for name, kind in general_faults().items() if kind.effect == "cuts"}
         self._uses_episodes = FAULT_TUNING_FIELDS.isdisjoint(self._user_fields)
         if FAULT_FIELDS.isdisjoint(self._user_fields):
             self._fields["nemesis"] = self._choose_fault_kinds(described)

@@ -387,7 +387,7 @@ def find_episode(name: str) -> Episode:
         target = draw.random.choice(("leader", "leader", "one"))  # the leader two times in three
         return [draw.fault(name, target, draw.elections(0.5, 6.0))]
 
-    ends_process = kind.holds and name not in ("pause", "freeze")
+    ends_process = kind.holds and kind.effect != "pauses"
     is_in_table = any(name in episode.kinds for episode in EPISODES.values())
     return Episode(
         kinds=frozenset({name}),

@@ -16,6 +16,7 @@ from itertools import chain
 from typing import Final
 
 from splitbrain.harness.base.errors import PlanError, suggest_name
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.script import TRIGGERED
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
@@ -152,10 +153,11 @@ class TriggerWatch:
         """Inject the fault now if its trigger is a disk call or a send. The nemesis proves it afterwards."""
         if self._observed is None or trigger.event not in EFFECTS or trigger.delay_s:
             return False
-        if fault.kind in ("kill", "power"):
-            self._observed.strike(node, power=fault.kind == "power")
+        kind = find_fault(fault.kind)
+        if kind.is_plain_crash:
+            self._observed.strike(node, power=kind.loses_unsynced)
             return True
-        if fault.kind == "partition" and fault.cuts is not None:
+        if kind.is_partition and fault.cuts is not None:
             ends = chain.from_iterable(fault.cuts)
             if self._nodes.issuperset(ends):  # only the nemesis can resolve a role, such as "leader"
                 self._observed.sever(fault.cuts)

@@ -35,13 +35,15 @@ def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) 
         preferred: The models that the run's folder suggests.
 
     Returns:
-        The events with their keys, and the header with their model, which is "" if that stays open.
+        The events with their keys, and the header with the facts of their faults and with their model, which is "" if
+        that stays open.
 
     Raises:
         ArrangementError: The events cannot be translated.
     """
     model = header.model
     events = jepsen_nemesis.translate(events)
+    header = replace(header, fault_kinds=jepsen_nemesis.list_facts(events) | header.fault_kinds)
     functions = {event.f for event in events if event.process != NEMESIS}
     if _has_bare_init(events, functions):
         events = [event for event in events if event.f != _INIT]

@@ -20,6 +20,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from splitbrain.harness.history.fault_facts import FaultFacts
 from splitbrain.harness.history.foreign.edn import EdnError, read_edn
 from splitbrain.harness.history.validate import WrittenEvent, quote_value
 
@@ -35,6 +36,13 @@ _ACTIONS: Final = {
     "reset-clock": "stop-clock",
 }
 _KINDS_BY_ANSWER: Final = {"isolated": "partition", "Cut off": "partition", "killed": "kill", "paused": "pause"}
+_FACTS: Final = {
+    "partition": FaultFacts(effect="cuts", noun="partition"),
+    "kill": FaultFacts(effect="kills", noun="kill"),
+    "pause": FaultFacts(effect="pauses", noun="pause"),
+    "clock": FaultFacts(effect="shifts clocks", noun="clock jump"),
+}
+"""What the faults of Jepsen's own nemeses do."""
 _OLD_PARTITION: Final = "Cut off "
 """Begins the answer of older versions, which is a string."""
 
@@ -56,6 +64,12 @@ def translate(events: list[WrittenEvent]) -> list[WrittenEvent]:
         outcome: Any = "info" if answer.error else "ok"
         translated[answer_row] = replace(answer, type=outcome, f=f, value=_build_value(f, answer))
     return translated
+
+
+def list_facts(events: Sequence[WrittenEvent]) -> dict[str, FaultFacts]:
+    """Return the facts of Jepsen's kinds of faults that occur in these translated events."""
+    functions = {event.f for event in events if not event.is_client()}
+    return {kind: facts for kind, facts in _FACTS.items() if f"start-{kind}" in functions}
 
 
 def _is_in_jepsens_form(event: WrittenEvent) -> bool:

@@ -35,5 +35,5 @@ def test_a_target_that_cannot_be_hit_is_refused(fields, refusal):
 
 def test_a_story_names_the_program():
     fault = FaultEvidence("pause-1", "pause", nodes=("n2",), roles=("leader",), program="helper")
-    assert describe_fault_start(fault, "") == "The program helper on n2, the leader, is paused."
+    assert describe_fault_start(fault) == "The program helper on n2, the leader, is paused."
     assert describe_fault_end(fault) == "The program helper on n2 resumes."

@@ -2,8 +2,6 @@
 
 import pytest
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.history import fault_families
 from splitbrain.harness.history.functions import may_write
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.profile import learn_profile
@@ -38,10 +36,3 @@ def test_a_read_only_transaction_shows_no_recovery():
         Op(process=0, type="ok", f="txn", value=WRITING, time=3 * 10**9),
     ]
     assert learn_profile(events).recoveries_s == (3.0,)
-
-
-def test_every_general_kind_of_fault_has_a_family():
-    of_products = ("etcd-", "kafka-", "postgres-", "mysql-", "mariadb-")
-    general = {kind for kind in registry.names("faults") if not kind.startswith(of_products)}
-    families = [value for value in vars(fault_families).values() if isinstance(value, frozenset)]
-    assert frozenset().union(*families) == general - {"cpu"}, "a server must work as usual on a slow processor"

@@ -13,7 +13,6 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
-from splitbrain.harness.faults.catalogue import summarize_own_faults
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -466,14 +465,10 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
 def test_a_story_explains_a_products_own_fault_and_names_who_answered_an_increment() -> None:
     recorded = make_history("counter", [(0, "increment", 1, 1, "ok")] * 2)
     result = judge_by_model(recorded)
-    pause = FaultEvidence(fault="pause-1", kind="etcd-lock-pause", nodes=("n1",), start_ns=15 * MS, proven=True)
-    summaries = summarize_own_faults({pause.kind, "latency", "not-installed"})
-    assert list(summaries) == [pause.kind]
-    story = build_story(
-        msgspec.structs.replace(result, faults=(pause,)), StorySources(recorded, fault_summaries=summaries)
-    )
+    fault = FaultEvidence(fault="defragment-1", kind="etcd-defragment", nodes=("n1",), start_ns=15 * MS, proven=True)
+    story = build_story(msgspec.structs.replace(result, faults=(fault,)), StorySources(recorded))
     assert steps_of(story)[1:] == [
-        "The fault etcd-lock-pause begins on n1: the holder of the lock is paused.",
+        "The fault etcd-defragment begins on n1: members defragment their database.",
         "p0 adds 1 to x and gets 1 from n1.",
     ]
     assert story.summary.startswith("p0 incremented counter x twice and got 1 both times.")
