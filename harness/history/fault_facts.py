@@ -91,6 +91,12 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
         """Whether servers stop running, if only for a moment."""
         return self.crashes or self.silences
 
+    def acts_like(self, other: FaultFacts) -> bool:
+        """Whether both are known to do the same to a system, whatever they are called."""
+        if self.effect == "other" or self.effect != other.effect:
+            return False
+        return self.damage == other.damage and self.loses_unsynced == other.loses_unsynced
+
 
 UNKNOWN: Final = FaultFacts()
 """The facts of a kind that nobody has declared. It excuses nothing."""

@@ -24,7 +24,7 @@ def with_findings(result: Result, promises: RunPromises | None = None) -> Result
     """Return the result with its findings. Without `promises`, they don't say whether they are bugs."""
     findings = count_findings(result)
     if promises is not None:
-        faults = {fault.kind for fault in result.faults if fault.proven}
+        faults = promises.name_faults({fault.kind: fault.facts for fault in result.faults if fault.proven})
         findings = [_explain(finding, promises, faults) for finding in findings]
     # An anomaly that the settings allow must not hide a bug.
     findings.sort(key=lambda finding: not finding.promised)
@@ -55,7 +55,7 @@ def with_run_findings(
     return replace(result, headline=" ".join(sentences))
 
 
-def _explain(finding: Finding, promises: RunPromises, faults: set[str]) -> Finding:
+def _explain(finding: Finding, promises: RunPromises, faults: frozenset[str]) -> Finding:
     explanation = promises.explain_anomaly(faults, finding.kind, finding.guarantees)
     if explanation is None:
         return finding
@@ -74,7 +74,7 @@ def _has_bug(result: Result) -> bool:
 
 def _describe_unpromised(result: Result, promises: RunPromises) -> Iterator[str]:
     """Yield a sentence for each broken guarantee that is not promised."""
-    faults = frozenset(fault.kind for fault in result.faults)
+    faults = promises.name_faults({fault.kind: fault.facts for fault in result.faults})
     for guarantee in _list_broken_guarantees(result.verdicts):
         if guarantee == TRANSACTIONS:
             guarantee = result.plan.get("level") or TRANSACTIONS

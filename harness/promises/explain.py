@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.harness.history.fault_facts import FaultFacts, find_facts
 from splitbrain.harness.plan import Setting
 from splitbrain.harness.plan.flags import format_flag, format_setting
 from splitbrain.harness.promises.promise import Configuration, Faults, Promise, Promises
@@ -62,6 +63,19 @@ class RunPromises:
     def guarantees(self) -> set[str]:
         """The guarantees of the table, with all that they imply."""
         return {implied for name in self.table.guarantees for implied in list_implied(name)}
+
+    def name_faults(self, kinds: Mapping[str, FaultFacts]) -> Faults:
+        """Return the names by which the table knows these kinds of faults. The other methods take such names.
+
+        A kind that the table does not mention counts as those that do the same: `stop` as `kill`, and a plug-in's
+        fault that loses unsynced data as `power`. If there is none, it keeps its name.
+        """
+        mentioned = frozenset().union(*self.table.faults)
+        names = set(mentioned.intersection(kinds))
+        for kind in kinds.keys() - mentioned:
+            alike = [name for name in mentioned if kinds[kind].acts_like(find_facts(name))]
+            names.update(alike or [kind])
+        return frozenset(names)
 
     def explain_anomaly(self, faults: Collection[str], kind: AnomalyKind, broken: Sequence[str]) -> Explanation | None:
         """Say whether the system promises that an anomaly of this kind does not happen; None if it does not say.

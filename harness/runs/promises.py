@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, suggest_name
+from splitbrain.harness.history.fault_facts import find_facts
 from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.judging import suites
 from splitbrain.harness.plan import Plan
@@ -97,12 +98,13 @@ def find_promised(test: ResolvedTest, faults: Collection[str] | None = None) -> 
     if promises is None:
         return judged
     kinds = test.plan.nemesis if faults is None else faults
+    names = promises.name_faults({kind: find_facts(kind) for kind in kinds})
     promised = set()
     for name in judged:
         guarantee = find_covering([name], promises.guarantees)
         if guarantee == TRANSACTIONS and test.plan.level:
             guarantee = test.plan.level
-        explanation = promises.explain_guarantee(kinds, guarantee) if guarantee else None
+        explanation = promises.explain_guarantee(names, guarantee) if guarantee else None
         if explanation is None or explanation.promised:
             promised.add(name)
     return frozenset(promised)

@@ -171,7 +171,7 @@ def _explain_group(result: Result, sources: StorySources, group: AnomalyGroup) -
             return _format_why(finding.promised, finding.reason, finding.option, finding.remedy)
     if sources.promises is None:
         return None
-    fault_kinds = {fault.kind for fault in result.faults if fault.proven}
+    fault_kinds = sources.promises.name_faults({fault.kind: fault.facts for fault in result.faults if fault.proven})
     explanation = sources.promises.explain_anomaly(fault_kinds, _find_group_kind(result, group), group.promises)
     return None if explanation is None else _format_why(*explanation)
 

@@ -5,14 +5,15 @@ from dataclasses import replace
 
 import pytest
 
-from splitbrain import Result, run_plan
+from splitbrain import Plan, Result, run_plan
 from splitbrain.harness.archive.store import open_run
-from splitbrain.harness.base import plugin_files
+from splitbrain.harness.base import plugin_files, registry
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import main
 from splitbrain.harness.faults.process import KILL
 from splitbrain.harness.history.fault_facts import FAULTS_FILE, encode_facts, find_facts, read_facts
 from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.runs.promises import promises_of
 from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
 from tests.support import ROOT
 from tests.support.renamed_faults import DAMAGED_STORE, compare_runs, register_again
@@ -97,3 +98,18 @@ def test_facts_that_are_damaged_or_behind_a_link_are_not_read(tmp_path):
 def test_a_misspelled_fact_is_refused():
     with pytest.raises(PlanError, match=r"has a wrong fact.*'kill'"):
         replace(KILL, effect="kill")
+
+
+@pytest.mark.parametrize(
+    ("system", "like", "counts_as"),
+    [
+        ("leader-follower", "power", "power"),
+        ("leader-follower", "stop", "kill"),
+        ("leader-follower", "corrupt", "mine"),
+        ("leader-follower", "cpu", "mine"),
+        ("postgres", "postgres-fail-over", "postgres-fail-over"),
+    ],
+)
+def test_a_table_of_promises_takes_a_new_fault_for_one_that_does_the_same(system, like, counts_as):
+    promises = promises_of(Plan(system=system), registry.load("systems", system))
+    assert promises.name_faults({"mine": find_facts(like)}) == {counts_as}
