@@ -23,7 +23,7 @@ from urllib3 import HTTPConnectionPool
 from splitbrain.harness import products as sb
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan
 from splitbrain.system_under_test import etcd
@@ -290,7 +290,7 @@ class Kubernetes(sb.KeyValue):
             return ""
         return "no manager gave a new Node its pod network"
 
-    async def situation(self, cluster: Cluster) -> Situation:
+    async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
         """Find both leaders. Each program is asked by itself, since a fault may have hit only the other."""
         nodes = self.members_of(cluster).nodes
         statuses, leases = await asyncio.gather(

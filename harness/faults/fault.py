@@ -25,7 +25,7 @@ from typing import Any, Final, Protocol, TypeVar, runtime_checkable
 import msgspec
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.faults.targets import Scene
+from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.history.fault_facts import Damage, Effect, FaultFacts, Verbs
 from splitbrain.harness.interfaces.protocols import Cluster, RunsPrograms
 from splitbrain.harness.plan import Plan
@@ -77,10 +77,10 @@ class ChoosesTargets(Protocol):
     """A fault that chooses its targets itself: a partition, for example, cuts links and not nodes.
 
     Attributes:
-        scene: The leader and the other active faults. The runner sets it before `inject` and `lift`.
+        view: The leader and the other active faults. The runner sets it before `inject` and `lift`.
     """
 
-    scene: Scene
+    view: ClusterView
 
     def choose_targets(self) -> Nodes:
         """Return the nodes at which the fault is aimed now. Raises `NotNow` if there are none."""

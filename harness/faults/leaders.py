@@ -27,13 +27,13 @@ from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.history.fault_facts import find_facts
 from splitbrain.harness.history.functions import may_write
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFilters, Traffic
 
-FindSituation = Callable[[], Awaitable[Situation]]
+FindClusterStatus = Callable[[], Awaitable[ClusterStatus]]
 """Asks the cluster which node leads, and what the cluster is doing."""
 Links = Mapping[Cut, Traffic]
 
@@ -71,7 +71,7 @@ class Leaders:
         known_by: The source of that knowledge (see the module docstring); "" until something is known.
     """
 
-    def __init__(self, cluster: Cluster, ask: FindSituation, elected: str = "") -> None:
+    def __init__(self, cluster: Cluster, ask: FindClusterStatus, elected: str = "") -> None:
         self.leader: str | None = None
         self.known_by = ""
         self._cluster = cluster
@@ -79,7 +79,7 @@ class Leaders:
         self._election_pattern = elected
         self._logged_leader: str | None = None
         self._announce: Callable[[Op], None] | None = None  # set while `follow` is active
-        self._latest: Situation | None = None  # the result of the last poll
+        self._latest: ClusterStatus | None = None  # the result of the last poll
 
         # For inferring the leader.
         self._samples: deque[tuple[float, Links]] = deque()  # (time, total traffic so far), oldest first
@@ -91,10 +91,10 @@ class Leaders:
         if elected and isinstance(cluster, ObservesNodes):
             cluster.listen(self._read_log)
 
-    async def situation(self) -> Situation:
+    async def cluster_status(self) -> ClusterStatus:
         """Return the result of the last poll, without waiting. If nothing polls, ask the system."""
         if self.known_by == "turns":
-            return Situation(None, is_known=False)
+            return ClusterStatus(None, is_known=False)
         return self._latest or await self._ask()
 
     @asynccontextmanager
@@ -116,7 +116,7 @@ class Leaders:
                 await self._measure_traffic()  # this installs the counters, which must not race with a cut
             if not (can_ask and is_optional):
                 self._announce = announce
-                self._latest = Situation(first.leader)
+                self._latest = ClusterStatus(first.leader)
                 self._note(first.leader, "status")
                 polling = asyncio.create_task(self._poll(can_ask=can_ask), name="follow the leader")
         try:
@@ -174,7 +174,7 @@ class Leaders:
                     self._note(self._latest.leader, "status")
                 else:
                     await self._infer(may_use_answers=asked_s - began_s >= ANSWERS_S)
-                    self._latest = Situation(self.leader)
+                    self._latest = ClusterStatus(self.leader)
             if self.leader is None and loop.time() - began_s >= LEARN_S:
                 self._note(None, "turns")
                 if not can_ask:

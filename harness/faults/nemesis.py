@@ -15,11 +15,11 @@ from msgspec.structs import replace
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.encounters import Encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext, FaultKind
-from splitbrain.harness.faults.leaders import FindSituation
+from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.runner import FaultRunner
-from splitbrain.harness.faults.targets import NO_ROLES, VOTER, Scene, needs_leader, resolve_cuts
-from splitbrain.harness.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, Situation
+from splitbrain.harness.faults.targets import NO_ROLES, VOTER, ClusterView, needs_leader, resolve_cuts
+from splitbrain.harness.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, ClusterStatus
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -52,7 +52,7 @@ class FaultNemesis:
         plan: Plan,
         faults: Sequence[PlannedFault],
         cluster: Cluster,
-        find_situation: FindSituation,
+        find_cluster_status: FindClusterStatus,
         find_lock_holder: FindLockHolder = lambda: None,
         head_start_s: float = 0.0,
     ) -> None:
@@ -60,7 +60,7 @@ class FaultNemesis:
         self._plan = plan
         self._faults = faults
         self._cluster = cluster
-        self._find_situation = find_situation
+        self._find_cluster_status = find_cluster_status
         self._find_lock_holder = find_lock_holder
         self._head_start_s = head_start_s
 
@@ -174,22 +174,22 @@ class FaultNemesis:
             await asyncio.sleep(self._head_start_s)
 
         # Aim.
-        situation = await self._find_situation_before(planned)
+        cluster_status = await self._find_cluster_status_before(planned)
         lifted_ago_s = None
         if self._last_lifted_s is not None:
             lifted_ago_s = asyncio.get_running_loop().time() - self._last_lifted_s
-        leader = self._choose_leader(runner, situation, others)
+        leader = self._choose_leader(runner, cluster_status, others)
         self._note_leader(leader)
-        roles = self._find_roles(leader, situation.lease_holder, others)
-        scene = _build_scene(self._cluster, others, leader=leader, roles=roles, taken=_nodes_hit_by(rivals))
+        roles = self._find_roles(leader, cluster_status.lease_holder, others)
+        view = _build_view(self._cluster, others, leader=leader, roles=roles, taken=_nodes_hit_by(rivals))
         if has_exact_cuts:
-            rival = _find_rival_on_same_link(runner, rivals, scene)
+            rival = _find_rival_on_same_link(runner, rivals, view)
             if rival is not None:
                 return op.fail(f"in-force: {rival.name} is not lifted yet")
 
         # Inject, and begin to count how often the servers run into the fault.
         encounters = Encounters(self._cluster, runner.kind.needs)
-        completion = await runner.inject(op, scene)
+        completion = await runner.inject(op, view)
         if runner.active is None:
             return completion
         completion = _with_crash_point(completion, runner, op.value.get("node"))
@@ -200,10 +200,10 @@ class FaultNemesis:
         else:
             await encounters.start_counting(runner.active["nodes"])
 
-        if not situation.is_known:
+        if not cluster_status.is_known:
             return completion
-        roles_hit = [situation.role(node, roles.get(OLD_LEADER)) for node in completion.value["nodes"]]
-        value = {**completion.value, "roles": roles_hit, "phase": situation.phase(lifted_ago_s)}
+        roles_hit = [cluster_status.role(node, roles.get(OLD_LEADER)) for node in completion.value["nodes"]]
+        value = {**completion.value, "roles": roles_hit, "phase": cluster_status.phase(lifted_ago_s)}
         return replace(completion, value=value)
 
     async def _lift(self, runner: FaultRunner, op: Op, others: Sequence[FaultRunner]) -> Op:
@@ -212,7 +212,7 @@ class FaultNemesis:
         encountered = None
         if encounters is not None and runner.active is not None:
             encountered = await encounters.find_result(runner.active["nodes"])
-        completion = await runner.lift(op, _build_scene(self._cluster, others))
+        completion = await runner.lift(op, _build_view(self._cluster, others))
         if completion.type != "ok":
             return completion
         self._last_lifted_s = asyncio.get_running_loop().time()
@@ -220,7 +220,7 @@ class FaultNemesis:
             return completion
         return replace(completion, value=with_evidence(completion.value, encountered))
 
-    async def _find_situation_before(self, fault: PlannedFault) -> Situation:
+    async def _find_cluster_status_before(self, fault: PlannedFault) -> ClusterStatus:
         """Ask the cluster just before a fault is aimed, so that the answer is still true when it strikes.
 
         At a crash point, a server is held in a file call and cannot wait. So skip the question if the target allows it.
@@ -228,14 +228,16 @@ class FaultNemesis:
         is_crash_point = self._cluster.files is not None and fault.after is not None and fault.after.is_file_call
         target, _ = split_target(fault.target)
         if is_crash_point and target in (THERE, "all"):
-            return Situation(leader=None, is_known=False)
-        return await self._find_situation()
+            return ClusterStatus(leader=None, is_known=False)
+        return await self._find_cluster_status()
 
-    def _choose_leader(self, runner: FaultRunner, situation: Situation, others: Sequence[FaultRunner]) -> str | None:
+    def _choose_leader(
+        self, runner: FaultRunner, cluster_status: ClusterStatus, others: Sequence[FaultRunner]
+    ) -> str | None:
         """Return the leader. If the fault needs one and it cannot be known, the nodes take turns standing in for it."""
         aimed_fault = replace(runner.context.planned, target=runner.context.target, after=None)
-        if situation.is_known or not needs_leader(aimed_fault):
-            return situation.leader
+        if cluster_status.is_known or not needs_leader(aimed_fault):
+            return cluster_status.leader
         # A fault that aims at another role, while other faults are active, keeps their stand-in.
         if runner.context.target == LEADER or not others:
             self._stand_in_index += 1
@@ -289,26 +291,28 @@ def _nodes_hit_by(runners: Iterable[FaultRunner]) -> frozenset[str]:
     return frozenset(nodes)
 
 
-def _build_scene(
+def _build_view(
     cluster: Cluster,
     others: Sequence[FaultRunner],
     *,
     leader: str | None = None,
     roles: Mapping[str, str] = NO_ROLES,
     taken: frozenset[str] = frozenset(),
-) -> Scene:
+) -> ClusterView:
     """Collect what a fault has to know about the cluster and the other active faults."""
     held = _nodes_hit_by(other for other in others if other.kind.holds)
     offline = _nodes_hit_by(other for other in others if other.kind.loses_unsynced)
     if held:
         offline |= cluster.offline
-    return Scene(leader=leader, held=held, offline=offline, roles=roles, taken=taken)
+    return ClusterView(leader=leader, held=held, offline=offline, roles=roles, taken=taken)
 
 
-def _find_rival_on_same_link(runner: FaultRunner, rivals: Sequence[FaultRunner], scene: Scene) -> FaultRunner | None:
+def _find_rival_on_same_link(
+    runner: FaultRunner, rivals: Sequence[FaultRunner], view: ClusterView
+) -> FaultRunner | None:
     """Return an active fault on a link that this partition is to cut. A fault with unknown links counts too."""
     assert isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
-    cuts = resolve_cuts(runner.fault.exact_cuts, runner.fault.nodes, scene)
+    cuts = resolve_cuts(runner.fault.exact_cuts, runner.fault.nodes, view)
     if isinstance(cuts, str):  # no node has this role: the fault itself will refuse
         return None
     links = {frozenset(cut) for cut in cuts}  # without direction

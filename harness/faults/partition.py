@@ -19,7 +19,7 @@ from typing import Final
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_lifted
 from splitbrain.harness.faults.shapes import Shape, draw_shape, shape_from_cuts
-from splitbrain.harness.faults.targets import Scene, resolve, resolve_cuts
+from splitbrain.harness.faults.targets import ClusterView, resolve, resolve_cuts
 from splitbrain.harness.history.fault_facts import Verbs
 from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ProbesPorts, ReadsFilters
 
@@ -43,7 +43,7 @@ class Partition:
     """
 
     def __init__(self, context: FaultContext, net: Net | None = None, *, between_servers: bool = False) -> None:
-        self.scene = Scene()
+        self.view = ClusterView()
         self.nodes = context.cluster.nodes
         self.cuts: tuple[Cut, ...] = ()
         self.exact_cuts = context.planned.cuts
@@ -141,9 +141,9 @@ class Partition:
 
     def _choose_shape(self) -> Shape:
         context = self._context
-        scene = self.scene
+        view = self.view
         if self.exact_cuts is not None:
-            cuts = resolve_cuts(self.exact_cuts, self.nodes, scene)
+            cuts = resolve_cuts(self.exact_cuts, self.nodes, view)
             if isinstance(cuts, str):
                 raise NotNow(f"the cluster has no {cuts}")
             return shape_from_cuts(cuts, self.nodes)
@@ -153,16 +153,16 @@ class Partition:
             shape = "random-halves" if is_random else "isolate"
         if is_random:  # leaves the choice to the shape
             return draw_shape(shape, self.nodes, (), context.random)
-        targets = resolve(context.target, self.nodes, scene.leader, context.random, scene.roles)
+        targets = resolve(context.target, self.nodes, view.leader, context.random, view.roles)
         if not targets:
             raise NotNow(f"the cluster has no {context.target}")
         return draw_shape(shape, self.nodes, targets, context.random)
 
     def _links_with_power(self) -> list[Cut]:
         """Return the cut links that a probe can say something about."""
-        unreachable = self.scene.offline
+        unreachable = self.view.offline
         if self._between_servers:
-            unreachable |= self.scene.held
+            unreachable |= self.view.held
         return [link for link in self.cuts if unreachable.isdisjoint(link)]
 
     async def _probe(self, links: Sequence[Cut]) -> tuple[list[Cut], list[Cut]]:

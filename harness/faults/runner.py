@@ -19,7 +19,7 @@ from splitbrain.harness.faults.fault import (
     NotNow,
     SparesNodes,
 )
-from splitbrain.harness.faults.targets import Scene, resolve
+from splitbrain.harness.faults.targets import ClusterView, resolve
 from splitbrain.harness.history.op import Op
 
 
@@ -41,14 +41,14 @@ class FaultRunner:
         self.active: dict[str, Any] | None = None
         self.context = context
 
-    async def inject(self, op: Op, scene: Scene) -> Op:
+    async def inject(self, op: Op, view: ClusterView) -> Op:
         """Choose targets, inject, and prove it.
 
         Returns:
             An `ok` whose value has the evidence and says whether it is enough, or a `fail` if nothing was done.
         """
         try:
-            nodes = self._choose_targets(scene)
+            nodes = self._choose_targets(view)
             self.active = {
                 "fault": self.name,
                 "kind": self.context.kind,
@@ -70,13 +70,13 @@ class FaultRunner:
             self.active["detail"] = f"{self.context.program} on {self.active['detail']}"
         return _build_completion(op, self.active, evidence)
 
-    async def lift(self, op: Op, scene: Scene) -> Op:
+    async def lift(self, op: Op, view: ClusterView) -> Op:
         """Undo the fault, and prove that it is gone. A fault that could not be lifted stays active."""
         record = self.active
         if record is None:
             return op.fail("nothing-to-lift")
         if isinstance(self.fault, ChoosesTargets):
-            self.fault.scene = scene
+            self.fault.view = view
         try:
             evidence = await self.fault.lift(record["nodes"])
         except NotNow as reason:
@@ -93,25 +93,25 @@ class FaultRunner:
             return
         self.active = None
         if isinstance(self.fault, ChoosesTargets):
-            self.fault.scene = Scene()
+            self.fault.view = ClusterView()
         with contextlib.suppress(NotNow):
             await self.fault.lift(record["nodes"])
 
-    def _choose_targets(self, scene: Scene) -> Nodes:
+    def _choose_targets(self, view: ClusterView) -> Nodes:
         if isinstance(self.fault, ChoosesTargets):
-            self.fault.scene = scene
+            self.fault.view = view
             return self.fault.choose_targets()
         context = self.context
-        targets = resolve(context.target, context.cluster.nodes, scene.leader, context.random, scene.roles)
+        targets = resolve(context.target, context.cluster.nodes, view.leader, context.random, view.roles)
         if not targets:
             raise NotNow(f"the cluster has no {context.target}")
         if isinstance(self.fault, SparesNodes):
             targets = tuple(node for node in targets if node in self.fault.may_hit)
             if not targets:
                 raise NotNow(f"this fault may only hit {' '.join(sorted(self.fault.may_hit))}")
-        unavailable = scene.taken
+        unavailable = view.taken
         if self.kind.needs_process:
-            unavailable |= scene.held
+            unavailable |= view.held
         free = tuple(node for node in targets if node not in unavailable)
         if not free:
             raise NotNow(f"another fault holds {' '.join(targets)}")

@@ -24,7 +24,7 @@ from splitbrain.harness.randomness.streams import Random
 
 
 @dataclass(frozen=True)
-class Scene:
+class ClusterView:
     """What a nemesis knows about the cluster before it acts.
 
     Attributes:
@@ -89,7 +89,7 @@ def _names_one_node(name: str, nodes: Sequence[str]) -> bool:
     return match is not None and int(match[1]) < len(nodes)
 
 
-def resolve_cuts(cuts: Iterable[Cut], nodes: Sequence[str], scene: Scene) -> tuple[Cut, ...] | str:
+def resolve_cuts(cuts: Iterable[Cut], nodes: Sequence[str], view: ClusterView) -> tuple[Cut, ...] | str:
     """Replace the roles in cuts with the nodes that hold them now.
 
     Args:
@@ -101,28 +101,28 @@ def resolve_cuts(cuts: Iterable[Cut], nodes: Sequence[str], scene: Scene) -> tup
     """
     resolved = []
     for source_name, destination_name in cuts:
-        source = _find_node(source_name, nodes, scene)
+        source = _find_node(source_name, nodes, view)
         if source is None:
             return source_name
-        destination = _find_node(destination_name, nodes, scene)
+        destination = _find_node(destination_name, nodes, view)
         if destination is None:
             return destination_name
         resolved.append((source, destination))
     return tuple(resolved)
 
 
-def _find_node(name: str, nodes: Sequence[str], scene: Scene) -> str | None:
+def _find_node(name: str, nodes: Sequence[str], view: ClusterView) -> str | None:
     """Return the node that has this name or role; None if no node has the role now."""
     if name in nodes:
         return name
     if name == "leader":
-        return scene.leader
+        return view.leader
     if name in ROLES:
-        return scene.roles.get(name)
+        return view.roles.get(name)
     match = FOLLOWER.fullmatch(name)
-    if match is None or scene.leader is None:
+    if match is None or view.leader is None:
         return None
-    followers = [node for node in nodes if node != scene.leader]
+    followers = [node for node in nodes if node != view.leader]
     number = int(match[1])
     return followers[number - 1] if number <= len(followers) else None
 
@@ -166,8 +166,8 @@ def resolve(
         case "random":
             chosen = random.sample(nodes, random.randint(1, count))
         case _:
-            scene = Scene(leader=leader, roles=roles)
-            named = [_find_node(name, nodes, scene) for name in target.split(",")]
+            view = ClusterView(leader=leader, roles=roles)
+            named = [_find_node(name, nodes, view) for name in target.split(",")]
             if None in named:
                 return ()
             chosen = [node for node in named if node is not None]

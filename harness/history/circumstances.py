@@ -15,7 +15,7 @@ The phase is the first of these that applies:
 A circumstance is (kind of fault, role, phase). A fault counts once for each role that it hit, and only if it is proven.
 
 Limits: this is what the reachable nodes reported just before the fault took effect. Only systems with
-their own `System.situation` have the phase "catching up".
+their own `System.cluster_status` have the phase "catching up".
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ Circumstance = tuple[str, str, str]
 
 
 @dataclass(frozen=True)
-class Situation:
+class ClusterStatus:
     """The state of a cluster, as its nodes report it.
 
     Attributes:

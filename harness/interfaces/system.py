@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import PlanError, SetupError, suggest_name
-from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.history.servers import SERVER
 from splitbrain.harness.interfaces.product_protocol import (
     Members,
@@ -106,7 +106,7 @@ class System:
             clock faults are impossible with libfaketime. Each run checks this as well, once the servers run.
         only_leader_answers: Whether clients are served by the leader alone. If not, a run with faults in which only one
             node ever answered is untested.
-        has_lease: Whether it has a second leader, which holds a lease and may be on another node. Its `situation` then
+        has_lease: Whether it has a second leader, which holds a lease and may be on another node. `cluster_status` then
             names that node, for the target "lease-holder".
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
             Triggers wait for them, and reports show them (`reports/story/logs.py`).
@@ -343,31 +343,31 @@ class System:
             return f"{' and '.join(leaders)} lead"
         return ""
 
-    async def situation(self, cluster: Cluster) -> Situation:
+    async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
         """Ask the nodes which one leads, and which others still claim to.
 
         A system without `status` overrides this method, or only `leader`.
         """
         # A system that overrides both methods may call this one, which must not call it back.
-        if self._overrides("leader") and not self._overrides("situation"):
-            return Situation(await self.leader(cluster))
-        return await self._situation_from_statuses(cluster)
+        if self._overrides("leader") and not self._overrides("cluster_status"):
+            return ClusterStatus(await self.leader(cluster))
+        return await self._combine_statuses(cluster)
 
-    def find_leaders(self, statuses: Mapping[str, Status]) -> Situation:
+    def find_leaders(self, statuses: Mapping[str, Status]) -> ClusterStatus:
         """Find the leader: of the nodes that claim to lead, the one with the highest term. `statuses` are by node."""
         claims = sorted((status.term, name) for name, status in statuses.items() if status.leads)
         if not claims:
-            return Situation(None)
+            return ClusterStatus(None)
         *replaced, leader = [name for _, name in claims]
-        return Situation(leader=leader, claimants=frozenset(replaced))
+        return ClusterStatus(leader=leader, claimants=frozenset(replaced))
 
     async def leader(self, cluster: Cluster) -> str | None:
         """Return the node that leads in the newest generation; None if there is none."""
-        if self._overrides("situation"):
-            situation = await self.situation(cluster)
+        if self._overrides("cluster_status"):
+            cluster_status = await self.cluster_status(cluster)
         else:
-            situation = await self._situation_from_statuses(cluster)
-        return situation.leader
+            cluster_status = await self._combine_statuses(cluster)
+        return cluster_status.leader
 
     async def identity(self, cluster: Cluster) -> dict[str, str]:
         """Find out what exactly is tested, for `product.json`.
@@ -483,7 +483,7 @@ class System:
             system_files.report_mistake(error)
             raise SetupError(f"{self.name} could not form a cluster: {type(error).__name__}: {error}") from error
 
-    async def _situation_from_statuses(self, cluster: Cluster) -> Situation:
+    async def _combine_statuses(self, cluster: Cluster) -> ClusterStatus:
         return self.find_leaders(await self.statuses(self.members_of(cluster)))
 
     def _check_versions(self, reported: Sequence[str]) -> None:

@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple, Self
 
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError
-from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Option
@@ -188,12 +188,12 @@ class OwnServer(System):
         if not succeeded:
             raise SetupError(f"--init-command failed: {output}")
 
-    async def situation(self, cluster: Cluster) -> Situation:
+    async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
         """Return the leader that most nodes name."""
         if not self.settings["leader_command"]:
-            return Situation(None, is_known=False)
+            return ClusterStatus(None, is_known=False)
         leader, _ = await self._ask_for_leader(cluster)
-        return Situation(leader)
+        return ClusterStatus(leader)
 
     async def _ask_for_leader(self, cluster: Cluster) -> tuple[str | None, str]:
         """Run the leader command for each node, or once if it has no placeholders. Returns the leader and an output."""

@@ -223,7 +223,7 @@ class Controller:
         servers = ServerWatch(self.system, cluster)
         election_pattern = self.system.events.get(ELECTED, "") if script.follows_system else ""
         # This comes before the wait, so that it sees the first election in the logs.
-        leaders = Leaders(cluster, servers.situation, election_pattern)
+        leaders = Leaders(cluster, servers.cluster_status, election_pattern)
         await self._wait_until_ready(cluster)
 
         why_no_clocks = await self._skip_unreachable_clocks(cluster)
@@ -236,7 +236,7 @@ class Controller:
 
         holders = Holders(lambda process: _find_home_node(cluster, process % self.plan.concurrency))
         head_start_s = HEAD_START_S if self._clients_rush_at_faults(script) else 0.0
-        fault_nemesis = FaultNemesis(self.plan, faults, cluster, leaders.situation, holders.node, head_start_s)
+        fault_nemesis = FaultNemesis(self.plan, faults, cluster, leaders.cluster_status, holders.node, head_start_s)
         first_leader = None
         if _has_triggers(faults):
             first_leader = await self.system.leader(cluster)
@@ -415,7 +415,7 @@ class Controller:
             self.system,
             parts.cluster,
             parts.nemesis,
-            parts.leaders.situation,
+            parts.leaders.cluster_status,
             parts.recorder.record,
             shifts_clocks="clocks" in self.environment.needs and not skips_clocks,
         )

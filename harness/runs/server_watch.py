@@ -14,7 +14,7 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords
 from splitbrain.harness.base.errors import InfrastructureError, StoreError
 from splitbrain.harness.history.answers import MALFORMED
-from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.final_answers import FinalAnswers, find_final_answers, find_lapsed
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS, NOT_WELL, Op
@@ -61,13 +61,13 @@ class ServerWatch:
         """How long a restart may take, judging by the first start."""
         return RESTART_FACTOR * (self._history_began_s - self._created_s)
 
-    async def situation(self) -> Situation:
+    async def cluster_status(self) -> ClusterStatus:
         """Ask the system who leads, and note the answer."""
-        situation = await self._system.situation(self._cluster)
+        cluster_status = await self._system.cluster_status(self._cluster)
         previous_leader = self._leaders[-1] if self._leaders else None
-        if situation.leader is not None and situation.leader != previous_leader:
-            self._leaders.append(situation.leader)
-        return situation
+        if cluster_status.leader is not None and cluster_status.leader != previous_leader:
+            self._leaders.append(cluster_status.leader)
+        return cluster_status
 
     async def record_final_states(self, recorder: Recorder, ask: AskNode) -> None:
         """After the final reads, find out whether each server runs, listens and serves."""
@@ -91,7 +91,7 @@ class ServerWatch:
         if self._leaders:  # note who leads at the end
             with suppress(InfrastructureError, TimeoutError):
                 async with asyncio.timeout(QUERY_TIMEOUT_S):
-                    await self.situation()
+                    await self.cluster_status()
         self._event_count = len(recorder.events)
 
     def write(self, run: Run) -> None:

@@ -22,7 +22,7 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 from splitbrain.harness.base.errors import PlanError, SetupError
-from splitbrain.harness.faults.leaders import FindSituation
+from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.servers import ServerExit
@@ -110,7 +110,7 @@ class RollingUpgrade:
         system: System,
         cluster: Cluster,
         nemesis: FaultNemesis,
-        situation: FindSituation,
+        cluster_status: FindClusterStatus,
         record: Callable[[Op], object],
         *,
         shifts_clocks: bool = False,
@@ -119,7 +119,7 @@ class RollingUpgrade:
         self._system = system
         self._cluster = cluster
         self._nemesis = nemesis
-        self._situation = situation
+        self._cluster_status = cluster_status
         self._record = record
         self._shifts_clocks = shifts_clocks
         self._wanted_version = str(plan.options.get("upgrade_to", ""))  # "" if the plan names an image or a command
@@ -218,8 +218,8 @@ class RollingUpgrade:
     async def _replace_next(self, pending: list[str]) -> str:
         """Replace a follower if one is left, as soon as no fault occupies it. Returns the node."""
         while True:
-            situation = await self._situation()
-            followers = [node for node in pending if node != situation.leader]
+            cluster_status = await self._cluster_status()
+            followers = [node for node in pending if node != cluster_status.leader]
             candidates = followers or pending
             async with self._nemesis.lock:
                 free = [node for node in candidates if node not in self._nemesis.find_occupied()]

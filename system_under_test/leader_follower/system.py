@@ -11,7 +11,7 @@ from typing import Any
 
 from splitbrain import harness
 from splitbrain.harness.base.errors import SetupError
-from splitbrain.harness.history.circumstances import CATCHING_UP_MS, Situation
+from splitbrain.harness.history.circumstances import CATCHING_UP_MS, ClusterStatus
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Machine, Option
 from splitbrain.harness.products import Members, Node, Patience, Recipe, Start, Status, System
 
@@ -149,12 +149,12 @@ class LeaderFollower(System):
             await asyncio.sleep(POLL_S)
         self.members_of(cluster).formed = True
 
-    async def situation(self, cluster: Cluster) -> Situation:
+    async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
         """Find the leader, the old leaders that still claim to lead, and the members that are catching up."""
         statuses = _drop_silent(await _fetch_statuses(cluster))
         claims = sorted((status["generation"], node) for node, status in statuses.items() if status["role"] == "leader")
         if not claims:
-            return Situation(None)
+            return ClusterStatus(None)
         *old_leaders, leader = [node for _, node in claims]
         catching_up = set()
         for node, progress in statuses[leader]["followers"].items():
@@ -163,7 +163,7 @@ class LeaderFollower(System):
                 catching_up.add(node)
         if statuses[leader]["joining"] is not None:
             catching_up.add(statuses[leader]["joining"])
-        return Situation(leader, claimants=frozenset(old_leaders), catching_up=frozenset(catching_up))
+        return ClusterStatus(leader, claimants=frozenset(old_leaders), catching_up=frozenset(catching_up))
 
     async def members(self, cluster: Cluster) -> tuple[str, ...] | None:
         """The members according to the leader with the highest generation; None while there is no leader."""

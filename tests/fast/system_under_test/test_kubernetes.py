@@ -133,10 +133,10 @@ def test_both_leaders_are_found_although_programs_are_down_and_caches_are_stale(
     leases = {"n1": (0, "n1"), "n3": (1, "n3")}
     monkeypatch.setattr(kubernetes, "ask_etcd", lambda node: statuses[node.name])
     monkeypatch.setattr(kubernetes, "read_lease", lambda node: leases[node.name])
-    situation = asyncio.run(SYSTEM.situation(CLUSTER))
-    assert situation.leader == "n2"
-    assert situation.claimants == {"n1"}
-    assert situation.lease_holder == "n3"
+    cluster_status = asyncio.run(SYSTEM.cluster_status(CLUSTER))
+    assert cluster_status.leader == "n2"
+    assert cluster_status.claimants == {"n1"}
+    assert cluster_status.lease_holder == "n3"
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from typing import Any
 
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.partition import Partition
-from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
@@ -18,11 +18,11 @@ class SingleFaults(FaultNemesis):
     """Each "start-kill" injects a new fault, and each "stop-kill" lifts the latest active one."""
 
     def __init__(self, plan: Plan, cluster: Any, leader: Callable[[], Awaitable[str | None]] | None = None) -> None:
-        async def situation() -> Situation:
-            return Situation(None if leader is None else await leader())
+        async def cluster_status() -> ClusterStatus:
+            return ClusterStatus(None if leader is None else await leader())
 
         self.planned: list[PlannedFault] = []
-        super().__init__(plan, self.planned, cluster, situation)
+        super().__init__(plan, self.planned, cluster, cluster_status)
 
     async def do(self, f: str) -> Op:
         """Run an operation such as "start-kill" or "stop-kill", and return its completion."""

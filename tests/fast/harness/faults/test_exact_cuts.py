@@ -8,8 +8,8 @@ import pytest
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.faults.targets import Scene, resolve, resolve_cuts, validate, validate_end
-from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.faults.targets import ClusterView, resolve, resolve_cuts, validate, validate_end
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
@@ -20,11 +20,11 @@ from tests.support.fake_machines import NODES, FakeMachines, run_virtual
 def run_steps(machines: FakeMachines, faults: list[PlannedFault], *steps: str, leader: str | None = "n2") -> list[Op]:
     """The completions of steps like "start 0"."""
 
-    async def situation() -> Situation:
-        return Situation(leader)
+    async def cluster_status() -> ClusterStatus:
+        return ClusterStatus(leader)
 
     kinds = tuple({fault.kind for fault in faults})
-    nemesis = FaultNemesis(Plan(nemesis=kinds, nodes=3), faults, machines, situation)  # type: ignore[arg-type]  # fakes suffice
+    nemesis = FaultNemesis(Plan(nemesis=kinds, nodes=3), faults, machines, cluster_status)  # type: ignore[arg-type]  # fakes suffice
 
     async def main() -> list[Op]:
         completions = []
@@ -99,7 +99,7 @@ def test_followers_are_numbered_in_cluster_order() -> None:
     assert resolve_target("follower-2", leader="n2") == ("n3",)
     assert resolve_target("follower-2", leader="n3") == ("n2",)
     assert resolve_target("follower-1", "a", ("a", "b", "follower-1")) == ("follower-1",)
-    assert resolve_cuts([("follower-1", "n2")], NODES, Scene("n1")) == (("n2", "n2"),)
+    assert resolve_cuts([("follower-1", "n2")], NODES, ClusterView("n1")) == (("n2", "n2"),)
 
 
 def test_impossible_endpoints_and_followers_are_refused() -> None:

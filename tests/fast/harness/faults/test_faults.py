@@ -10,7 +10,7 @@ from splitbrain.harness.faults.catalogue import find_fault, validate_faults, val
 from splitbrain.harness.faults.fault import FaultContext
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.runner import FaultRunner
-from splitbrain.harness.faults.targets import Scene
+from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan
@@ -263,9 +263,9 @@ def test_links_of_a_machine_without_power_prove_nothing():
         planned = PlannedFault(kind="partition", partition="isolate")
         context = FaultContext("partition", planned, "n2", Plan(nodes=3), cluster, Streams(1).stream("faults"))
         runner = FaultRunner("partition-1", find_fault("partition"), context)
-        scene = Scene(offline=frozenset(offline_nodes))
+        view = ClusterView(offline=frozenset(offline_nodes))
         op = Op(process=NEMESIS, f="any")
-        return await runner.inject(op, scene), await runner.lift(op, scene)
+        return await runner.inject(op, view), await runner.lift(op, view)
 
     cut, heal = idle_time.run(main({"n1"}))
     assert cut.value["proven"]
@@ -307,7 +307,7 @@ def test_an_injection_records_the_nodes_their_roles_and_the_phase():
 def test_without_a_leader_command_an_injection_names_no_role_and_no_phase():
     cluster = FakeCluster()
     plan = Plan(nemesis=("kill",), nodes=3, target="n1")
-    nemesis = FaultNemesis(plan, [PlannedFault(kind="kill")], cluster, lambda: OwnServer().situation(cluster))
+    nemesis = FaultNemesis(plan, [PlannedFault(kind="kill")], cluster, lambda: OwnServer().cluster_status(cluster))
     kill = idle_time.run(nemesis.invoke(Op(process=NEMESIS, f="start-kill", value={"planned": 0})))
     assert kill.value["proven"]
     assert not {"roles", "phase"} & set(kill.value)

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.faults.leaders import Leaders, choose_hub
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, Traffic
@@ -27,14 +27,14 @@ def build_cluster(nodes):
     return cluster
 
 
-async def unknown_situation():
-    return Situation(None, is_known=False)
+async def unknown_cluster_status():
+    return ClusterStatus(None, is_known=False)
 
 
 def follow(*phases, writer=None):
     """The leaders that are announced while, phase by phase, these pairs talk for 1.5 s."""
     nodes = MemoryNodes(NODES)
-    leaders = Leaders(build_cluster(nodes), unknown_situation)
+    leaders = Leaders(build_cluster(nodes), unknown_cluster_status)
     announced = []
 
     async def talk():
@@ -80,7 +80,7 @@ def test_much_traffic_of_a_pair_corrects_a_guess_if_it_is_clear(sent, expected):
 def cut_in_turn(nodes, count, length_s):
     """Cut off "the leader" several times. Returns the windows, and the longest time that an injection took."""
     faults = [PlannedFault(kind="partition", target="leader")] * count
-    nemesis = FaultNemesis(Plan(nodes=3), faults, build_cluster(nodes), unknown_situation)
+    nemesis = FaultNemesis(Plan(nodes=3), faults, build_cluster(nodes), unknown_cluster_status)
     events = []
     times_ns = []
 

@@ -10,7 +10,7 @@ from splitbrain.harness.history.circumstances import (
     PHASES,
     RECOVERING_S,
     ROLES,
-    Situation,
+    ClusterStatus,
     count_hits,
     list_circumstances,
 )
@@ -27,8 +27,8 @@ def hit(number: int, **fields: Any) -> list[Op]:
 
 
 def test_a_replaced_leader_is_an_old_leader_whether_it_knows_it_or_not() -> None:
-    situation = Situation("n2", claimants=frozenset({"n1"}))
-    assert [situation.role(node, led_before="n3") for node in ("n1", "n2", "n3", "n4")] == [
+    cluster_status = ClusterStatus("n2", claimants=frozenset({"n1"}))
+    assert [cluster_status.role(node, led_before="n3") for node in ("n1", "n2", "n3", "n4")] == [
         "old-leader",
         "leader",
         "old-leader",
@@ -37,17 +37,17 @@ def test_a_replaced_leader_is_an_old_leader_whether_it_knows_it_or_not() -> None
 
 
 @pytest.mark.parametrize(
-    ("situation", "lifted_s_ago", "phase"),
+    ("cluster_status", "lifted_s_ago", "phase"),
     [
-        (Situation(None, catching_up=frozenset({"n2"})), 0.1, "electing"),
-        (Situation("n1", catching_up=frozenset({"n2"})), 0.1, "catching up"),
-        (Situation("n1"), RECOVERING_S / 2, "recovering"),
-        (Situation("n1"), RECOVERING_S, "steady"),
-        (Situation("n1"), None, "steady"),
+        (ClusterStatus(None, catching_up=frozenset({"n2"})), 0.1, "electing"),
+        (ClusterStatus("n1", catching_up=frozenset({"n2"})), 0.1, "catching up"),
+        (ClusterStatus("n1"), RECOVERING_S / 2, "recovering"),
+        (ClusterStatus("n1"), RECOVERING_S, "steady"),
+        (ClusterStatus("n1"), None, "steady"),
     ],
 )
-def test_the_first_matching_phase_wins(situation: Situation, lifted_s_ago: float | None, phase: str) -> None:
-    assert situation.phase(lifted_s_ago) == phase
+def test_the_first_matching_phase_wins(cluster_status: ClusterStatus, lifted_s_ago: float | None, phase: str) -> None:
+    assert cluster_status.phase(lifted_s_ago) == phase
 
 
 def test_a_fault_counts_once_for_each_role_and_only_with_proof() -> None:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from splitbrain.checkers.health.evidence import RecordedRun, weigh_claims
 from splitbrain.checkers.health.exits import check_servers
 from splitbrain.harness.base.errors import PlanError, SetupError
-from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.history.op import NEMESIS, STOPPED
 from splitbrain.harness.history.servers import ServerExit, Servers
 from splitbrain.harness.history.upgrades import UPGRADE, find_upgrades, make_upgrade_event
@@ -178,12 +178,14 @@ def run_upgrade(cluster, *, system=None, plan=PLAN, occupied=(), main_s=60.0):
     def record(op):
         events.append(replace(op, time=idle_time.now_ns()))
 
-    async def situation():
-        return Situation("n1")
+    async def cluster_status():
+        return ClusterStatus("n1")
 
     async def run():
         nemesis = SimpleNamespace(lock=asyncio.Lock(), find_occupied=lambda: occupied)
-        upgrade = RollingUpgrade(plan, system or FakeStore(), cluster, nemesis, situation, record, shifts_clocks=True)
+        upgrade = RollingUpgrade(
+            plan, system or FakeStore(), cluster, nemesis, cluster_status, record, shifts_clocks=True
+        )
         await upgrade.begin()
         async with upgrade.rolling(announced.append, asyncio.Event()):
             await asyncio.sleep(main_s)

@@ -15,7 +15,7 @@ import pytest
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, SetupError
-from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.interfaces.product_protocol import Address, Image, Members
 from splitbrain.harness.products import Status, System, apt, go_module
 from splitbrain.harness.runs.client_logs import logging_to
@@ -161,8 +161,8 @@ def test_the_version_of_kafka_is_that_of_a_known_image(
 
 def test_of_two_leaders_the_one_of_the_newer_term_is_the_real_one() -> None:
     product = FakeProduct(n1=Status(leads=True, term=4), n2=Status(leads=True, term=5))
-    result = asyncio.run(product.situation(cluster(product)))
-    assert result == Situation("n2", frozenset({"n1"}))
+    result = asyncio.run(product.cluster_status(cluster(product)))
+    assert result == ClusterStatus("n2", frozenset({"n1"}))
 
 
 def test_a_recipe_changes_with_what_it_installs() -> None:

@@ -19,7 +19,7 @@ from splitbrain.harness.environments.compose.guard import restore, start_guard
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
@@ -106,8 +106,8 @@ def test_all_containers_restart_at_once(project: Any, tmp_path: Path) -> None:
         while not client.api.logs(container):
             asyncio.run(asyncio.sleep(0.1))
 
-    async def no_leader() -> Situation:
-        return Situation(None)
+    async def no_leader() -> ClusterStatus:
+        return ClusterStatus(None)
 
     async def main() -> None:
         cluster: Any
