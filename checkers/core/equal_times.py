@@ -82,4 +82,4 @@ def _withdraw_verdict(verdict: Verdict) -> Verdict:
     if verdict.answer != "invalid":
         return verdict
     unknown = withdraw_answer(verdict, "another order of simultaneous events may be valid.")
-    return replace(unknown, summary=_ADVICE, anomalies=(), counts={}, certificate={}, parts=(), kinds=())
+    return replace(unknown, summary=_ADVICE, anomalies=(), counts={}, certificate={}, parts=(), kinds=(), symptoms=())

@@ -6,6 +6,23 @@ from typing import Final
 
 from splitbrain.harness.verdicts.verdict import AnomalyKind
 
+TWO_HOLDERS: Final = AnomalyKind(
+    name="two-holders",
+    headline="A lock had two holders",
+    one="time a lock had two holders",
+    many="times a lock had two holders",
+    severity=93,
+    cause="lost write",
+)
+LOCK_ORDER: Final = AnomalyKind(
+    name="lock-order",
+    headline="A lock was given out of order",
+    one="grant of a lock is out of order",
+    many="grants of locks are out of order",
+    severity=88,
+    cause="lost write",
+)
+
 COMMON_KINDS: Final = (
     AnomalyKind(
         name="lost-write",
@@ -62,14 +79,7 @@ COMMON_KINDS: Final = (
         cause="lost write",
         forbidden_from="parallel-snapshot-isolation",
     ),
-    AnomalyKind(
-        name="two-holders",
-        headline="A lock had two holders",
-        one="time a lock had two holders",
-        many="times a lock had two holders",
-        severity=93,
-        cause="lost write",
-    ),
+    TWO_HOLDERS,
     AnomalyKind(
         name="duplicate-element",
         headline="Elements came out twice",
@@ -89,14 +99,7 @@ COMMON_KINDS: Final = (
         severity=90,
         cause="lost write",
     ),
-    AnomalyKind(
-        name="lock-order",
-        headline="A lock was given out of order",
-        one="grant of a lock is out of order",
-        many="grants of locks are out of order",
-        severity=88,
-        cause="lost write",
-    ),
+    LOCK_ORDER,
     AnomalyKind(
         name="token-went-back",
         headline="The tokens of a lock went back",

@@ -40,6 +40,7 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_name
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
 from splitbrain.checkers.linearizability.by_object import Ruling, judge_objects
+from splitbrain.checkers.linearizability.double_holders import find_double_holders
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL
@@ -63,6 +64,7 @@ class FencedLock:
         source="tokens that grow, sections that do not overlap",
     )
     verify = staticmethod(partial(verify_objects, declared="fenced-lock"))
+    find_symptoms = staticmethod(find_double_holders)
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:

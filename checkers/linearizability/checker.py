@@ -24,18 +24,20 @@ import msgspec
 import numpy as np
 
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
+from splitbrain.checkers.linearizability.double_holders import find_double_holders
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import MODELS, RegisterColumns, RegisterSteps, build_columns
 from splitbrain.checkers.linearizability.stale import find_possible_states_in_columns
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_anomaly, describe_key
+from splitbrain.checkers.linearizability.wrong_gets import find_wrong_gets
 from splitbrain.checkers.linearizability.zone_arrays import ZoneAnalysis
 from splitbrain.checkers.linearizability.zones import decide
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import OK
-from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Answer, Verdict
+from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Answer, Symptom, Verdict
 
 if TYPE_CHECKING:
     from splitbrain.checkers.certificates import Checks
@@ -167,6 +169,10 @@ class Linearizability:
         if not any("model" in certificate for certificate in certificates):
             return verify_registers(history, verdict)
         return verify_objects(history, verdict, self.model or "")
+
+    def find_symptoms(self, history: History, verdict: Verdict) -> list[Symptom]:
+        """Describe wrong gets and locks with two holders as the clients saw them."""
+        return [*find_wrong_gets(history, verdict), *find_double_holders(history, verdict)]
 
     def divides(self, header: Header) -> bool:
         """Whether each key is a separate object, so that the history can be divided by key."""

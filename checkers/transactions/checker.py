@@ -35,6 +35,7 @@ from splitbrain.checkers.transactions.cycles import Cycle
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.kinds import KINDS
+from splitbrain.checkers.transactions.missing_appends import find_missing_appends
 from splitbrain.checkers.transactions.phantoms import allow_phantoms
 from splitbrain.checkers.transactions.registers import RegisterJudge
 from splitbrain.checkers.transactions.strong import StrongJudge, StrongResult
@@ -122,6 +123,7 @@ class Transactions:
         source="Adya 1999; Elle, VLDB 2020; Biswas, Enea, OOPSLA 2019; AWDIT, PLDI 2025",
     )
     verify = staticmethod(verify_transactions)
+    find_symptoms = staticmethod(find_missing_appends)
 
     def watch(self, header: Header) -> TransactionWindow:
         """See `checkers.core.watching`."""

@@ -14,7 +14,7 @@ from splitbrain.harness.history import History
 from splitbrain.harness.judging.run_facts import RunFacts
 from splitbrain.harness.judging.without_reads import CONFLICTING_UPDATES, judge_updates
 from splitbrain.harness.promises.explain import RunPromises
-from splitbrain.harness.verdicts.anomalies import count_findings
+from splitbrain.harness.verdicts.anomalies import count_findings, count_symptoms
 from splitbrain.harness.verdicts.guarantees import TRANSACTIONS
 from splitbrain.harness.verdicts.result import Finding, Result
 from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict, answers_by_guarantee
@@ -23,12 +23,14 @@ from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict, answers_by
 def with_findings(result: Result, promises: RunPromises | None = None) -> Result:
     """Return the result with its findings. Without `promises`, they don't say whether they are bugs."""
     findings = count_findings(result)
+    symptoms = count_symptoms(result, findings)
     if promises is not None:
         faults = promises.name_faults({fault.kind: fault.facts for fault in result.faults if fault.proven})
         findings = [_explain(finding, promises, faults) for finding in findings]
+        symptoms = [_explain(symptom, promises, faults) for symptom in symptoms]
     # An anomaly that the settings allow must not hide a bug.
     findings.sort(key=lambda finding: not finding.promised)
-    return replace(result, findings=tuple(findings))
+    return replace(result, findings=tuple(findings), symptoms=tuple(symptoms))
 
 
 def with_run_findings(

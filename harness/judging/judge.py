@@ -13,6 +13,7 @@ import msgspec
 
 from splitbrain.checkers.core.compose import check_all
 from splitbrain.checkers.core.protocol import Budget, Checker
+from splitbrain.checkers.core.symptoms import with_symptoms
 from splitbrain.checkers.core.unknown_writes import drop_explained_anomalies
 from splitbrain.checkers.health.availability import Availability
 from splitbrain.checkers.health.coverage import Coverage, find_commonest
@@ -54,10 +55,12 @@ def judge(
     verdicts = check_all(history, [*checkers, *_choose_extra_checkers(run)], budget)
     if run is None:
         result = _sum_up_history(history, verdicts, title)
-        return with_findings(verify_certificates(history, result, checkers, budget, verify))
+        result = verify_certificates(history, result, checkers, budget, verify)
+        return with_findings(_with_symptoms(history, result, checkers, budget))
 
     result = _sum_up_run(history, verdicts, run)
     result = verify_certificates(history, result, [*checkers, *run.log_checkers], budget, verify)
+    result = _with_symptoms(history, result, checkers, budget)
     result = with_failure(result, run.failure)
     return with_run_findings(result, history, checkers, budget, run)
 
@@ -119,6 +122,16 @@ def _sum_up_run(history: History, verdicts: Sequence[Verdict], run: RunFacts) ->
         blind_spots=run.blind_spots,
         errors=errors if decision.outcome == "untested" else (),
     )
+
+
+def _with_symptoms(history: History, result: Result, checkers: Sequence[Checker], budget: Budget) -> Result:
+    """Let the checker of each violation add how it looks to the clients."""
+    checkers_by_name = {checker.info.name: checker for checker in checkers}
+    verdicts = []
+    for verdict in result.verdicts:
+        checker = checkers_by_name.get(verdict.checker)
+        verdicts.append(with_symptoms(history, verdict, checker, budget))
+    return msgspec.structs.replace(result, verdicts=tuple(verdicts))
 
 
 def with_failure(result: Result, failure: Failure | None) -> Result:

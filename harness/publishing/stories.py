@@ -37,7 +37,7 @@ def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
 
 
 def build_run_story(run: Run, result: Result) -> Story:
-    """Build the story of a stored run from its history, its logs and the promises of its system."""
+    """Build the story of a stored run from its history and its logs."""
     from splitbrain.reports.story import build_story
 
     result = complete_result(result)
@@ -74,12 +74,12 @@ def _find_promises(result: Result, system: System) -> RunPromises | None:
 
 
 def load_stored(run: Run, result: Result, system: System | None = None) -> RunContents:
-    """Read the history and the logs of a run, with the log patterns and promises of its system."""
+    """Read the history and the logs of a run, with the log patterns of its system."""
     from splitbrain.harness.runs.resolve import find_system
     from splitbrain.reports.story.stored import read_run_contents
 
     system = system or find_system(str(result.plan.get("system", "")))
-    return read_run_contents(run, result, system.events, _find_promises(result, system))
+    return read_run_contents(run, result, system.events)
 
 
 def build_story_within(limit_s: float | None, result: Result, history: History | None) -> Story:

@@ -7,8 +7,10 @@ from dataclasses import dataclass
 from itertools import zip_longest
 from typing import Final
 
+from msgspec.structs import replace
+
 from splitbrain.harness.verdicts.result import Finding, Result
-from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Answer, Verdict, flatten_verdicts
+from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Answer, Symptom, Verdict, flatten_verdicts
 
 _WORST_FIRST: Final[dict[Answer, int]] = {"invalid": 0, "unknown": 1, "valid": 2}
 
@@ -88,6 +90,37 @@ def count_findings(result: Result) -> list[Finding]:
         # anomaly of each key.
         findings.append(max(candidates, key=lambda finding: (finding.count, not verdicts[finding.checker].per_key)))
     return sorted(findings, key=lambda finding: -finding.kind.severity)
+
+
+def list_symptoms(result: Result) -> list[tuple[Verdict, Symptom]]:
+    """Return the symptoms of all violations, each with its verdict."""
+    violations = [verdict for verdict in result.verdicts if verdict.answer == "invalid"]
+    return [(verdict, symptom) for verdict in violations for symptom in verdict.symptoms]
+
+
+def count_symptoms(result: Result, findings: Sequence[Finding]) -> list[Finding]:
+    """Describe each symptom of a result as a finding. None says yet whether it is a bug.
+
+    Args:
+        findings: Those of the result. A symptom breaks the same guarantees as the anomalies that it stands for.
+    """
+    findings_by_name = {finding.kind.name: finding for finding in findings}
+    counted = []
+    for verdict, symptom in list_symptoms(result):
+        original = findings_by_name.get(symptom.anomaly)
+        most_general_guarantee = list(verdict.guarantees)[:1]
+        guarantees = (symptom.guarantee, *most_general_guarantee) if original is None else original.guarantees
+        finding = Finding(
+            kind=symptom.kind,
+            count=len(symptom.cases),
+            out_of=symptom.out_of,
+            checker=verdict.checker,
+            guarantees=guarantees,
+        )
+        if original is not None and not symptom.cases:  # it only renames them
+            finding = replace(finding, count=original.count, at_least=original.at_least)
+        counted.append(finding)
+    return counted
 
 
 def _count_kind(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) -> Finding:

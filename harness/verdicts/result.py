@@ -190,6 +190,8 @@ class Result(msgspec.Struct, frozen=True):
         errors: For an untested run, the three commonest errors of its operations.
         verdicts: One per checker, in the order they were asked.
         findings: One for each kind of anomaly: bugs first, and then the most severe first.
+        symptoms: Like `findings`, for the symptoms in the verdicts, which reports tell first. They are not verified,
+            so only `findings` count in hunts and nights.
         interrupted: Whether a user ended the run early.
         truncated: A sentence when the history was cut off, the run was interrupted, or the system didn't recover before
             the final reads; else "".
@@ -202,6 +204,7 @@ class Result(msgspec.Struct, frozen=True):
     counts: Counts
     verdicts: tuple[Verdict, ...]
     findings: tuple[Finding, ...] = ()
+    symptoms: tuple[Finding, ...] = ()
     schema: int = 1
     reason: str = ""
     plan: dict[str, Any] = msgspec.field(default_factory=dict)

@@ -135,6 +135,61 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
     other_cause: str = ""
 
 
+class SymptomCase(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The few operations that show a symptom once. Each is named by the index of its invocation.
+
+    Attributes:
+        culprit: The operation whose answer is wrong.
+        earlier: The operation that this answer contradicts; None if there is none.
+        context: One more operation that helps to understand the case; None if there is none.
+        key: The object.
+        value: The value that `earlier` wrote, if it matters.
+    """
+
+    culprit: int
+    earlier: int | None = None
+    context: int | None = None
+    key: Any = None
+    value: Any = None
+
+
+class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """How a violation looks to the clients, where that is simpler than the anomalies that prove it.
+
+    A checker reports what its algorithm trips over, such as a cycle of transactions. The same history often shows
+    something simpler, such as an appended value that is gone. No verifier checks it, so it decides no verdict.
+
+    In its sentences, reports fill in `$client` and `$answer` of the culprit, `$earlier_client`, the `$delay` between
+    the two ("35 ms later"), `$value`, `$key` ("key 7") and `$name` ("7").
+
+    Attributes:
+        kind: What its cases have in common.
+        relation: To the anomalies that `anomaly` names. "adds": they stay, and come after it. "splits": each case is
+            one of them. "replaces": it stands for all of them; without cases, it only renames them.
+        anomaly: The name of those anomalies; "" if it adds.
+        cases: Every case that was found.
+        guarantee: If it adds, the guarantee that it breaks.
+        out_of: The total, as in "8 of 29 appended values are gone"; 0 if there is none.
+        yields_to: The name of an anomaly that says more than this symptom, and so comes before it.
+        shows_missing_value: Whether the culprit lacks the value that `earlier` wrote.
+        summary: One case in words.
+        ending: The end of the sentence about the culprit; "" for its plain answer.
+        context_ending: The same for the operation `context`.
+    """
+
+    kind: AnomalyKind
+    relation: Literal["adds", "splits", "replaces"] = "adds"
+    anomaly: str = ""
+    cases: tuple[SymptomCase, ...] = ()
+    guarantee: str = ""
+    out_of: int = 0
+    yields_to: str = ""
+    shows_missing_value: bool = False
+    summary: str = ""
+    ending: str = ""
+    context_ending: str = ""
+
+
 class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     """The verdict of one checker.
 
@@ -160,6 +215,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
         per_key: Whether each key was judged by itself, with at most one anomaly.
         undecided_keys: The keys that could not be decided, at most 100.
         kinds: How reports describe its anomalies, including its parts' anomalies.
+        symptoms: How its violation looks to the clients, the most telling first.
     """
 
     checker: str
@@ -180,6 +236,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     per_key: bool = False
     undecided_keys: tuple[Any, ...] = ()
     kinds: tuple[AnomalyKind, ...] = ()
+    symptoms: tuple[Symptom, ...] = ()
 
 
 def pick_worst_answer(answers: Iterable[Answer]) -> Answer:

@@ -4,7 +4,7 @@
 
 1. Derive each node's roles and faults over time (`nodes.py`).
 2. Make a group of each finding, the worst first (`groups.py`). Without any, the story says what was tested.
-3. Search the history for anomalies that are easier to understand than what the checkers report (`regrouping.py`).
+3. Put the symptoms first, which are easier to understand than the anomalies that prove them (`symptoms.py`).
 4. Choose the simplest example of the most serious group (`examples.py`).
 5. Select the faults and elections that have to do with the example (`relations.py`), and number them (`moments.py`).
 6. Put into words whether the judge has found it to be a bug.
@@ -22,7 +22,6 @@ from msgspec.structs import replace
 from splitbrain.harness.base.words import format_number
 from splitbrain.harness.history import History
 from splitbrain.harness.history.upgrades import find_upgrades
-from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.verdicts.anomalies import find_kind, list_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict
@@ -30,7 +29,6 @@ from splitbrain.reports.story.calls import ClientCall, label_call
 from splitbrain.reports.story.examples import AnomalyExample, choose_example, find_missed_writes
 from splitbrain.reports.story.faults import backdate_fault_ends, find_injections_ns
 from splitbrain.reports.story.groups import group_anomalies, with_counterexample
-from splitbrain.reports.story.kinds import OWN_KINDS
 from splitbrain.reports.story.links import build_links, describe_cycle, name_transactions
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.losses import narrow_loss
@@ -38,7 +36,6 @@ from splitbrain.reports.story.moments import Narrator, find_deleted_changes
 from splitbrain.reports.story.nodes import build_node_rows, with_fault_starts
 from splitbrain.reports.story.observers import add_observers
 from splitbrain.reports.story.recoveries import find_slow_recoveries
-from splitbrain.reports.story.regrouping import regroup
 from splitbrain.reports.story.relations import Relations, find_deletion
 from splitbrain.reports.story.structure import (
     AnomalyGroup,
@@ -49,6 +46,7 @@ from splitbrain.reports.story.structure import (
     StoryOperation,
     Why,
 )
+from splitbrain.reports.story.symptoms import regroup
 from splitbrain.reports.strength import list_untested
 from splitbrain.reports.summary import summarize_verdict
 from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
@@ -71,7 +69,6 @@ class StorySources:
     Attributes:
         history: None if it cannot be read.
         events: The events in the nodes' logs, by time.
-        promises: What the system promises, for the anomalies that only the story finds; None if it does not say.
         lost_writes: The invocation indices of all lost writes, if the checker's certificate lists them.
         tried: What experiments showed about the cause, as sentences.
         needed_faults: The ids of the faults that were enough to repeat the failure; None if it was not repeated.
@@ -79,7 +76,6 @@ class StorySources:
 
     history: History | None = None
     events: Sequence[LogEvent] = ()
-    promises: RunPromises | None = None
     lost_writes: Sequence[int] = ()
     tried: Sequence[str] = ()
     needed_faults: Sequence[str] | None = None
@@ -107,16 +103,16 @@ def build_story(result: Result, sources: StorySources) -> Story:
             untested=tuple(list_untested(result)),
         )
 
-    clearer_examples: Mapping[str, Sequence[AnomalyExample]] = {}
+    symptom_examples: Mapping[str, Sequence[AnomalyExample]] = {}
     if history is not None:
-        groups, clearer_examples = regroup(groups, result, history, nodes)
+        groups, symptom_examples = regroup(groups, result, history.operations, nodes)
     # Bugs come first: an anomaly that the configuration allows must not hide one.
-    groups.sort(key=lambda group: not _is_bug(result, sources, group))
+    groups.sort(key=lambda group: not _is_bug(result, group))
     worst_kind = _find_group_kind(result, groups[0])
     if worst_kind.is_lost_write:
         groups[0] = _with_covered_writes(groups[0], sources)
 
-    example = _choose_example(result, sources, groups, clearer_examples)
+    example = _choose_example(result, sources, groups, symptom_examples)
     if example is None or history is None:
         story = Story(headline=groups[0].headline, summary=_find_first_sentence(result), nodes=tuple(nodes.values()))
     else:
@@ -125,7 +121,7 @@ def build_story(result: Result, sources: StorySources) -> Story:
         story = _tell_example(example, groups[0], result, sources, history, nodes)
     return replace(
         story,
-        why=_explain_group(result, sources, groups[0]),
+        why=_explain_group(result, groups[0]),
         tried=tuple(sanitize(sentence) for sentence in sources.tried),
         groups=tuple(groups),
         tested=tuple(_list_passed_checks(result)),
@@ -159,21 +155,17 @@ def _with_covered_writes(group: AnomalyGroup, sources: StorySources) -> AnomalyG
 
 
 def _find_group_kind(result: Result, group: AnomalyGroup) -> AnomalyKind:
-    for kind in OWN_KINDS:
-        if kind.name == group.name:
-            return kind
+    for symptom in result.symptoms:
+        if symptom.kind.name == group.name:
+            return symptom.kind
     return find_kind(group.name, group.guarantee, result.verdicts)
 
 
-def _explain_group(result: Result, sources: StorySources, group: AnomalyGroup) -> Why | None:
-    for finding in result.findings:
+def _explain_group(result: Result, group: AnomalyGroup) -> Why | None:
+    for finding in (*result.symptoms, *result.findings):
         if finding.kind.name == group.name:
             return _format_why(finding.promised, finding.reason, finding.option, finding.remedy)
-    if sources.promises is None:
-        return None
-    fault_kinds = sources.promises.name_faults({fault.kind: fault.facts for fault in result.faults if fault.proven})
-    explanation = sources.promises.explain_anomaly(fault_kinds, _find_group_kind(result, group), group.promises)
-    return None if explanation is None else _format_why(*explanation)
+    return None
 
 
 def _format_why(promised: bool | None, reason: str, option: str, remedy: str) -> Why | None:
@@ -189,8 +181,8 @@ def _format_why(promised: bool | None, reason: str, option: str, remedy: str) ->
     return Why(promised=False, text=f"With {option}, {reason}.", reason=reason, option=option, remedy=remedy)
 
 
-def _is_bug(result: Result, sources: StorySources, group: AnomalyGroup) -> bool:
-    why = _explain_group(result, sources, group)
+def _is_bug(result: Result, group: AnomalyGroup) -> bool:
+    why = _explain_group(result, group)
     return why is not None and why.promised
 
 
@@ -208,7 +200,7 @@ def _choose_example(
     result: Result,
     sources: StorySources,
     groups: Sequence[AnomalyGroup],
-    clearer_examples: Mapping[str, Sequence[AnomalyExample]],
+    symptom_examples: Mapping[str, Sequence[AnomalyExample]],
 ) -> AnomalyExample | None:
     """Return the simplest example of the most serious group that has one."""
     history = sources.history
@@ -221,7 +213,7 @@ def _choose_example(
     has_total_order = history.header.order != "session"
 
     for group in groups:
-        candidates = list(clearer_examples.get(group.name, ()))
+        candidates = list(symptom_examples.get(group.name, ()))
         kind = _find_group_kind(result, group)
         if kind.is_lost_write and has_total_order:
             lost_writes = {*sources.lost_writes, *group.ops}
@@ -232,7 +224,8 @@ def _choose_example(
         own_anomalies = [anomaly for anomaly in anomalies if anomaly.name == group.name]
         candidates += find_slow_recoveries(history, own_anomalies, result.faults)
 
-        example = choose_example(history, kind, anomalies, candidates)
+        # The cases of a symptom take the place of the anomalies with its name.
+        example = choose_example(history, kind, () if group.name in symptom_examples else anomalies, candidates)
         if example is not None:
             example = add_observers(history.operations, example)
             if has_total_order:

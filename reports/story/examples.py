@@ -1,12 +1,11 @@
 """Chooses the example for a run's story: the simplest one that shows the worst finding.
 
 The checkers' anomalies are candidates, and `_Complexity` ranks them. A checker reports just one anomaly per key, so
-registers (here) and lists (`lists.py`) are also searched for simpler ones:
+registers are also searched for a simpler example of the same kind:
 
     write 5 → ok, then read → 3                3 was written once, and that was over before the write of 5 began
-    append 5 → ok, then read → [3]             a list only grows, so 5 is missing
 
-Both rules prove that the read missed the write, whatever else happened on that key. Whether the write is gone for good
+This proves that the read missed the write, whatever else happened on that key. Whether the write is gone for good
 is known from the checker of durability or from a node's log; only such a write is the example for a lost write.
 
 Limits: at most ROWS_MAX operations are searched, on the keys that the verdicts name.
@@ -88,10 +87,9 @@ def choose_example(
 ) -> AnomalyExample | None:
     """Return the simplest example among the `anomalies` of this `kind` and the `further` examples."""
     examples = list(further)
-    if kind.name != "two-holders":  # the checker's anomalies may be mere grants out of order; see `locks.py`
-        for anomaly in anomalies:
-            if anomaly.name == kind.name and (example := _example_from_anomaly(history.operations, anomaly, kind)):
-                examples.append(example)
+    for anomaly in anomalies:
+        if anomaly.name == kind.name and (example := _example_from_anomaly(history.operations, anomaly, kind)):
+            examples.append(example)
     return _find_simplest(examples, _find_final_reads(history.operations))
 
 

@@ -2,71 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 import msgspec
 
 from splitbrain.harness.verdicts.verdict import AnomalyKind
 from splitbrain.reports.story.structure import AnomalyGroup
 from splitbrain.reports.text import TITLE_LIMIT, sanitize
-
-# The story finds these in the history itself, where they explain a checker's anomalies more simply.
-LOST_APPEND: Final = AnomalyKind(
-    name="lost-append",
-    headline="Appended values disappeared",
-    single="An appended value disappeared",
-    one="appended value is gone",
-    many="appended values are gone",
-    severity=97,
-    cause="missing at the end",
-    witness="lost change",
-)
-MISSED_APPEND: Final = AnomalyKind(
-    name="missed-append",
-    headline="Appended values were missed",
-    single="An appended value was missed",
-    one="appended value was missed by a later read",
-    many="appended values were missed by a later read",
-    severity=96,
-    cause="stale read",
-)
-UNDELETED: Final = AnomalyKind(
-    name="undeleted",
-    headline="Deleted values came back",
-    single="A deleted value came back",
-    one="read shows a deleted value",
-    many="reads show a deleted value",
-    cause="stale read",
-)
-MISSED_PUT: Final = AnomalyKind(
-    name="missed-put",
-    headline="Finished writes were missed",
-    single="A finished write was missed",
-    one="answer missed a finished write",
-    many="answers missed a finished write",
-    cause="stale read",
-)
-REFUSED_PUT: Final = AnomalyKind(
-    name="aborted-read",
-    headline="A failed write was read",
-    one="read shows a failed write",
-    many="reads show a failed write",
-)
-NEVER_PUT: Final = AnomalyKind(
-    name="garbage-read",
-    headline="A value appeared that was never written",
-    one="read shows a value that was never written",
-    many="reads show a value that was never written",
-)
-LOCK_ORDER: Final = AnomalyKind(
-    name="lock-order",
-    headline="A lock was given out of order",
-    one="grant of a lock is out of order",
-    many="grants of locks are out of order",
-    severity=88,
-    cause="lost write",
-)
-OWN_KINDS: Final = (LOST_APPEND, MISSED_APPEND, UNDELETED, MISSED_PUT, REFUSED_PUT, NEVER_PUT, LOCK_ORDER)
 
 
 def with_count(

@@ -14,7 +14,6 @@ from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.verdicts.anomalies import list_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.story.build import StorySources
@@ -69,13 +68,11 @@ def read_run_contents(
     run: Run,
     result: Result,
     patterns: Mapping[str, str],
-    promises: RunPromises | None,
 ) -> RunContents:
     """Read a run directory, and leave out what cannot be read.
 
     Args:
         patterns: A regular expression for each kind of log event (see `logs.py`). If empty, COMMON_EVENTS are used.
-        promises: None if the system makes none.
     """
     environment = environment_traits(result.plan.get("on"))
     # The clocks of remote machines were never compared with ours.
@@ -94,7 +91,6 @@ def read_run_contents(
     sources = StorySources(
         history=history,
         events=events,
-        promises=promises,
         lost_writes=_read_lost_writes(run, result),
         tried=experiments.sentences,
         needed_faults=experiments.faults,

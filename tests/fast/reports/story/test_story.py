@@ -180,6 +180,41 @@ def test_a_lost_append_is_shown_with_two_transactions() -> None:
     assert [(shown.name, shown.client) for shown in story.operations] == [("T1", "p0"), ("T2", "p0")]
 
 
+def lost_append() -> History:
+    append = (0, "txn", [["append", "k", 1]], [["append", "k", 1]], "ok")
+    read = (1, "txn", [["r", "k", None]], [["r", "k", []]], "ok")
+    return make_history("list-append", [append, read, read, read], key=None)
+
+
+def test_the_verdict_carries_a_symptom_and_the_judge_says_whether_it_is_a_bug() -> None:
+    promises = RunPromises("store", PromiseTable({}, guarantees=["transactions"]), {})
+    judged = with_findings(judge_by_model(lost_append()), promises)
+    result = msgspec.json.decode(judged.to_json(), type=Result)
+    [symptom] = result.verdicts[0].symptoms
+    assert [(case.earlier, case.culprit, case.key, case.value) for case in symptom.cases] == [(0, 2, "k", 1)]
+    assert [(finding.kind.name, finding.promised) for finding in result.symptoms] == [("lost-append", True)]
+    assert "lost-append" not in [finding.kind.name for finding in result.findings]
+    story = build_story(result, StorySources(lost_append()))
+    assert (story.headline, story.why.promised) == ("An appended value disappeared", True)
+
+
+def test_a_result_that_was_stored_without_symptoms_is_told_by_its_anomalies() -> None:
+    stored = msgspec.json.decode(judge_by_model(lost_append()).to_json())
+    del stored["symptoms"], stored["verdicts"][0]["symptoms"]
+    story = build_story(msgspec.convert(stored, Result), StorySources(lost_append()))
+    assert story.headline == "A transaction missed an earlier one"
+    assert story.operations
+
+
+def test_a_stored_symptom_cannot_steer_the_terminal_or_name_operations_that_do_not_exist() -> None:
+    stored = msgspec.json.decode(judge_by_model(lost_append()).to_json())
+    [symptom] = stored["verdicts"][0]["symptoms"]
+    symptom["summary"] = "\x1b[2J$client $unknown"
+    symptom["cases"].append({"culprit": 99, "earlier": 77})
+    story = build_story(msgspec.convert(stored, Result), StorySources(lost_append()))
+    assert story.summary == "\\u001b[2Jp1 $unknown"
+
+
 def write_skew() -> History:
     """Two overlapping transactions, of which neither saw what the other one appended."""
     events = [

@@ -18,15 +18,36 @@ from bisect import bisect_right
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from splitbrain.checkers.core.calls import Call
+from splitbrain.checkers.core.symptoms import ROWS_MAX, read_call
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import Interner
-from splitbrain.reports.story.calls import ClientCall, format_call_value, read_call
-from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample, describe_delay
-from splitbrain.reports.text import format_name
+from splitbrain.harness.verdicts.guarantees import STRICT
+from splitbrain.harness.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, Verdict
 
 ELEMENTS_MAX: Final = 5_000_000
 READS_MIN: Final = 3
+
+LOST_APPEND: Final = AnomalyKind(
+    name="lost-append",
+    headline="Appended values disappeared",
+    single="An appended value disappeared",
+    one="appended value is gone",
+    many="appended values are gone",
+    severity=97,
+    cause="missing at the end",
+    witness="lost change",
+)
+MISSED_APPEND: Final = AnomalyKind(
+    name="missed-append",
+    headline="Appended values were missed",
+    single="An appended value was missed",
+    one="appended value was missed by a later read",
+    many="appended values were missed by a later read",
+    severity=96,
+    cause="stale read",
+)
 
 
 class _ListAppend(NamedTuple):
@@ -34,7 +55,7 @@ class _ListAppend(NamedTuple):
 
     token: Any
     value: Any
-    call: ClientCall
+    call: Call
 
 
 @dataclass
@@ -47,39 +68,38 @@ class _ListHistory:
     """
 
     key: Any
-    reads: list[ClientCall] = field(default_factory=list)
+    reads: list[Call] = field(default_factory=list)
     appends: list[_ListAppend] = field(default_factory=list)
     last_seen: dict[Any, int] = field(default_factory=dict)
 
 
-@dataclass(frozen=True)
-class MissingAppends:
-    """The number of acknowledged appends, and an example for each one that is gone or was missed."""
-
-    total: int
-    gone: tuple[AnomalyExample, ...]
-    missed: tuple[AnomalyExample, ...]
-
-
-def find_missing_appends(history: History) -> MissingAppends | None:
-    """Find the appends that all later reads lack; None if the history has no lists, or is too long."""
+def find_missing_appends(history: History, _verdict: Verdict) -> list[Symptom]:
+    """Find the appends that all later reads lack. There are none if the history has no lists, or is too long."""
     operations = history.operations
-    if "txn" not in operations.fs or len(operations) > ROWS_MAX:
-        return None
+    if history.header.level not in ("", STRICT.name) or "txn" not in operations.fs or len(operations) > ROWS_MAX:
+        return []
     lists = _collect_lists(operations)
     if lists is None:
-        return None
+        return []
     gone = []
     missed = []
     for list_history in lists:
         for append in list_history.appends:
             reads = _find_reads_without(list_history, append)
             if len(reads) >= READS_MIN:
-                gone.append(_make_example(list_history.key, append, reads, state="gone"))
+                gone.append(_make_case(list_history.key, append, reads))
             elif reads:
-                missed.append(_make_example(list_history.key, append, reads, state="missing"))
+                missed.append(_make_case(list_history.key, append, reads))
+
     total = sum(len(list_history.appends) for list_history in lists)
-    return MissingAppends(total=total, gone=tuple(gone), missed=tuple(missed))
+    symptoms = []
+    if gone:
+        symptoms.append(_make_symptom(LOST_APPEND, gone, total, state="gone"))
+    if missed:
+        # That a client missed its own append says more than that some client missed one, but less than a loss.
+        yields_to = "" if gone else "missed-own-write"
+        symptoms.append(_make_symptom(MISSED_APPEND, missed, total, state="missing", yields_to=yields_to))
+    return symptoms
 
 
 def _collect_lists(operations: Operations) -> list[_ListHistory] | None:
@@ -89,7 +109,7 @@ def _collect_lists(operations: Operations) -> list[_ListHistory] | None:
     for row in range(len(operations)):
         checkpoint()
         call = read_call(operations, row)
-        if call.f != "txn" or call.status != "ok" or not isinstance(call.result, list):
+        if call.f != "txn" or not call.ok or not isinstance(call.result, list):
             continue
         for step in call.result:
             if not isinstance(step, list) or len(step) != 3 or step[0] not in ("r", "append"):
@@ -102,34 +122,37 @@ def _collect_lists(operations: Operations) -> list[_ListHistory] | None:
                 elements = frozenset(map(Interner.token, value or ()))
                 element_count += len(elements)
                 list_history.reads.append(call)
-                list_history.last_seen |= dict.fromkeys(elements, call.index)
+                list_history.last_seen |= dict.fromkeys(elements, call.invoke)
         if element_count > ELEMENTS_MAX:
             return None
     return list(lists.values())
 
 
-def _find_reads_without(list_history: _ListHistory, append: _ListAppend) -> list[ClientCall]:
+def _find_reads_without(list_history: _ListHistory, append: _ListAppend) -> list[Call]:
     """Return the reads that began after an append was acknowledged, and after the last read that showed its value."""
-    first = bisect_right(list_history.reads, append.call.response, key=lambda read: read.index)
+    first = bisect_right(list_history.reads, append.call.response, key=lambda read: read.invoke)
     last_seen = list_history.last_seen.get(append.token, -1)
-    return [read for read in list_history.reads[first:] if read.index > last_seen]
+    return [read for read in list_history.reads[first:] if read.invoke > last_seen]
 
 
-def _make_example(key: Any, append: _ListAppend, reads: list[ClientCall], state: str) -> AnomalyExample:
+def _make_case(key: Any, append: _ListAppend, reads: list[Call]) -> SymptomCase:
     """Pair an append with the first read that lacks it. A read of the same client is preferred."""
     writer = append.call
     reader = next((read for read in reads if read.process == writer.process), reads[0])
-    value = format_call_value(append.value)
-    summary = (
-        f"{writer.client}'s append of {value} to {format_name(key, 24)} was acknowledged. "
-        f"{describe_delay(writer, reader)} {reader.client} read the list, and {value} was {state}."
-    )
-    return AnomalyExample(
-        calls=(writer, reader),
-        decisive=reader,
-        summary=summary,
-        ending=f". {value} is {state}.",
-        missed=writer,
-        value=value,
-        keys=(key,),
+    return SymptomCase(culprit=reader.invoke, earlier=writer.invoke, key=key, value=append.value)
+
+
+def _make_symptom(kind: AnomalyKind, cases: list[SymptomCase], total: int, state: str, yields_to: str = "") -> Symptom:
+    return Symptom(
+        kind=kind,
+        cases=tuple(cases),
+        guarantee=STRICT.name,
+        out_of=total,
+        yields_to=yields_to,
+        shows_missing_value=True,
+        summary=(
+            "$earlier_client's append of $value to $name was acknowledged. "
+            f"$delay $client read the list, and $value was {state}."
+        ),
+        ending=f". $value is {state}.",
     )

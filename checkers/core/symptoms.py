@@ -1,0 +1,73 @@
+"""Asks a checker how its violation looks to the clients. See `Symptom`.
+
+The searches run only after a violation, on at most ROWS_MAX operations.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Final, Protocol, runtime_checkable
+
+import numpy as np
+from msgspec.structs import replace
+
+from splitbrain.checkers.core.calls import Call
+from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
+from splitbrain.checkers.core.recheck import CheckerWrapper
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
+from splitbrain.harness.history import History, Operations
+from splitbrain.harness.history.operations import Interner
+from splitbrain.harness.verdicts.verdict import Symptom, Verdict
+
+ROWS_MAX: Final = 200_000
+
+
+@runtime_checkable
+class FindsSymptoms(Protocol):
+    """A checker that can describe some of its violations more simply."""
+
+    def find_symptoms(self, history: History, verdict: Verdict, /) -> Sequence[Symptom]:
+        """Search a history for the symptoms of an invalid verdict, and return the most telling first."""
+
+
+def with_symptoms(history: History, verdict: Verdict, checker: Checker | None, budget: Budget) -> Verdict:
+    """Add its symptoms to a violation. If the time runs out, it has none."""
+    while isinstance(checker, CheckerWrapper):
+        checker = checker.checker
+    if verdict.answer != "invalid" or not isinstance(checker, FindsSymptoms):
+        return verdict
+    if history.header.order == "session":
+        return verdict  # the searches need an order between the events of different clients
+    try:
+        with deadline_after(budget.limit_s(RECHECK_ENDS)):
+            return replace(verdict, symptoms=tuple(checker.find_symptoms(history, verdict)))
+    except TimeIsUp:
+        return verdict
+
+
+def read_calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[Call]]:
+    """Yield the calls on each of these keys, up to ROWS_MAX calls in all."""
+    codes = {Interner.token(key): code for code, key in enumerate(operations.keys)}
+    rows_left = ROWS_MAX
+    for token in dict.fromkeys(map(Interner.token, keys)):
+        checkpoint()
+        rows = np.flatnonzero(operations.key == codes[token]).tolist() if token in codes else []
+        rows_left -= len(rows)
+        if rows_left < 0:
+            return
+        yield [read_call(operations, row) for row in rows]
+
+
+def read_call(operations: Operations, row: int) -> Call:
+    """Gather one row of the history's columns into a call, without its error."""
+    return Call(
+        invoke=int(operations.invoke[row]),
+        response=int(operations.response[row]),
+        status=int(operations.status[row]),
+        f=operations.fs[operations.f[row]],
+        key=operations.keys[operations.key[row]],
+        argument=operations.values[operations.argument[row]],
+        result=operations.values[operations.result[row]],
+        error="",
+        process=operations.names[operations.process[row]],
+    )

@@ -1,0 +1,121 @@
+"""Says more exactly why a get of the model `kv` is not linearizable, where a few operations show it.
+
+    put x → ok, then delete → ok, then get → x        a deleted value came back
+    put x → ok, then put y → ok, then get → x         a finished write was missed
+    get → x, and nobody put x                         a value appeared that was never written
+
+Limits: keys with appends are not explained, since a value may then have many writers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from splitbrain.checkers.core.calls import Call
+from splitbrain.checkers.core.symptoms import read_calls_by_key
+from splitbrain.harness.history import History
+from splitbrain.harness.history.operations import FAIL
+from splitbrain.harness.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, Verdict
+
+UNDELETED: Final = AnomalyKind(
+    name="undeleted",
+    headline="Deleted values came back",
+    single="A deleted value came back",
+    one="read shows a deleted value",
+    many="reads show a deleted value",
+    cause="stale read",
+)
+MISSED_PUT: Final = AnomalyKind(
+    name="missed-put",
+    headline="Finished writes were missed",
+    single="A finished write was missed",
+    one="answer missed a finished write",
+    many="answers missed a finished write",
+    cause="stale read",
+)
+REFUSED_PUT: Final = AnomalyKind(
+    name="aborted-read",
+    headline="A failed write was read",
+    one="read shows a failed write",
+    many="reads show a failed write",
+)
+NEVER_PUT: Final = AnomalyKind(
+    name="garbage-read",
+    headline="A value appeared that was never written",
+    one="read shows a value that was never written",
+    many="reads show a value that was never written",
+)
+
+_ANOMALY: Final = "non-linearizable"
+_GET: Final = "$client read $key and found $answer"
+_SUMMARIES: Final = {
+    UNDELETED: f"$earlier_client's deletion of $key was acknowledged. $delay {_GET}.",
+    MISSED_PUT: f"$earlier_client's write of $value to $key was acknowledged. $delay {_GET}.",
+    REFUSED_PUT: f"{_GET}, but that change had been refused.",
+    NEVER_PUT: f"{_GET}, but nobody had written that.",
+}
+_ENDINGS: Final = {UNDELETED: ": $answer, the deleted value."}
+
+
+def find_wrong_gets(history: History, verdict: Verdict) -> list[Symptom]:
+    """Sort the anomalies whose culprit is a get by the rule that explains it."""
+    if history.header.model != "kv":
+        return []
+    cases_by_kind: dict[AnomalyKind, list[SymptomCase]] = {}
+    anomalies = [anomaly for anomaly in verdict.anomalies if anomaly.name == _ANOMALY]
+    for anomaly in anomalies:
+        for calls in read_calls_by_key(history.operations, [anomaly.key]):
+            get = next((call for call in calls if call.invoke == anomaly.culprit and call.f == "get"), None)
+            if get is None or any(call.f == "append" for call in calls):
+                continue
+            explanation = _explain_get(get, calls, history.header.initial)
+            if explanation is not None:
+                kind, case = explanation
+                cases_by_kind.setdefault(kind, []).append(case)
+    return [_make_symptom(kind, cases) for kind, cases in cases_by_kind.items()]
+
+
+def _make_symptom(kind: AnomalyKind, cases: Sequence[SymptomCase]) -> Symptom:
+    return Symptom(
+        kind=kind,
+        relation="splits",
+        anomaly=_ANOMALY,
+        cases=tuple(cases),
+        summary=_SUMMARIES[kind],
+        ending=_ENDINGS.get(kind, ""),
+    )
+
+
+def _explain_get(get: Call, calls: Sequence[Call], initial: Any) -> tuple[AnomalyKind, SymptomCase] | None:
+    """Apply the rules to a get, given all operations on its key."""
+    value = _normalize(get.result)
+    changes = [call for call in calls if call.f != "get" and call.invoke < get.response]
+    attempts = [change for change in changes if _value_after(change) == value]
+    writers = [change for change in attempts if change.status != FAIL]
+    case = SymptomCase(culprit=get.invoke, key=get.key)
+
+    if not writers and value != _normalize(initial):
+        if attempts:
+            return REFUSED_PUT, replace(case, earlier=attempts[-1].invoke)
+        return NEVER_PUT, case
+
+    # The get missed the last finished change if every write of its value was over before that change began.
+    finished = [change for change in changes if change.ok and change.response < get.invoke]
+    if not finished or any(writer.response > finished[-1].invoke for writer in writers):
+        return None
+    missed = finished[-1]
+    last_writer = writers[-1].invoke if writers else None
+    kind = UNDELETED if missed.f == "delete" else MISSED_PUT
+    return kind, replace(case, earlier=missed.invoke, context=last_writer, value=missed.argument)
+
+
+def _value_after(change: Call) -> Any:
+    return "" if change.f == "delete" else _normalize(change.argument)
+
+
+def _normalize(value: Any) -> Any:
+    """Treat null as the empty string, as the model does."""
+    return "" if value is None else value
