@@ -7,18 +7,15 @@ if that is possible and the system is meant to survive it. A system that keeps n
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.faults.catalogue import available_faults, find_fault
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.episodes import EPISODES, find_episode, list_feasible
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import FAULT_FIELDS
-from splitbrain.harness.runs.promises import find_promised, may_kill_all
-
-if TYPE_CHECKING:
-    from splitbrain.harness.runs.resolve import Test
+from splitbrain.harness.runs.promises import ResolvedTest, find_promised, may_kill_all
 
 NEEDED: Final = ("partition", "kill")
 """A default run that cannot inject these would test little. It is refused, with advice."""
@@ -45,7 +42,7 @@ def names_faults(fields: Collection[str]) -> bool:
     return any(name in fields for name in ("episodes", *FAULT_FIELDS))
 
 
-def drop_unasked_kills(test: Test, kinds: Collection[str], fields: Collection[str]) -> tuple[str, ...]:
+def drop_unasked_kills(test: ResolvedTest, kinds: Collection[str], fields: Collection[str]) -> tuple[str, ...]:
     """Return these kinds of faults, without kills and power failures if the user's own server keeps no data.
 
     Outside episodes they can hit all nodes at once. They stay if the user's `fields` name faults or a target.
@@ -57,10 +54,13 @@ def drop_unasked_kills(test: Test, kinds: Collection[str], fields: Collection[st
     return tuple(kind for kind in kinds if not find_fault(kind).facts.crashes)
 
 
-def with_default_faults(test: Test) -> Plan:
-    """Return the test's plan with the default episodes; unchanged if its cluster cannot be cut or killed."""
+def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:
+    """Return the test's plan with the default episodes; unchanged if its cluster cannot be cut or killed.
+
+    Args:
+        available: The kinds of faults that its environment can inject.
+    """
     plan = test.plan
-    available = available_faults(test.build_environment(), plan.options)
     kinds = [kind for kind in KINDS if kind in available]
     if plan.nodes == 1 or not set(NEEDED).issubset(kinds):
         return plan

@@ -18,7 +18,13 @@ import msgspec
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords, registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, suggest_name
-from splitbrain.harness.faults.catalogue import find_needs, system_faults, validate_faults, validate_names
+from splitbrain.harness.faults.catalogue import (
+    available_faults,
+    find_needs,
+    system_faults,
+    validate_faults,
+    validate_names,
+)
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
 from splitbrain.harness.interfaces.environment_kind import (
     Environment,
@@ -313,7 +319,8 @@ def _complete_plan(selection: Selection, *, nodes_are_set: bool) -> Plan:
 def _choose_faults(test: Test, fields: Fields, system: System) -> Plan:
     """Return the test's plan with the default faults, unless the user's fields or the system's defaults name some."""
     if not names_faults({*fields, *system.defaults}):
-        return with_default_faults(test)
+        available = available_faults(test.build_environment(), test.plan.options)
+        return with_default_faults(test, available)
     kinds = drop_unasked_kills(test, test.plan.nemesis, fields)
     return msgspec.structs.replace(test.plan, nemesis=kinds)
 
