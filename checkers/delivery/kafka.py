@@ -58,7 +58,7 @@ KINDS: Final = (
         one="message of a committed transaction is gone",
         many="messages of committed transactions are gone",
         severity=78,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="inconsistent-offsets",
@@ -66,7 +66,7 @@ KINDS: Final = (
         one="message shares its offset",
         many="messages share their offset",
         severity=77,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="duplicate",
@@ -74,7 +74,7 @@ KINDS: Final = (
         one="extra copy of a message",
         many="extra copies of messages",
         severity=76,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="invented-message",
@@ -89,7 +89,6 @@ KINDS: Final = (
         one="read came before the commit",
         many="reads came before the commit",
         severity=74,
-        cause="stale read",
     ),
     AnomalyKind(
         name="circular-read",
@@ -97,7 +96,6 @@ KINDS: Final = (
         one="cycle of reads",
         many="cycles of reads",
         severity=73,
-        cause="stale read",
     ),
     AnomalyKind(
         name="processed-twice",
@@ -113,7 +111,7 @@ KINDS: Final = (
         one="poll went past messages that its group had not got",
         many="polls went past messages that their group had not got",
         severity=72,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="offset-goes-back",
@@ -121,7 +119,7 @@ KINDS: Final = (
         one="message was stored before an older one",
         many="messages were stored before older ones",
         severity=70,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="poll-skip",
@@ -129,7 +127,7 @@ KINDS: Final = (
         one="poll skipped messages",
         many="polls skipped messages",
         severity=72,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="nonmonotonic-poll",
@@ -137,7 +135,7 @@ KINDS: Final = (
         one="poll went back",
         many="polls went back",
         severity=71,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="nonmonotonic-send",
@@ -145,7 +143,7 @@ KINDS: Final = (
         one="message overtook an earlier one",
         many="messages overtook earlier ones",
         severity=70,
-        cause="stale read",
+        cause="lost write",
     ),
 )
 _WITHIN_ONE_OPERATION: Final = tuple(

@@ -68,7 +68,7 @@ KINDS: Final = (
         one="key vanished",
         many="keys vanished",
         severity=73,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="resurrected-key",
@@ -76,7 +76,7 @@ KINDS: Final = (
         one="deletion found a key that could not have existed",
         many="deletions found a key that could not have existed",
         severity=72,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="revision-goes-back",
@@ -84,7 +84,7 @@ KINDS: Final = (
         one="write got a revision that the store had passed",
         many="writes got a revision that the store had passed",
         severity=71,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="missing-event",
@@ -92,7 +92,7 @@ KINDS: Final = (
         one="event is missing",
         many="events are missing",
         severity=68,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="partial-transaction",
@@ -100,7 +100,7 @@ KINDS: Final = (
         one="transaction was delivered in part",
         many="transactions were delivered in part",
         severity=70,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="divergent-event",
@@ -108,7 +108,7 @@ KINDS: Final = (
         one="conflict about a revision",
         many="conflicts about revisions",
         severity=69,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="lost-event",
@@ -116,7 +116,7 @@ KINDS: Final = (
         one="stream lost events",
         many="streams lost events",
         severity=68,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="resume-gap",
@@ -124,7 +124,7 @@ KINDS: Final = (
         one="stream lost its first events",
         many="streams lost their first events",
         severity=67,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="invented-event",
@@ -139,7 +139,7 @@ KINDS: Final = (
         one="stream repeated events",
         many="streams repeated events",
         severity=65,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="unordered-event",
@@ -147,7 +147,7 @@ KINDS: Final = (
         one="stream reordered events",
         many="streams reordered events",
         severity=64,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="split-revision",
@@ -155,7 +155,7 @@ KINDS: Final = (
         one="stream split a revision",
         many="streams split a revision",
         severity=63,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="wrong-filter",
@@ -163,7 +163,6 @@ KINDS: Final = (
         one="stream delivered events that were not asked for",
         many="streams delivered events that were not asked for",
         severity=62,
-        cause="stale read",
     ),
     AnomalyKind(
         name="bad-bookmark",
@@ -179,7 +178,7 @@ KINDS: Final = (
         one="stream delivered a wrong previous value",
         many="streams delivered a wrong previous value",
         severity=60,
-        cause="stale read",
+        cause="lost write",
     ),
 )
 

@@ -69,7 +69,6 @@ KINDS: Final = (
         one="bound on success was missed",
         many="bounds on success were missed",
         severity=43,
-        cause="stale read",
     ),
     AnomalyKind(
         name="long-outage",
@@ -77,7 +76,6 @@ KINDS: Final = (
         one="outage was too long",
         many="outages were too long",
         severity=41,
-        cause="stale read",
     ),
     AnomalyKind(
         name="slow-recovery",
@@ -85,7 +83,6 @@ KINDS: Final = (
         one="recovery took too long",
         many="recoveries took too long",
         severity=40,
-        cause="stale read",
     ),
 )
 

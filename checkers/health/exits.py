@@ -42,7 +42,6 @@ EXITED: Final = AnomalyKind(
     one="server exited unasked",
     many="unasked exits of servers",
     severity=46,
-    cause="stale read",
 )
 NOT_BACK: Final = AnomalyKind(
     name="server-not-back",
@@ -51,7 +50,6 @@ NOT_BACK: Final = AnomalyKind(
     one="server did not come back",
     many="servers did not come back",
     severity=45,
-    cause="stale read",
 )
 INFO: Final = CheckerInfo(name="servers", guarantees=(GUARANTEE,), kinds=(EXITED, NOT_BACK))
 

@@ -54,7 +54,6 @@ KINDS: Final = (
         one="log line reports a crash",
         many="log lines report a crash",
         severity=44,
-        cause="stale read",
     ),
 )
 

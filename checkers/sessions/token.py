@@ -40,7 +40,7 @@ KINDS: Final = (
         one="answer of a node that claimed to be up to date was old",
         many="answers of nodes that claimed to be up to date were old",
         severity=84,
-        cause="stale read",
+        cause="lost write",
     ),
     AnomalyKind(
         name="token-ignored",
@@ -56,7 +56,7 @@ KINDS: Final = (
         one="answer of a later generation lacked a value that another node had served",
         many="answers of later generations lacked a value that another node had served",
         severity=82,
-        cause="stale read",
+        cause="lost write",
     ),
 )
 

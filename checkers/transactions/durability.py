@@ -40,7 +40,7 @@ LOST: Final = AnomalyKind(
     counted="anomalies",
     out_of="appends",
     breaks=GUARANTEE,
-    cause="stale read",
+    cause="lost write",
 )
 
 
