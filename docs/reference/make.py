@@ -13,7 +13,6 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final
 
-from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness import cli
 from splitbrain.harness.base import registry
 from splitbrain.harness.cli import demo, matrix, run_options, runs
@@ -26,9 +25,9 @@ from splitbrain.harness.interfaces.environment_kind import all_environments
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.judging import suites
+from splitbrain.harness.judging.findings import list_installed_kinds
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import select
-from splitbrain.harness.verdicts.verdict import AnomalyKind
 
 HERE: Final = Path(__file__).parent
 NOTICE: Final = "<!-- `make reference` writes this page from the code. Change the code, not the page. -->"
@@ -316,19 +315,14 @@ def describe_checkers() -> Blocks:
     yield format_table(["model", "what it is", "its checkers", "cost"], rows)
 
     yield "## Anomalies"
-    yield "`verdict.json` uses these names. The most severe one, which is first here, gives a run its headline."
-    rows = [[f"`{kind.name}`", escape(kind.headline)] for kind in _list_anomaly_kinds()]
-    yield format_table(["anomaly", "headline"], rows)
-
-
-def _list_anomaly_kinds() -> list[AnomalyKind]:
-    """The kinds of anomalies of all checkers, the most severe first."""
-    kinds = {kind.name: kind for kind in COMMON_KINDS}
-    for name in registry.names("checkers"):
-        checker = registry.load("checkers", name)()
-        for kind in checker.info.kinds:
-            kinds.setdefault(kind.name, kind)
-    return sorted(kinds.values(), key=lambda kind: (-kind.severity, kind.name))
+    yield (
+        "`verdict.json` uses these names. The most severe one, which is first here, gives a run its headline, unless"
+        " another one is a bug. The cause says which settings"
+        " [excuse it](../how-to/writing-a-checker.md#choose-the-cause)."
+    )
+    kinds = sorted(list_installed_kinds(), key=lambda kind: (-kind.severity, kind.name))
+    rows = [[f"`{kind.name}`", escape(kind.headline), kind.cause] for kind in kinds]
+    yield format_table(["anomaly", "headline", "cause"], rows)
 
 
 # ── Markdown ─────────────────────────────────────────────────────────────────────────────────────────────────────────
