@@ -18,8 +18,6 @@ CLOCK_METHOD: Final = Option(
     help="docker, local: how clocks are shifted; auto: vdso on x86-64, else libfaketime",
     choices=("auto", "vdso", "libfaketime"),
 )
-RATE_FAULTS: Final = ("clock-drift", "clock-freeze")
-CLOCK_FAULTS: Final = ("clock", "clock-strobe", *RATE_FAULTS)
 X86_64: Final = "x86_64"
 REMEDY: Final = "use --clock-method vdso on an x86-64 machine"
 
@@ -33,16 +31,16 @@ def uses_faketime(options: Mapping[str, Any], architecture: str) -> bool:
 
 
 def find_lacking_clocks(options: Mapping[str, Any], architecture: str, system: System | None) -> dict[str, str]:
-    """By kind, the clock faults that the chosen method cannot inject, each with "problem; remedy"."""
+    """Return "problem; remedy" for "clocks" or for their "rates", if the chosen method cannot change them."""
     if not uses_faketime(options, architecture):
         if architecture == X86_64:
             return {}
-        return dict.fromkeys(CLOCK_FAULTS, f"vdso needs x86-64, not {architecture}; use --clock-method libfaketime")
+        return {"clocks": f"vdso needs x86-64, not {architecture}; use --clock-method libfaketime"}
     if system is not None and not system.uses_libc_clock:
-        return dict.fromkeys(CLOCK_FAULTS, describe_unreachable(f"{system.name} reads the time without the C library"))
+        return {"clocks": describe_unreachable(f"{system.name} reads the time without the C library")}
     if options.get("clocks") == "all":
-        return dict.fromkeys(CLOCK_FAULTS, f"libfaketime shifts only wall clocks; leave out --clocks all, or {REMEDY}")
-    return dict.fromkeys(RATE_FAULTS, f"with libfaketime, clocks only jump; {REMEDY}")
+        return {"clocks": f"libfaketime shifts only wall clocks; leave out --clocks all, or {REMEDY}"}
+    return {"rates": f"with libfaketime, clocks only jump; {REMEDY}"}
 
 
 def describe_unreachable(reason: str) -> str:

@@ -212,13 +212,13 @@ def _check_base_image(client: DockerClient, chosen: str | None) -> Diagnosis:
 
 def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Iterator[Diagnosis]:
     """Yield a diagnosis for each fault: the option that it needs if it works here, or else the reason and a remedy."""
-    from splitbrain.harness.faults.catalogue import general_faults
+    from splitbrain.harness.faults.catalogue import find_lacking_kinds, general_faults
 
     lacking: Mapping[str, str] = {}
     lacking_by_default: Mapping[str, str] = {}
     if isinstance(environment, Tunable):
-        lacking = environment.lacking(options)
-        lacking_by_default = environment.lacking({})
+        lacking = find_lacking_kinds(environment.lacking(options))
+        lacking_by_default = find_lacking_kinds(environment.lacking({}))
     name = environment.name
     is_simulated = find_environment(name).is_simulated
     docker_faults = find_environment("docker")(0, None).faults

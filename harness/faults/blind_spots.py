@@ -5,18 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from splitbrain.harness.faults.catalogue import available_faults
 from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Tunable
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS, POWER_OFF, Tunable
 
 BUGS: Final = {
-    "partition": "Bugs that need a partition, such as two leaders,",
-    "kill": "Bugs in recovery after a crash",
-    "power": "A missing fsync",
-    "clock": "Bugs that need a wrong clock, such as leases that last too long,",
+    "net": "Bugs that need a partition, such as two leaders,",
+    "processes": "Bugs in recovery after a crash",
+    POWER_OFF: "A missing fsync",
+    "clocks": "Bugs that need a wrong clock, such as leases that last too long,",
     CRASH_POINTS: "Bugs that need a crash between two file operations",
 }
-"""For each fault: the bugs that need it, as the subject of a sentence."""
+"""For each thing that faults use: the bugs that need it, as the subject of a sentence."""
 
 
 def describe_blind_spots(environment: Environment, options: Mapping[str, Any]) -> list[str]:
@@ -24,16 +23,18 @@ def describe_blind_spots(environment: Environment, options: Mapping[str, Any]) -
 
     The environment need not have started anything. `options` are the plan's options.
     """
-    available = available_faults(environment, options)
+    offered = set(environment.faults)
+    if "disks" in offered:
+        offered.add(POWER_OFF)
     lacking = environment.lacking(options) if isinstance(environment, Tunable) else {}
     sentences = []
-    for fault in BUGS:
-        if fault not in available:
-            reason = lacking.get(fault, f"{environment.name} has no such fault; use --on local as root, or --on docker")
-            sentences.append(describe_blind_spot(fault, reason))
+    for need in BUGS:
+        if need in lacking or need not in offered:
+            reason = lacking.get(need, f"{environment.name} has no such fault; use --on local as root, or --on docker")
+            sentences.append(describe_blind_spot(need, reason))
     return sentences
 
 
-def describe_blind_spot(fault: str, reason: str) -> str:
-    """Say which bugs cannot be found, because this fault (a key of BUGS) is missing for this reason."""
-    return f"{BUGS[fault]} cannot be found here: {reason}."
+def describe_blind_spot(need: str, reason: str) -> str:
+    """Say which bugs cannot be found, because `need`, a key of BUGS, is missing for this reason."""
+    return f"{BUGS[need]} cannot be found here: {reason}."

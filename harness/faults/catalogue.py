@@ -63,8 +63,15 @@ def available_faults(environment: Environment, options: Mapping[str, Any]) -> fr
     if CRASH_POINTS in offered:
         available.add(CRASH_POINTS)
     if isinstance(environment, Tunable):
-        available -= environment.lacking(options).keys()
+        available -= find_lacking_kinds(environment.lacking(options)).keys()
     return frozenset(available)
+
+
+def find_lacking_kinds(lacking: Mapping[str, str]) -> dict[str, str]:
+    """Map each general kind of fault that an environment's `lacking` rules out, and CRASH_POINTS, to the reason."""
+    reasons = {name: kind.why_lacking(lacking) for name, kind in general_faults().items()}
+    reasons[CRASH_POINTS] = lacking.get(CRASH_POINTS, "")
+    return {name: reason for name, reason in reasons.items() if reason}
 
 
 def find_needs(plan: Plan) -> frozenset[str]:
@@ -100,7 +107,7 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
 
     Args:
         offered: What the environment and the system let faults do, as in `FaultKind.needs`.
-        lacking: The kinds of faults that the environment cannot inject on this machine, each with the reason.
+        lacking: What the environment lacks on this machine, each with the reason; see `Tunable.lacking`.
 
     Raises:
         PlanError: The environment or the system lacks something that a fault needs.
@@ -127,8 +134,8 @@ def _validate_needs(plan: Plan, name: str, offered: Set[str], lacking: Mapping[s
         raise PlanError(f"{plan.system} does not change its members, which the fault {name} needs.")
     if missing and kind.system and missing[0] == f"system {kind.system}":
         raise PlanError(f"The fault {name} only works with the system {kind.system}, not with {plan.system}.")
-    if name in lacking:
-        raise PlanError(f"The {plan.on} environment cannot inject {name}: {lacking[name]}.")
+    if reason := kind.why_lacking(lacking):
+        raise PlanError(f"The {plan.on} environment cannot inject {name}: {reason}.")
     if missing and missing[0] in INTERFACES:
         raise PlanError(f"The {plan.on} environment cannot inject {name}, because it does not control {missing[0]}.")
     if missing:

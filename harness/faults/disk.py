@@ -119,7 +119,14 @@ def nodes_to_damage(nodes: Sequence[str], seed: int) -> tuple[str, ...]:
 
 
 def _disk_fault(summary: str, breakage: str, damage: Damage) -> FaultKind:
-    return FaultKind(summary, needs=NEEDS, make=partial(BrokenDisk, breakage=breakage), holds=True, damage=damage)
+    return FaultKind(
+        summary,
+        needs=NEEDS,
+        make=partial(BrokenDisk, breakage=breakage),
+        holds=True,
+        uses={f"disk {breakage}"},
+        damage=damage,
+    )
 
 
 DISK_FULL: Final = _disk_fault("fill disks", "full", damage="while active")

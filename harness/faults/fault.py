@@ -27,7 +27,7 @@ import msgspec
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.history.fault_facts import Damage, Effect, FaultFacts, Verbs
-from splitbrain.harness.interfaces.protocols import Cluster, RunsPrograms
+from splitbrain.harness.interfaces.protocols import POWER_OFF, Cluster, RunsPrograms
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.randomness.streams import Random
@@ -142,6 +142,8 @@ class FaultKind:
             node, and link faults with the same slot never overlap. "" if the fault conflicts with no other.
         target: A fixed target that overrides the plan's; "" for none.
         hits_programs: Whether it can hit one program of a node, if the target names one.
+        uses: The parts of a capability that it uses, if some machines lack just those: "memory limit", or "disk " and
+            a breakage, as in "disk full".
         is_instant: Whether it is a plain kill, power failure or cut, which the simulation can inject inside the very
             call that triggers it.
         effect, damage, loses_unsynced, noun, verbs: What checkers and reports know of it; see `FaultFacts`.
@@ -157,6 +159,7 @@ class FaultKind:
     slot: str = ""
     target: str = ""
     hits_programs: bool = False
+    uses: Set[str] = frozenset()
     is_instant: bool = False
     effect: Effect = "other"
     damage: Damage = "none"
@@ -181,6 +184,13 @@ class FaultKind:
             noun=self.noun,
             verbs=self.verbs,
         )
+
+    def why_lacking(self, lacking: Mapping[str, str]) -> str:
+        """Return the reason in an environment's `lacking` that rules this kind out; "" if none does."""
+        requirements = [*sorted(self.needs), *sorted(self.uses)]
+        if self.loses_unsynced:
+            requirements.append(POWER_OFF)
+        return next((lacking[name] for name in requirements if name in lacking), "")
 
     @property
     def needs_process(self) -> bool:

@@ -146,6 +146,7 @@ MEMORY: Final = FaultKind(
     make=LittleMemory,
     holds=True,
     hits_programs=True,
+    uses={"memory limit"},
     damage="while active",
 )
 FREEZE: Final = FaultKind(

@@ -333,6 +333,8 @@ CAPABILITIES: Final[Mapping[str, type]] = {
     "rates": DriftsClocks,
 }
 """Capabilities by the name that faults use to require them."""
+POWER_OFF: Final = "power off"
+"""What an environment lacks if its disks cannot lose unsynced data on this machine."""
 
 
 class Cluster:
@@ -446,7 +448,10 @@ class Tunable(Protocol):
         """Return why it cannot start with these options and what to do about it; None if it can start."""
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        """Map each kind of fault that is unavailable with these options to the reason and the remedy."""
+        """Return "problem; remedy" for each thing that faults cannot use here with these options.
+
+        A key is a fault interface, a capability, CRASH_POINTS, POWER_OFF, or an entry of `FaultKind.uses`.
+        """
 
 
 @runtime_checkable

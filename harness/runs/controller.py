@@ -317,7 +317,7 @@ class Controller:
         if self._is_real:
             sentences += describe_blind_spots(self.environment, self.plan.options)
         if why_no_clocks:
-            sentences.append(describe_blind_spot("clock", why_no_clocks))
+            sentences.append(describe_blind_spot("clocks", why_no_clocks))
         unsupported = self._find_unsupported_operations()
         if unsupported:
             sentences.append(_describe_unsupported(self.plan, unsupported))

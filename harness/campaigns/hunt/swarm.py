@@ -487,7 +487,7 @@ class Swarm:
         """Say which classes of bugs no round can show, and how to change that."""
         sentences = describe_blind_spots(self.test.build_environment(), self.plan.options)
         if self.plan.nodes == 1:
-            sentences = [sentence for sentence in sentences if not sentence.startswith(BUGS["partition"])]
+            sentences = [sentence for sentence in sentences if not sentence.startswith(BUGS["net"])]
         if not may_kill_all(self.test):
             reason = "durability is not promised with these options"
             if "server" in self.plan.options:

@@ -1,6 +1,6 @@
 """Finds out which faults the `docker` environment can inject on this machine with the given options.
 
-    find_lacking_faults({"disk": "image"})["power"]    "each node needs its own disk; use --disk loop"
+    find_lacking_faults({"disk": "image"})[POWER_OFF]   "each node needs its own disk; use --disk loop"
 
 Each reason has the form "problem; remedy". `splitbrain run` uses it to refuse a plan, and `splitbrain doctor` prints
 it. The checks look at the current user, the available devices, and the engine's processor and kernel.
@@ -23,7 +23,7 @@ from splitbrain.harness.environments.docker.engine import find_machine
 from splitbrain.harness.environments.docker.host import MINIMAL_ENVIRONMENT, why_no_host_access
 from splitbrain.harness.environments.docker.trials import fails_on_engine
 from splitbrain.harness.environments.docker.volume import why_no_loop_device
-from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.interfaces.protocols import POWER_OFF, Option
 from splitbrain.harness.interfaces.system import System
 
 OPTIONS: Final = (
@@ -51,34 +51,24 @@ OPTIONS: Final = (
     Option("capture", default=False, help="docker: write each node's packets to nodes/<node>/packets.pcap"),
 )
 """The environment's options."""
-LOOP_DISK_FAULTS: Final = ("power", "disk-full", "disk-read-only", "disk-slow", "disk-hung")
-QUEUE_FAULTS: Final = (
-    "packet",
-    "latency",
-    "loss",
-    "bandwidth",
-    "packet-reorder",
-    "packet-duplicate",
-    "packet-corrupt",
-    "clog",
-    "swizzle",
-)
-"""The faults that need the packet queue."""
+NEED_LOOP_DISKS: Final = (POWER_OFF, "disk full", "disk read-only", "disk slow", "disk hung")
+NEED_QUEUE: Final = ("shapes", "clogs")
+"""The capabilities that need the packet queue."""
 QUEUE_TRIAL: Final = "import sys; sys.path.insert(0, sys.argv[1]); import link_queue; link_queue.bind(7)"
 """Tries to bind a packet queue. Runs in a temporary network namespace."""
 NO_QUEUE: Final = "does not queue packets; load its module nfnetlink_queue"
 
 
 def find_lacking_faults(options: Mapping[str, Any], system: System | None = None) -> dict[str, str]:
-    """The reason and remedy for each unavailable fault; with a `system`, also for those that cannot affect it."""
-    reasons = {"freeze": "the engine stops processes, not a whole machine; use pause"}
+    """Return what `Tunable.lacking` does; with a `system`, also for faults that cannot affect it."""
+    reasons = {"freezes": "the engine stops processes, not a whole machine; use pause"}
     if reason := why_no_loop_disks(options):
-        reasons |= dict.fromkeys(LOOP_DISK_FAULTS, reason)
+        reasons |= dict.fromkeys(NEED_LOOP_DISKS, reason)
     reasons |= find_lacking_clocks(options, find_architecture(), system)
     if reason := _why_no_queue_on_engine():
-        reasons |= dict.fromkeys(QUEUE_FAULTS, reason)
-    if "disk-slow" not in reasons and not _can_throttle_disks():
-        reasons["disk-slow"] = "this kernel has no control group that throttles disks; boot one with blkio or io"
+        reasons |= dict.fromkeys(NEED_QUEUE, reason)
+    if "disk slow" not in reasons and not _can_throttle_disks():
+        reasons["disk slow"] = "this kernel has no control group that throttles disks; boot one with blkio or io"
     return reasons
 
 

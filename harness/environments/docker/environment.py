@@ -86,7 +86,7 @@ class DockerEnvironment(Environment):
         reasons = dict(find_lacking_faults(unprefix_options(options, self.name), self.system))
         if CRASH_POINTS in self.needs:
             why = "a process can have only one tracer; leave out crash points and watch_files"
-            reasons |= dict.fromkeys(("disk-error", "disk-lying-fsync"), why)
+            reasons |= dict.fromkeys(("disk error", "disk lying-fsync"), why)
         return reasons
 
     @asynccontextmanager

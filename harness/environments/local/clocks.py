@@ -16,7 +16,6 @@ from typing import Any, Final
 from splitbrain.harness.base import clock, commands
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.clock_methods import (
-    CLOCK_FAULTS,
     describe_unreachable,
     find_lacking_clocks,
     uses_faketime,
@@ -30,12 +29,12 @@ LIBFAKETIME_FOLDERS: Final = ("usr/lib*/faketime", "usr/lib/*/faketime", "usr/lo
 
 
 def find_lacking_local_clocks(options: Mapping[str, Any], system: System | None) -> dict[str, str]:
-    """By kind, the clock faults that don't work on this machine, each with "problem; remedy"."""
+    """Return "problem; remedy" for "clocks" or for their "rates", if they cannot be changed on this machine."""
     reasons = {}
     if commands.find_program("gcc") is None:
-        reasons = dict.fromkeys(CLOCK_FAULTS, "there is no 'gcc' on this machine; install gcc")
+        reasons = {"clocks": "there is no 'gcc' on this machine; install gcc"}
     elif uses_faketime(options, platform.machine()) and find_libfaketime() is None:
-        reasons = dict.fromkeys(CLOCK_FAULTS, "libfaketime is not on this machine; install libfaketime")
+        reasons = {"clocks": "libfaketime is not on this machine; install libfaketime"}
     return reasons | find_lacking_clocks(options, platform.machine(), system)
 
 

@@ -22,7 +22,7 @@ from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, uses_faketime
-from splitbrain.harness.environments.docker.availability import QUEUE_FAULTS, why_no_queue
+from splitbrain.harness.environments.docker.availability import NEED_QUEUE, why_no_queue
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.volume import Volume, plan_volumes
 from splitbrain.harness.environments.ledger import Ledger
@@ -43,9 +43,8 @@ from splitbrain.harness.environments.local.node import LocalNode, require_instal
 from splitbrain.harness.environments.server import read_tail
 from splitbrain.harness.environments.supervised import NodeProcesses, SupervisedCluster, start_nodes
 from splitbrain.harness.environments.traced_files import TracedFiles, why_no_tracing
-from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, list_capabilities
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS, POWER_OFF, Cluster, list_capabilities
 from splitbrain.harness.interfaces.system import System
 
 LOOPBACK = "127.0.0.1"
@@ -80,18 +79,17 @@ class LocalEnvironment(Environment):
             reasons[CRASH_POINTS] = reason
         reasons |= find_lacking_local_clocks(options, self.system)
         if reason := why_no_disks():
-            reasons["power"] = reason
+            reasons[POWER_OFF] = reason
         return reasons
 
     def _find_lacking_link_faults(self) -> Mapping[str, str]:
         """All network faults without namespaces; only shapes and clogs without a packet queue or ping."""
         if self.no_net:
-            network_faults = [kind for kind, fault in general_faults().items() if "net" in fault.needs]
-            return dict.fromkeys(network_faults, self.no_net)
+            return {"net": self.no_net}
         if reason := why_no_queue():
-            return dict.fromkeys(QUEUE_FAULTS, reason)
+            return dict.fromkeys(NEED_QUEUE, reason)
         if not commands.find_program("ping"):
-            return dict.fromkeys(QUEUE_FAULTS, "there is no 'ping' on this machine; install iputils-ping")
+            return dict.fromkeys(NEED_QUEUE, "there is no 'ping' on this machine; install iputils-ping")
         return {}
 
     def enter_namespace(self) -> None:

@@ -78,7 +78,7 @@ class SimEnvironment(Environment):
         return None
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        return {"memory": "the simulation does not count a process' memory"}
+        return {"memory limit": "the simulation does not count a process' memory"}
 
     def streams(self) -> Streams:
         return self._current_loop().streams

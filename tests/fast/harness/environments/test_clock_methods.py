@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.environments.clock_methods import CLOCK_FAULTS, RATE_FAULTS, find_lacking_clocks, uses_faketime
+from splitbrain.harness.environments.clock_methods import find_lacking_clocks, uses_faketime
 from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.environments.docker.engine import EngineMachine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
@@ -43,9 +43,9 @@ def test_libfaketime_is_for_other_processors_unless_it_is_forced() -> None:
 
 def test_each_method_lacks_what_it_cannot_do() -> None:
     assert find_lacking_clocks({}, "x86_64", System()) == {}
-    assert set(find_lacking_clocks({}, "aarch64", System())) == set(RATE_FAULTS)
-    assert set(find_lacking_clocks({"clock_method": "vdso"}, "aarch64", System())) == set(CLOCK_FAULTS)
-    assert set(find_lacking_clocks({"clocks": "all"}, "aarch64", System())) == set(CLOCK_FAULTS)
+    assert set(find_lacking_clocks({}, "aarch64", System())) == {"rates"}
+    assert set(find_lacking_clocks({"clock_method": "vdso"}, "aarch64", System())) == {"clocks"}
+    assert set(find_lacking_clocks({"clocks": "all"}, "aarch64", System())) == {"clocks"}
 
 
 @pytest.mark.usefixtures("arm_engine")

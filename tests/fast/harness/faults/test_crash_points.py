@@ -182,7 +182,7 @@ class FakeEnvironment(Environment):
         return None
 
     def lacking(self, options):
-        return {} if options else {"power": "no disks; run as root"}
+        return {} if options else {"power off": "no disks; run as root"}
 
 
 def test_the_bugs_that_cannot_show_are_named_with_a_remedy():

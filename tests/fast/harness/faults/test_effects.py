@@ -325,9 +325,11 @@ def test_a_link_is_calm_when_nothing_is_lost_and_nothing_is_late() -> None:
         (
             "clock",
             {"clocks"},
-            {"clock": "no compiler; get one"},
+            {"clocks": "no compiler; get one"},
             "The docker environment cannot inject clock: no compiler; get one",
         ),
+        ("disk-full", {"disks", "processes", "breakages"}, {"disk full": "no loop"}, "inject disk-full: no loop"),
+        ("power", {"disks", "processes"}, {"power off": "no loop"}, "inject power: no loop"),
         ("packet", set(), {}, "cannot inject packet, because it does not control net"),
     ],
 )

@@ -16,12 +16,12 @@ from splitbrain.harness.environments import doctor
 from splitbrain.harness.environments.docker.engine import EngineMachine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.images import DEFAULT_BASE, MADE_BASE
-from splitbrain.harness.faults.catalogue import general_faults
+from splitbrain.harness.faults.catalogue import find_lacking_kinds, general_faults
 
 
 def lacking_with_loop() -> dict[str, str]:
     """The faults that this machine cannot inject even with loop devices."""
-    return DockerEnvironment(None).lacking({"disk": "loop"})
+    return find_lacking_kinds(DockerEnvironment(None).lacking({"disk": "loop"}))
 
 
 class FakeEngine:

@@ -26,7 +26,7 @@ def test_the_environment_lists_its_capabilities():
     assert environment.now_ns() == 0
     assert environment.digest() == ""
     assert environment.refused({}) is None
-    assert set(environment.lacking({})) == {"memory"}
+    assert set(environment.lacking({})) == {"memory limit"}
 
 
 def test_a_new_loop_begins_anew():
