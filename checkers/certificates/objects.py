@@ -14,6 +14,7 @@ A valid verdict has such an order for each object, which is replayed. An anomaly
     counter-…      an operation returned a number that the additions cannot produce; see `counters`
 """
 
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -126,10 +127,36 @@ def _list_order_checks(spec: Model, header: Header, objects: Objects, certificat
     unknown = orders.pop(None, [])
     if unknown:
         checks.append(refute(f"operation {unknown[0]} cannot have happened."))
-    initial = spec.initial_state(header)
     for name, ops in objects.items():
-        checks.append(partial(check_linearization, orders.get(name, ()), ops, initial, spec.step))
+        checks.append(partial(_check_order, spec, header, orders.get(name, ()), ops))
     return checks
+
+
+def _check_order(spec: Model, header: Header, order: Sequence[int], ops: Mapping[int, TimedAction]) -> str:
+    initial = spec.initial_state(header)
+    if spec.removes:
+        return check_linearization(order, ops, deque(initial), partial(_step_in_place, spec))
+    return check_linearization(order, ops, initial, spec.step)
+
+
+def _step_in_place(spec: Model, elements: deque[Any], call: Call) -> Any:
+    """Apply a call to a queue or a stack, whose oldest element is on the left.
+
+    The model's own step copies all elements, which takes quadratic time. A take depends only on the element that
+    leaves next, so the model is shown only that one.
+    """
+    put, _ = spec.fs
+    if call.f == put:
+        elements.append(call.argument)
+        return elements
+
+    end = 0 if spec.removes == "oldest" else -1
+    leaves_next = (elements[end],) if elements else ()
+    if spec.step(leaves_next, call) is IMPOSSIBLE:
+        return IMPOSSIBLE
+    if elements:
+        del elements[end]
+    return elements
 
 
 # ── the model of a lock ──────────────────────────────────────────────────────────────────────────────────────────────
