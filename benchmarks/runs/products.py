@@ -46,7 +46,7 @@ def measure_memory(client: DockerClient, pid: int) -> int:
 
 def run_product(client: DockerClient, product: str, store: str) -> bool:
     """Run one product, and print its line. Returns whether it got a verdict."""
-    command = [sys.executable, "-m", "splitbrain.harness.cli", "run", product, "--json", "--store", store]
+    command = [sys.executable, "-m", "splitbrain", "run", product, "--json", "--store", store]
     began_s = time.perf_counter()
     peak = 0
     with tempfile.TemporaryFile() as output, subprocess.Popen(command, stdout=output) as process:

@@ -166,7 +166,7 @@ def test_a_hunt_on_dask_finds_and_keeps_what_one_process_does(dask, tmp_path, ca
 
 def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
     words = ["hunt", "--rounds", "1", "--executor", "dask://127.0.0.1:9", "--store", str(tmp_path / "store")]
-    done = subprocess.run([sys.executable, "-m", "splitbrain.harness.cli", *words], capture_output=True, text=True)
+    done = subprocess.run([sys.executable, "-m", "splitbrain", *words], capture_output=True, text=True)
     assert done.returncode == 254
     assert "no Dask scheduler answers at 127.0.0.1:9" in done.stderr
     assert not (tmp_path / "store").exists()

@@ -39,7 +39,7 @@ def splitbrain(tmp_path):
     (tmp_path / "history.jsonl").write_text(READS_SEVEN)
 
     def run(words):
-        command = [sys.executable, "-m", "splitbrain.harness.cli", *words.split(), "--json"]
+        command = [sys.executable, "-m", "splitbrain", *words.split(), "--json"]
         environment = os.environ | {"PYTHONPATH": str(tmp_path)}
         ended = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, check=False, timeout=120)
         verdicts = json.loads(ended.stdout)["verdicts"]

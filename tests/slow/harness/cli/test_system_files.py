@@ -29,7 +29,7 @@ def test_workers_load_the_file_and_the_modules_beside_it(has_state: bool, tmp_pa
     environment = {**os.environ, "XDG_STATE_HOME": str(state), "SPLITBRAIN_STORE": "store"}
 
     def splitbrain(*words: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "splitbrain.harness.cli", *words]
+        command = [sys.executable, "-m", "splitbrain", *words]
         return subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=300)
 
     done = splitbrain("run", "mine/honest.py", "--runs", "2", "--jobs", "2", "--seed", "1", "--json", *SHORT)

@@ -17,7 +17,7 @@ from tests.support.containers import made_by
 pytestmark = [pytest.mark.docker, pytest.mark.real_time]
 
 PATIENCE_S = 600
-COMMAND = [sys.executable, "-m", "splitbrain.harness.cli", "run", "--on", "docker", "--nodes", "3", "--runs", "2"]
+COMMAND = [sys.executable, "-m", "splitbrain", "run", "--on", "docker", "--nodes", "3", "--runs", "2"]
 COMMAND += ["--nemesis", "none", "--time-limit", "300", "--rate", "20"]
 
 

@@ -1,4 +1,4 @@
-"""Starts the command with a given interpreter: `python -m splitbrain.harness.cli`."""
+"""Lets `python -m splitbrain` do what the command `splitbrain` does."""
 
 import sys
 
