@@ -7,7 +7,7 @@ from typing import Final
 
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.circumstances import ELECTING, FOLLOWER, LEADER
-from splitbrain.harness.history.fault_facts import FaultFacts, find_facts, name_fault
+from splitbrain.harness.verdicts.fault_facts import FaultFacts, find_facts, name_fault
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, sanitize
 

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from splitbrain.checkers.models import Model
     from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind
     from splitbrain.harness.history import Header, History
-    from splitbrain.harness.history.fault_facts import Verbs
     from splitbrain.harness.history.op import Op
     from splitbrain.harness.judging.judge import judge
     from splitbrain.harness.plan import Plan
@@ -29,6 +28,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.runs.observer import Observer
     from splitbrain.harness.runs.resolve import Test, resolve
     from splitbrain.harness.testing import run_plan, simulate
+    from splitbrain.harness.verdicts.fault_facts import Verbs
     from splitbrain.harness.verdicts.result import Result
     from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 else:
@@ -36,7 +36,7 @@ else:
         "checkers.models": ("Model",),
         "checkers.core.protocol": ("Budget", "Checker", "CheckerInfo"),
         "harness.faults.fault": ("Evidence", "FaultContext", "FaultKind"),
-        "harness.history.fault_facts": ("Verbs",),
+        "harness.verdicts.fault_facts": ("Verbs",),
         "harness.history": ("Header", "History"),
         "harness.history.op": ("Op",),
         "harness.verdicts.verdict": ("Anomaly", "AnomalyKind", "Verdict"),

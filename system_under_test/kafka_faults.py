@@ -13,8 +13,8 @@ from contextlib import suppress
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes
 from splitbrain.harness.faults.links import links_of
 from splitbrain.harness.faults.process import prove_state
-from splitbrain.harness.history.fault_facts import STARTS_AGAIN, Verbs
 from splitbrain.harness.interfaces.protocols import CutsPorts, Processes
+from splitbrain.harness.verdicts.fault_facts import STARTS_AGAIN, Verbs
 from splitbrain.system_under_test.kafka import SYSTEM as KAFKA
 from splitbrain.system_under_test.kafka_metadata import PartitionState, ask_metadata, broker_id
 

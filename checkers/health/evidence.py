@@ -35,7 +35,6 @@ from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.fault_effects import assess_faults
-from splitbrain.harness.history.fault_facts import name_fault
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.final_answers import (
     HARMLESS_READS,
@@ -51,6 +50,7 @@ from splitbrain.harness.history.profile import learn_profile
 from splitbrain.harness.history.servers import FILE, RUNNING, ServerExit, Servers
 from splitbrain.harness.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.verdicts.fault_facts import name_fault
 from splitbrain.harness.verdicts.result import Claim, Gap
 
 SUCCESSES_MIN: Final = 20

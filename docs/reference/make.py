@@ -19,7 +19,6 @@ from splitbrain.harness.cli import demo, matrix, run_options, runs
 from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.faults.catalogue import general_faults, usable_faults
 from splitbrain.harness.faults.fault import FaultKind
-from splitbrain.harness.history.fault_facts import FaultFacts
 from splitbrain.harness.interfaces.arguments import add_options
 from splitbrain.harness.interfaces.environment_kind import all_environments
 from splitbrain.harness.interfaces.protocols import Option
@@ -28,6 +27,7 @@ from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.findings import list_installed_kinds
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import select
+from splitbrain.harness.verdicts.fault_facts import FaultFacts
 
 HERE: Final = Path(__file__).parent
 NOTICE: Final = "<!-- `make reference` writes this page from the code. Change the code, not the page. -->"

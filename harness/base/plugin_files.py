@@ -34,7 +34,7 @@ def using(files: Sequence[str]) -> Iterator[None]:
         PlanError: A path contains the character that separates the files.
     """
     before = os.environ.get(VARIABLE)
-    paths = [str(Path(file).absolute()) for file in [*list_files(), *files]]
+    paths = [str(file.absolute()) for file in [*list_files(), *map(Path, files)]]
     for path in paths:
         if os.pathsep in path:
             raise PlanError(f"The path of a plug-in file cannot contain {os.pathsep!r}: {path}.")

@@ -18,11 +18,11 @@ from splitbrain.harness.base.errors import MissingDriverError, PlanError, sugges
 from splitbrain.harness.faults.fault import INTERFACES, FaultKind
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate
-from splitbrain.harness.history.fault_facts import FaultFacts
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS, ChangesMembers, Tunable
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.verdicts.fault_facts import FaultFacts
 
 NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 

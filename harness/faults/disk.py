@@ -24,9 +24,9 @@ from splitbrain.harness.faults.fault import (
     draw_log_uniform,
     on_each_node,
 )
-from splitbrain.harness.history.fault_facts import STARTS_AGAIN, Damage, Verbs
 from splitbrain.harness.interfaces.protocols import BreaksDisks, Disks, FindsUsedFiles, Processes
 from splitbrain.harness.randomness.streams import Streams
+from splitbrain.harness.verdicts.fault_facts import STARTS_AGAIN, Damage, Verbs
 
 DAMAGES: Final = {"truncate": 4096, "bitflip": 8}
 """The ways to damage a file, each with the largest number of bytes that it affects."""

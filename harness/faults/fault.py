@@ -26,11 +26,11 @@ import msgspec
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.faults.targets import ClusterView
-from splitbrain.harness.history.fault_facts import Damage, Effect, FaultFacts, Verbs
 from splitbrain.harness.interfaces.protocols import POWER_OFF, Cluster, RunsPrograms
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.randomness.streams import Random
+from splitbrain.harness.verdicts.fault_facts import Damage, Effect, FaultFacts, Verbs
 
 Answer = TypeVar("Answer")
 Interface = TypeVar("Interface")

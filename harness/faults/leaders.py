@@ -28,10 +28,10 @@ from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.history.circumstances import ClusterStatus
-from splitbrain.harness.history.fault_facts import find_facts
 from splitbrain.harness.history.functions import may_write
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFilters, Traffic
+from splitbrain.harness.verdicts.fault_facts import find_facts
 
 FindClusterStatus = Callable[[], Awaitable[ClusterStatus]]
 """Asks the cluster which node leads, and what the cluster is doing."""

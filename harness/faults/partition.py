@@ -20,8 +20,8 @@ from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_lifted
 from splitbrain.harness.faults.shapes import Shape, draw_shape, shape_from_cuts
 from splitbrain.harness.faults.targets import ClusterView, resolve, resolve_cuts
-from splitbrain.harness.history.fault_facts import Verbs
 from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ProbesPorts, ReadsFilters
+from splitbrain.harness.verdicts.fault_facts import Verbs
 
 HEAL_RETRIES: Final = 5
 """How often to probe a link again that stays silent after healing."""

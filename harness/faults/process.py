@@ -22,8 +22,8 @@ from splitbrain.harness.faults.fault import (
     on_each_node,
     repeat_until_lifted,
 )
-from splitbrain.harness.history.fault_facts import STARTS_AGAIN, Verbs
 from splitbrain.harness.interfaces.protocols import Disks, Processes, ProcessState, StopsProcesses
+from splitbrain.harness.verdicts.fault_facts import STARTS_AGAIN, Verbs
 
 UPTIME_S: Final = (0.2, 1.5)
 """Range of the time between two restarts of a crash loop or a rolling restart."""

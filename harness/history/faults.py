@@ -25,8 +25,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from splitbrain.harness.history.fault_facts import NO_KINDS, FaultFacts, find_facts
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.verdicts.fault_facts import NO_KINDS, FaultFacts, find_facts
 
 NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
 """The error codes with which the nemesis reports that it didn't attempt a fault."""

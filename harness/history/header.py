@@ -6,7 +6,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from splitbrain.harness.history.fault_facts import FaultFacts
+from splitbrain.harness.verdicts.fault_facts import FaultFacts
 
 FailedCas = Literal["drop", "mismatch", "returned"]
 NilReads = Literal["null", "unknown"]

@@ -31,7 +31,6 @@ from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import normalize
-from splitbrain.harness.history.fault_facts import read_facts
 from splitbrain.harness.history.files import NAMES, open_history, read_content, size_of
 from splitbrain.harness.history.header import EDN_HEADER, Header
 from splitbrain.harness.history.history import History
@@ -56,6 +55,7 @@ from splitbrain.harness.history.validate import (
     parse_header,
     quote_value,
 )
+from splitbrain.harness.verdicts.fault_facts import read_facts
 
 _JSON_ARRAY: Final = re.compile(rb'\[\s*(\{\s*["}]|\])')
 """Matches the start of an array of JSON objects, or an empty array."""

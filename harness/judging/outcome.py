@@ -26,11 +26,11 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import format_count, join_words
 from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import count_hits, list_circumstances
-from splitbrain.harness.history.fault_facts import name_fault
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.verdicts.fault_facts import name_fault
 from splitbrain.harness.verdicts.result import Claim, Counts, ErrorCount, FaultEvidence, FaultHits, Result
 from splitbrain.harness.verdicts.verdict import Outcome, Verdict, flatten_verdicts
 

@@ -14,9 +14,9 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, on_each_node
 from splitbrain.harness.faults.links import links_of
-from splitbrain.harness.history.fault_facts import Damage, Effect
 from splitbrain.harness.interfaces.protocols import Net
 from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.verdicts.fault_facts import Damage, Effect
 
 
 def product_fault(

@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.history.fault_facts import FaultFacts, find_facts
 from splitbrain.harness.plan import Setting
 from splitbrain.harness.plan.flags import format_flag, format_setting
 from splitbrain.harness.promises.promise import Configuration, Faults, Promise, Promises
+from splitbrain.harness.verdicts.fault_facts import FaultFacts, find_facts
 from splitbrain.harness.verdicts.guarantees import (
     TRANSACTIONS,
     find_covering,

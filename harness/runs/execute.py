@@ -29,7 +29,6 @@ from splitbrain.harness.environments.ledger import temporary_folder
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.faults.catalogue import list_facts
-from splitbrain.harness.history.fault_facts import FAULTS_FILE, encode_facts
 from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.judging.run_facts import Failure
 from splitbrain.harness.plan import Plan
@@ -43,6 +42,7 @@ from splitbrain.harness.runs.processor_limit import choose_limit_s, discard_quie
 from splitbrain.harness.runs.promises import judges_sessions
 from splitbrain.harness.runs.read_back import read_and_judge, result_of_failure
 from splitbrain.harness.runs.resolve import Test
+from splitbrain.harness.verdicts.fault_facts import FAULTS_FILE, encode_facts
 
 Detail = Literal["nothing", "messages", "everything"]
 """What a simulation records besides the history: messages for the report's page, or everything for a trace."""

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Protocol
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, suggest_name
-from splitbrain.harness.history.fault_facts import find_facts
 from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.judging import suites
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.promises.explain import RunPromises
+from splitbrain.harness.verdicts.fault_facts import find_facts
 from splitbrain.harness.verdicts.guarantees import (
     EVENTUAL,
     LEVELS,

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.history.fault_facts import UNKNOWN, FaultFacts, find_facts
+from splitbrain.harness.verdicts.fault_facts import UNKNOWN, FaultFacts, find_facts
 from splitbrain.harness.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE, AnomalyKind, Outcome, Verdict
 
 

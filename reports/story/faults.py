@@ -8,8 +8,8 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from splitbrain.harness.base.words import join_words
-from splitbrain.harness.history.fault_facts import USUAL_VERBS, Verbs
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.verdicts.fault_facts import USUAL_VERBS, Verbs
 from splitbrain.harness.verdicts.result import FaultEvidence
 from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, sanitize
 

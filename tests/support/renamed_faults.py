@@ -12,11 +12,11 @@ import pytest
 from splitbrain import execute, resolve
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import plugin_files
-from splitbrain.harness.history.fault_facts import FAULTS_FILE
 from splitbrain.harness.publishing.stories import load_stored
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import resolve_stored
+from splitbrain.harness.verdicts.fault_facts import FAULTS_FILE
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.story import build_story
 from splitbrain.reports.story.listing import list_run

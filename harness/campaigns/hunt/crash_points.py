@@ -9,10 +9,12 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Final, Literal
 
-from splitbrain.harness.history.fault_facts import name_fault
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.plan.script import THERE, FileOperation, PlannedFault, Trigger
+from splitbrain.harness.verdicts.fault_facts import name_fault
 from splitbrain.harness.verdicts.hunt import Column
 
 KNOWN_MAX: Final = 200
@@ -20,16 +22,19 @@ KNOWN_MAX: Final = 200
 TRIED_MAX: Final = 12
 """Rounds crash at only this many of the rarest ones."""
 ALL: Final = "all"
-CRASH_WEIGHTS: Final[dict[tuple[str, str, Literal["before", "after"]], float]] = {
-    ("kill", ALL, "after"): 1.0,
-    ("kill", ALL, "before"): 0.8,
-    ("power", ALL, "after"): 0.7,
-    ("kill", THERE, "after"): 0.5,
-    ("kill", THERE, "before"): 0.4,
-    ("power", ALL, "before"): 0.3,
-    ("power", THERE, "after"): 0.2,
+KILL: Final = False
+POWER: Final = True
+"""The values of `FaultKind.loses_unsynced`."""
+CRASH_WEIGHTS: Final[dict[tuple[bool, str, Literal["before", "after"]], float]] = {
+    (KILL, ALL, "after"): 1.0,
+    (KILL, ALL, "before"): 0.8,
+    (POWER, ALL, "after"): 0.7,
+    (KILL, THERE, "after"): 0.5,
+    (KILL, THERE, "before"): 0.4,
+    (POWER, ALL, "before"): 0.3,
+    (POWER, THERE, "after"): 0.2,
 }
-"""The weight of each kind, target and moment. If only one node dies, the others usually repair what it lost."""
+"""The weight of each sort of crash, target and moment. If only one node dies, the others usually repair what it lost."""
 CALL_WEIGHTS: Final = {"rename": 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
 """The weight of each call. A sync changes nothing that a restarted server could see, unless the power fails."""
 TEMPORARY: Final = re.compile(r"\b(tmp|temp)\b")
@@ -90,8 +95,8 @@ class CrashPointCatalog:
         """Return the weight of each crash with one of these kinds of faults, the rarest crash point first."""
         weights = {}
         for rank, (event, file) in enumerate(self._list_rarest()):
-            for (kind, target, when), share in CRASH_WEIGHTS.items():
-                if kind not in kinds:
+            for ((loses_unsynced, target, when), share), kind in product(CRASH_WEIGHTS.items(), kinds):
+                if find_fault(kind).loses_unsynced != loses_unsynced:
                     continue
                 crash = Crash(kind=kind, target=target, trigger=Trigger(event=event, file=file, when=when))
                 # The weight falls with the rank, to about half for the last point that is tried.

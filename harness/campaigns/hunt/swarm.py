@@ -31,7 +31,6 @@ from splitbrain.harness.faults.schedule.episodes import (
     find_episode,
     list_feasible,
 )
-from splitbrain.harness.history.fault_facts import name_fault
 from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS
 from splitbrain.harness.plan import Plan, Setting
@@ -43,6 +42,7 @@ from splitbrain.harness.runs.default_faults import FIRST_EPISODES, KINDS, drop_u
 from splitbrain.harness.runs.promises import find_judged, find_promised, may_kill_all
 from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import Test, can_stop_early, resolve, select
+from splitbrain.harness.verdicts.fault_facts import name_fault
 from splitbrain.harness.verdicts.hunt import Column
 
 WORKLOADS: Final = {
@@ -193,7 +193,7 @@ class Swarm:
     def _list_crash_kinds(self) -> list[str]:
         if not (self._uses_episodes and CRASH_POINTS in self._available and may_kill_all(self.test)):
             return []
-        return [kind for kind in ("kill", "power") if kind in self.plan.nemesis]
+        return sorted(kind for kind in self.plan.nemesis if find_fault(kind).is_plain_crash)
 
     def _resolve_workloads(self) -> dict[str, Test]:
         """Resolve a test for each workload that fits the system and the user's options, the plan's own first."""

@@ -20,9 +20,9 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.harness.history.fault_facts import FaultFacts
 from splitbrain.harness.history.foreign.edn import EdnError, read_edn
 from splitbrain.harness.history.validate import WrittenEvent, quote_value
+from splitbrain.harness.verdicts.fault_facts import FaultFacts
 
 _ACTIONS: Final = {
     "kill": "start-kill",

@@ -11,9 +11,9 @@ from splitbrain.harness.base import plugin_files, registry
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import main
 from splitbrain.harness.faults.process import KILL
-from splitbrain.harness.history.fault_facts import FAULTS_FILE, encode_facts, find_facts, read_facts
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.runs.promises import promises_of
+from splitbrain.harness.verdicts.fault_facts import FAULTS_FILE, encode_facts, find_facts, read_facts
 from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
 from tests.support import ROOT
 from tests.support.renamed_faults import DAMAGED_STORE, compare_runs, register_again
