@@ -26,8 +26,7 @@ from distributed import LocalCluster
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
-from splitbrain.harness.campaigns.nightly import NightCampaign
-from splitbrain.harness.campaigns.options import WHOLE
+from splitbrain.harness.campaigns.night.campaign import Night, NightCase, NightConfiguration
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.runs.resolve import resolve
 
@@ -93,7 +92,7 @@ def main():
         store = Path(folder)
         address = cluster.scheduler_address.replace("tcp://", "dask://")
         campaigns = {
-            "nightly": NightCampaign([plan], options.cases, WHOLE, store),
+            "nightly": Night([NightConfiguration(NightCase(name="sleep", plan=plan), options.cases)]),
             "hunt": Hunt({"seed": 0}, HuntOptions(rounds=options.cases)),
         }
         for name, campaign in campaigns.items():

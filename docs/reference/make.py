@@ -8,13 +8,16 @@ from __future__ import annotations
 import argparse
 import inspect
 import re
+import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from importlib import import_module
+from itertools import groupby
 from pathlib import Path
 from typing import Final
 
 from splitbrain.harness import cli
 from splitbrain.harness.base import registry
+from splitbrain.harness.campaigns.night.known_anomalies import KnownAnomaly, read_entries
 from splitbrain.harness.cli import demo, matrix, run_options, runs
 from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.faults.catalogue import general_faults, usable_faults
@@ -45,6 +48,7 @@ def render_pages() -> dict[str, str]:
         "environments.md": describe_environments(),
         "faults.md": describe_faults(),
         "checkers.md": describe_checkers(),
+        "known-anomalies.md": describe_known_anomalies(),
     }
     return {name: "\n\n".join([NOTICE, *blocks]) + "\n" for name, blocks in pages.items()}
 
@@ -323,6 +327,52 @@ def describe_checkers() -> Blocks:
     kinds = sorted(list_installed_kinds(), key=lambda kind: (-kind.severity, kind.name))
     rows = [[f"`{kind.name}`", escape(kind.headline), kind.cause] for kind in kinds]
     yield format_table(["anomaly", "headline", "cause"], rows)
+
+
+# ── known anomalies ───────────────────────────────────────────────────────────────────────────────────────────────────
+
+ANOMALIES_INTRODUCTION: Final = """\
+What real [products](products.md) do not promise, or once failed to keep. Each anomaly has a command that shows it, and
+a control: the safe configuration, which stays valid under the same workload and [faults](../explanation/faults.md).
+Where no configuration is safe, the control has another kind of fault.
+
+`splitbrain demo anomalies` runs them all, or the anomalies and products that you name. It needs Docker, and commands
+with `--disk loop` need root. `--list` runs nothing:
+
+```console
+$ splitbrain demo anomalies etcd --list
+```
+
+- An anomaly gets up to three attempts, with the seeds 1, 2 and 3. A seed decides the operations and the faults, but
+  not a product's timing, so your numbers will differ. A violation of another kind than expected does not count.
+- A control must be valid in two runs, and never show a violation. Up to two runs that are untested or inconclusive are
+  replaced by further runs.
+
+To add or change an anomaly, edit its product's file in `system_under_test/anomalies/`. Run it, and write what you saw
+into `seen` and `seen_in_control`."""
+
+
+def describe_known_anomalies() -> Blocks:
+    """Every known anomaly with its source, its commands, and what they showed."""
+    yield "# Known anomalies"
+    yield ANOMALIES_INTRODUCTION
+    for product, entries in groupby(read_entries(), key=lambda entry: entry.product):
+        yield f"## {product}"
+        for entry in entries:
+            yield from _describe_known_anomaly(entry)
+
+
+def _describe_known_anomaly(entry: KnownAnomaly) -> Blocks:
+    kinds = " or ".join(f"`{name}`" for name in entry.finds)
+    yield f"### {entry.title}"
+    yield f"`{entry.name}`, in {entry.product} {entry.version}. Source: <{entry.source}>"
+    yield textwrap.fill(" ".join(entry.why.split()), 120, break_long_words=False, break_on_hyphens=False)
+    yield f"```\nsplitbrain run {entry.run}\n```"
+    yield f"**Expected:** {entry.expected} ({kinds})"
+    yield f"**Seen:** {entry.seen}."
+    yield "The control:"
+    yield f"```\nsplitbrain run {entry.control}\n```"
+    yield f"**Seen:** {entry.seen_in_control}."
 
 
 # ── Markdown ─────────────────────────────────────────────────────────────────────────────────────────────────────────

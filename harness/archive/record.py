@@ -21,6 +21,14 @@ DECIDED: Final = ("valid", "violation")
 BETWEEN_NIGHTS: Final = timedelta(hours=12)
 """After a pause of this length, runs no longer belong to the same night, nor repeat it."""
 
+Expect = Literal["holds", "shows", "may break"]
+"""What a night expects of a configuration.
+
+- "holds": no run shows a violation, not even of a guarantee that the system does not promise.
+- "shows": some run shows one of certain anomalies.
+- "may break": a run may show what the system does not promise.
+"""
+
 
 class RecordedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True):
     """One kind of anomaly in a run.
@@ -74,7 +82,7 @@ class RunConfiguration(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """One run, or a batch of equal ones that `hunt`, `matrix` or `bugs` made.
+    """One run, or all rounds of a hunt.
 
     Attributes:
         run: The run directory, relative to the store.
@@ -87,10 +95,13 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         reason: Why the run proves nothing, if so.
         caveat: What a hunt without a finding left out: "tried 4 of 33 episodes"; else "".
         findings: The kinds of anomaly, the most serious first.
+        symptoms: The names of further kinds of anomaly, which follow from the findings.
         runs: How many runs this stands for.
         decided: How many of them prove something.
         failed_runs: How many runs of a batch crashed or hung. `reason` then says why.
-        kind: The command that made it.
+        kind: What it stands for. "matrix" and "bugs" are batches in the stores of earlier versions.
+        expect: What its night expects of it.
+        finds: With "shows": the anomalies of which the night expects one.
         night: The night of its batch; "" for the date of `at`.
         page: The file in `run` to show; "" once it was removed to save space.
         versions: Of splitbrain, Python and the system, with commits and image digests.
@@ -110,11 +121,14 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     reason: str = ""
     caveat: str = ""
     findings: tuple[RecordedAnomaly, ...] = ()
+    symptoms: tuple[str, ...] = ()
     seed: int | None = None
     runs: int = 1
     decided: int = 1
     failed_runs: int = 0
     kind: Literal["run", "hunt", "matrix", "bugs"] = "run"
+    expect: Expect = "may break"
+    finds: tuple[str, ...] = ()
     night: str = ""
     page: str = "report.html"
     versions: dict[str, str] = {}
@@ -139,6 +153,20 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     def combination(self) -> tuple[str, str]:
         """The configuration and the faults: what is compared from night to night."""
         return self.configuration.key, self.fault
+
+    @property
+    def shows_expected(self) -> bool:
+        """Whether it shows one of the anomalies in `finds`."""
+        shown = {*(found.anomaly for found in self.findings), *self.symptoms}
+        return not shown.isdisjoint(self.finds)
+
+    def explain_allowed(self, found: RecordedAnomaly) -> str:
+        """Say why one of its findings does not count; "" if it counts."""
+        if found.anomaly in self.finds:
+            return "the night expects it"
+        if found.promised is False and self.expect != "holds":
+            return "the configuration does not promise it"
+        return ""
 
     def to_line(self) -> bytes:
         """Encode the record as a line of the index."""

@@ -5,9 +5,9 @@
 | new | fails in the newest night, and not in the 29 nights before; or it was resolved (a *regression*) |
 | open | failed before, and is neither marked nor resolved |
 | flaky | open, and since it began some runs of the same plan passed |
-| known | the configuration does not promise it, or somebody marked it |
+| known | the configuration does not promise it, the night expects it, or somebody marked it |
 | resolved | failed before, but not in the last 10 nights that tested it |
-| untested | most runs of one of its plans prove nothing in the newest night |
+| untested | most runs of one of its plans prove nothing in the newest night, or none shows what it should |
 
 Only nights with runs count. A night without runs is not evidence, so a weekend makes nothing new.
 
@@ -126,7 +126,7 @@ class _Failures:
     headline: str
     nights: dict[int, int] = field(default_factory=dict)
     example: Record | None = None
-    promised: bool | None = None
+    why_allowed: str = ""
 
 
 @dataclass
@@ -135,21 +135,20 @@ class _RunSeries:
 
     runs: dict[int, list[Record]] = field(default_factory=dict)
     failures: dict[str, dict[bool, _Failures]] = field(default_factory=dict)
-    """By anomaly, then by whether the system allows it. That depends on the faults that happened in each run."""
+    """By anomaly, then by whether it is allowed. That depends on the faults that happened in each run."""
 
     def is_untested(self, night: int) -> bool:
         return bool(self.find_untested(night))
 
     def find_untested(self, night: int) -> list[Record]:
         """Find the records of each variant whose runs mostly proved nothing. One variant is no evidence for another."""
-        by_variant: dict[frozenset[tuple[str, object]], list[Record]] = {}
+        by_variant: dict[tuple[object, ...], list[Record]] = {}
         for record in self.runs.get(night, ()):
-            by_variant.setdefault(frozenset(record.variant.items()), []).append(record)
+            variant = (frozenset(record.variant.items()), record.finds)
+            by_variant.setdefault(variant, []).append(record)
         untested = []
         for records in by_variant.values():
-            decided = sum(record.decided for record in records)
-            runs = sum(record.runs for record in records)
-            if not are_enough_decided(decided, runs):
+            if not _prove_enough(records):
                 untested += records
         return untested
 
@@ -174,11 +173,20 @@ class _RunSeries:
         self.runs.setdefault(night, []).append(record)
         for found in record.findings:
             by_allowed = self.failures.setdefault(found.anomaly, {})
-            is_allowed = found.promised is False
-            failures = by_allowed.setdefault(is_allowed, _Failures(found.headline))
+            why_allowed = record.explain_allowed(found)
+            failures = by_allowed.setdefault(bool(why_allowed), _Failures(found.headline))
             failures.nights[night] = failures.nights.get(night, 0) + found.failed
             failures.example = record
-            failures.promised = found.promised
+            failures.why_allowed = why_allowed
+
+
+def _prove_enough(records: Sequence[Record]) -> bool:
+    """Whether the runs of one plan are evidence: one shows what it should, or else half of them are decided."""
+    if records[0].finds:
+        return any(record.shows_expected for record in records)
+    decided = sum(record.decided for record in records)
+    runs = sum(record.runs for record in records)
+    return are_enough_decided(decided, runs)
 
 
 def triage(records: Iterable[Record], marks: Iterable[KnownFinding] = (), until: str = "9999") -> Triage:
@@ -262,7 +270,11 @@ def _triage_untested(series: _RunSeries, nights: Sequence[str]) -> TriagedFindin
     example = max(reversed(untested), key=lambda record: (not record.decided, record.seed or 0))
     headline = "Too little was tested to find more" if example.findings else example.headline
     variants = _name_variants(untested, series.runs[newest])
-    why = f"With {variants}: {example.reason}" if variants else example.reason
+    reason = example.reason
+    if example.finds:
+        headline = "The expected anomaly did not show"
+        reason = f"No run showed {' or '.join(example.finds)}. {reason}".rstrip()
+    why = f"With {variants}: {reason}" if variants else reason
     return TriagedFinding(
         state="untested",
         configuration=example.configuration,
@@ -321,18 +333,16 @@ def _triage_failures(
     state: State = "new"
     if series.is_resolved(last, until=newest + 1):
         state = "resolved"
-    elif mark is not None or failures.promised is False:
+    elif mark is not None or failures.why_allowed:
         state = "known"
     elif last < newest or not series.repeats(begun, last):
         state = "flaky" if failed < runs else "open"
 
-    why = ""
+    why = failures.why_allowed
     link = ""
     if mark is not None:
         why = mark.reason
         link = mark.link
-    elif failures.promised is False:
-        why = "the configuration does not promise it"
     return TriagedFinding(
         state=state,
         configuration=failures.example.configuration,

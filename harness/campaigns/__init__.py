@@ -6,7 +6,7 @@ The machinery:
 - `runner`: starts cases, retries them, and handles Ctrl-C; `tally` counts the results, and `storing` keeps the runs
 - `executors`: this machine or a Dask cluster; there, a `supervisor` thread waits for the `worker` process of a case
 - `options`: --jobs, --executor and --shard
-- `batch_records`, `night_summary`, `statistics`: what the index and the summaries say about many runs
+- `statistics`: how often runs fail, with confidence bounds
 
-The campaigns: `seeds`, `nightly`, `matrix`, `hunt`, `planted_bugs`, `known_anomalies` and `reduction`.
+The three campaigns: `night`, `hunt` and `reduction`.
 """

@@ -9,12 +9,11 @@ import tempfile
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from enum import Enum
 from functools import cache
 from pathlib import Path
 from typing import ClassVar, Final, Generic, TypeVar
 
-from splitbrain.harness.archive.record import DECIDED
+from splitbrain.harness.archive.record import DECIDED, Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import StoreError, UsageError
 from splitbrain.harness.interfaces.environment_kind import environment_traits
@@ -38,17 +37,6 @@ class MistakeInPlanError(UsageError):
     """A mistake that shows only while a plan runs. Another attempt would not help, so it ends the campaign."""
 
 
-class Expect(Enum):
-    """What the runs of a configuration should show."""
-
-    HOLDS = "holds"
-    """No run shows a violation."""
-    SHOWS = "shows"
-    """At least one run shows a violation."""
-    MAY_BREAK = "may break"
-    """A violation alone is no surprise. The case says if it saw one: `CaseResult.is_surprising`."""
-
-
 @dataclass(frozen=True, kw_only=True)
 class CaseResult(Generic[Facts]):
     """The result of a case.
@@ -57,7 +45,7 @@ class CaseResult(Generic[Facts]):
         outcome, reason: As in the run's `Result`.
         facts: What a subclass of `Case` adds; None if the worker hung or died, or the run could not begin.
         is_decided: Whether the run is evidence, for or against. An untested run is not.
-        is_surprising: Whether the run contradicts the case in a way that `Expect` does not cover.
+        is_surprising: Whether the run contradicts what was expected. A violation does, unless its case allows it.
         is_interrupted: Whether the run was asked to end early.
         is_lost: Whether the worker died, so that another attempt may succeed.
         is_worth_keeping: Whether the run's directory should stay.
@@ -86,13 +74,12 @@ class Case(Generic[Facts]):
     """One run to make.
 
     Attributes:
-        name: Its configuration. Cases of one name are counted together, and at least half of them must be decided.
+        name: What messages call it.
         base_image: For docker: the image that node images are built from.
     """
 
     name: str
     plan: Plan
-    expect: Expect = Expect.HOLDS
     base_image: str | None = None
 
     is_always_kept: ClassVar[bool] = True
@@ -106,6 +93,10 @@ class Case(Generic[Facts]):
         """Make the run. This is called in a worker."""
         finished = bench.execute(resolve(self.plan, base_image=self.base_image))
         return bench.conclude(finished, is_worth_keeping=True)
+
+    def complete_record(self, record: Record) -> Record:
+        """Add what only the case knows to the record of its run."""
+        return record
 
 
 @dataclass(frozen=True)
@@ -173,6 +164,7 @@ class Workbench:
             reason=finished.result.reason,
             facts=facts,
             is_decided=finished.result.outcome in DECIDED,
+            is_surprising=finished.result.outcome == "violation",
             is_interrupted=finished.result.interrupted,
             is_worth_keeping=is_worth_keeping,
         )

@@ -23,7 +23,7 @@ from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import SplitbrainError, StoreError
 from splitbrain.harness.base.words import format_count
-from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
+from splitbrain.harness.campaigns.cases import Case, CaseResult, Workbench
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import Campaign, run_campaign
 from splitbrain.harness.campaigns.tally import RunTally
@@ -219,7 +219,6 @@ class _TrialCampaign(Campaign):
         return _TrialCase(
             name="the reduction",
             plan=build_short_plan(self.plan, excerpt),
-            expect=Expect.MAY_BREAK,
             base_image=self._base_image,
             excerpt=excerpt,
             wanted=self._wanted,

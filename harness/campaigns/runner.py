@@ -37,7 +37,6 @@ from splitbrain.harness.campaigns.tally import CampaignResult, RunTally
 from splitbrain.harness.publishing import overview
 from splitbrain.harness.publishing.progress import StatusLine
 from splitbrain.harness.publishing.records import add_to_index
-from splitbrain.harness.verdicts.verdict import FAILED
 
 ATTEMPTS: Final = 3
 """How often a case is tried whose worker dies. A case that hangs is tried once."""
@@ -185,7 +184,7 @@ def _complete_receipt(receipt: receipts.Receipt, result: CampaignResult) -> rece
     return msgspec.structs.replace(
         receipt,
         made=tuple(result.made),
-        failed_runs=sum(result.total.outcomes[outcome] for outcome in FAILED),
+        failed_runs=result.total.failed,
         is_complete=result.is_complete and not result.unindexed,
         exit_code=result.exit_code,
     )
@@ -336,7 +335,7 @@ class _Runner:
             result = replace(result, run=None)  # a path from another machine means nothing here
         if result.is_worth_keeping and case.is_always_kept and not self._campaign.summary_folder:
             run = store_run(self._store, case, result)
-            if not index_run(run, case.plan, self._campaign.night):
+            if not index_run(run, case, self._campaign.night):
                 self.result.unindexed += 1
             self.result.made.append(run.name_in_store)
             result = replace(result, run=run, files={})
@@ -354,7 +353,7 @@ class _Runner:
         self._status.clear()
         if self._campaign.summary_folder and result.is_worth_keeping and self._campaign.wants_run(case, result):
             result = replace(result, run=store_run(self._store, case, result))
-        self.result.add(case, result)
+        self.result.total.add(result)
         self._campaign.add(case, replace(result, files={}))
 
 

@@ -59,7 +59,7 @@ def store_run(store: Path, case: Case[Any], result: CaseResult[Any]) -> Run:
     return run
 
 
-def index_run(run: Run, plan: Plan, night: str) -> bool:
+def index_run(run: Run, case: Case[Any], night: str) -> bool:
     """Add a stored run to the index, by what its files say. If that fails, standard error says why."""
     try:
         result = run.result()
@@ -67,7 +67,8 @@ def index_run(run: Run, plan: Plan, night: str) -> bool:
         sys.stderr.write(f"The run was not added to the index. {error}\n")
         return False
     story = records.read_story(run) or build_story_without_history(result)  # the disk may have been full
-    return records.add_to_index(run, [records.make_record(run, plan, result, story, night=night)])
+    record = records.make_record(run, case.plan, result, story, night=night)
+    return records.add_to_index(run, [case.complete_record(record)])
 
 
 def _unpack(store: Path, plan: Plan, result: CaseResult[Any]) -> Run:

@@ -10,8 +10,7 @@ from splitbrain.harness.archive.receipts import write_exit_code
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import SplitbrainError, StoreError
-from splitbrain.harness.base.words import format_count
-from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
+from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.verdicts.verdict import FAILED, INTERRUPTED_CODE, are_enough_decided
 
@@ -41,22 +40,38 @@ class RunTally:
     def runs(self) -> int:
         return self.outcomes.total()
 
-    def add(self, case: Case[Any], result: CaseResult[Any]) -> None:
+    @property
+    def failed(self) -> int:
+        """How many runs crashed or hung."""
+        return sum(self.outcomes[outcome] for outcome in FAILED)
+
+    def add(self, result: CaseResult[Any]) -> None:
         """Count one run."""
         self.outcomes[result.outcome] += 1
         if result.is_decided:
             self.decided += 1
-        is_unexpected_violation = case.expect is Expect.HOLDS and result.outcome == "violation"
-        if is_unexpected_violation or result.is_surprising:
+        if result.is_surprising:
             self.surprises += 1
+
+    def find_exit_code(self, enough: int = 0) -> int:
+        """Return 1 for a surprise; else 255 if a run failed; else 2 if too few runs were decided; else 0.
+
+        Args:
+            enough: How many runs must be decided; 0 for half of them.
+        """
+        if self.surprises:
+            return SURPRISE_CODE
+        if self.failed:
+            return FAILED_CODE
+        if enough:
+            has_evidence = self.decided >= enough
+        else:
+            has_evidence = are_enough_decided(self.decided, self.runs)
+        return AS_EXPECTED_CODE if has_evidence else INCONCLUSIVE_CODE
 
     def format_outcomes(self) -> str:
         """Format the counts: "2 untested, 10 valid"."""
         return ", ".join(f"{count} {outcome}" for outcome, count in sorted(self.outcomes.items()))
-
-    def describe(self) -> str:
-        """Two lines: the outcomes of the runs, and how often such runs fail."""
-        return f"{format_count(self.runs, 'run')}: {self.format_outcomes()}.\n{self.describe_rate()}"
 
     def describe_rate(self) -> str:
         """Say how often such runs contradict what is expected, with the confidence interval."""
@@ -69,7 +84,6 @@ class CampaignResult:
 
     Attributes:
         total: All runs.
-        configurations: The runs by the name and the expectation of their cases.
         folder: Its own directory in the store, if it has one.
         workers: The most cases that could run at once.
         receipt: The directory of its receipt.
@@ -80,7 +94,6 @@ class CampaignResult:
     """
 
     total: RunTally = field(default_factory=RunTally)
-    configurations: dict[tuple[str, Expect], RunTally] = field(default_factory=dict)
     folder: Run | None = None
     workers: int = 0
     receipt: Run | None = None
@@ -93,16 +106,10 @@ class CampaignResult:
     def is_complete(self) -> bool:
         return not self.is_interrupted and self.error is None
 
-    def add(self, case: Case[Any], result: CaseResult[Any]) -> None:
-        """Count one run."""
-        self.total.add(case, result)
-        self.configurations.setdefault((case.name, case.expect), RunTally()).add(case, result)
-
     @property
     def exit_code(self) -> int:
-        """1 for a surprise; else 255 if a run failed; else 2 if most runs of a configuration proved nothing; else 0."""
-        codes = [_find_exit_code(expect, tally) for (_, expect), tally in self.configurations.items()]
-        return pick_most_urgent(*codes)
+        """The exit code for all runs together; 0 if there were none."""
+        return self.total.find_exit_code() if self.total.runs else AS_EXPECTED_CODE
 
     def final_exit_code(self, exit_code: int | None = None) -> int:
         """Return the code with which the process will exit after `finish(exit_code)`, even if that raises."""
@@ -142,15 +149,3 @@ def pick_most_urgent(*exit_codes: int) -> int:
     (255, 1, 0)
     """
     return max(exit_codes, key=URGENCY.index, default=AS_EXPECTED_CODE)
-
-
-def _find_exit_code(expect: Expect, tally: RunTally) -> int:
-    if tally.surprises:
-        return SURPRISE_CODE
-    if expect is Expect.SHOWS and tally.outcomes["violation"]:
-        return AS_EXPECTED_CODE  # even if other runs failed: a system that is broken on purpose may also hang
-    if any(tally.outcomes[outcome] for outcome in FAILED):
-        return FAILED_CODE
-    if expect is Expect.SHOWS or not are_enough_decided(tally.decided, tally.runs):
-        return INCONCLUSIVE_CODE
-    return AS_EXPECTED_CODE

@@ -4,20 +4,30 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from splitbrain.harness.archive.evidence import NightEvidence, find_gaps
 from splitbrain.harness.archive.jobs import read_job
 from splitbrain.harness.archive.marks import KNOWN, find_marks, read_marks
+from splitbrain.harness.archive.record import name_faults
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock, system_files
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.campaigns import night_summary, nightly
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import Hunt
-from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
+from splitbrain.harness.campaigns.hunt.record import describe_hunt_configuration
+from splitbrain.harness.campaigns.night import summary
+from splitbrain.harness.campaigns.night.campaign import Night, NightConfiguration
+from splitbrain.harness.campaigns.night.file import (
+    NightFile,
+    WrittenConfiguration,
+    first_seed,
+    list_configurations,
+    read_night,
+)
+from splitbrain.harness.campaigns.options import WHOLE, Shard, add_campaign_options
 from splitbrain.harness.campaigns.runner import Campaign, announce, run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
@@ -25,8 +35,7 @@ from splitbrain.harness.cli.subject import allow_system_file
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import format_flag
-from splitbrain.harness.products.choices import reopen
-from splitbrain.harness.runs.resolve import enter_namespace, resolve, select
+from splitbrain.harness.runs.resolve import enter_namespace, select
 
 _ONLY_FOR_RUN: Final = ("plan", "dry", "twice", "json", "base_image", "runs", "matrix")
 """Arguments of `splitbrain run` that a night cannot honour."""
@@ -52,7 +61,7 @@ def build_parser() -> Parser:
     parser.add_argument("file", type=Path, help="the night's description, or a plan (TOML)")
     add_campaign_options(parser)
     parser.add_argument("--known", type=Path, metavar="FILE", help=f"marks (default: {KNOWN} beside FILE, else here)")
-    night_summary.add_options(parser)
+    summary.add_options(parser)
     return parser
 
 
@@ -61,24 +70,25 @@ def main(argv: Sequence[str]) -> int:
     args, rest = build_parser().parse_known_args(argv)
     args.known = args.known or find_marks(args.file)
     read_marks(args.known)  # refuse a broken file now, not after hours of runs
-    night = nightly.read_night(args.file)
-    seed = nightly.first_seed(clock.utc_now().date())
+    night = read_night(args.file)
+    seed = first_seed(clock.utc_now().date())
     configurations = parse_configurations(night, args.file.parent, rest, seed)
     hunt_configurations = []
     for hunt_options in night.hunts:
-        only_this_hunt = nightly.Night((hunt_options.plan,), plan=night.plan)
+        only_this_hunt = NightFile((hunt_options.plan,), plan=night.plan)
         hunt_configurations += parse_configurations(only_this_hunt, args.file.parent, rest, seed)
-    environments = {select(fields).plan.on for fields in [*configurations, *hunt_configurations]}
+    environments = {select(written.fields).plan.on for written in [*configurations, *hunt_configurations]}
     if len(environments) == 1 and args.executor is None:
         enter_namespace(*environments)
     # Mistakes are refused now, not hours into the night.
     shard = args.shard or WHOLE
-    plans = [reopen(resolve(fields).plan, fields["options"]) for fields in configurations]
-    hunts = [
-        Hunt(fields, options, shard=shard) for fields, options in zip(hunt_configurations, night.hunts, strict=True)
-    ]
+    resolved = [written.resolve(night.runs) for written in configurations]
+    hunts = []
+    for written, options in zip(hunt_configurations, night.hunts, strict=True):
+        hunts.append(Hunt(written.fields, options, shard=shard))
 
-    runs = nightly.NightCampaign(plans, night.runs, shard, args.store, hunts)
+    runs = _build_night(resolved, hunts, shard, args.store)
+    plans = [configuration.case.plan for configuration in resolved]
     parts = []
     if plans:
         parts.append(_NightPart(campaign=runs, plans=plans, jobs=args.jobs))
@@ -94,7 +104,24 @@ def main(argv: Sequence[str]) -> int:
     receipts = [part.campaign.receipt_folder.name_in_store for part in parts if part.campaign.receipt_folder]
     gaps = find_gaps(NightEvidence([read_job(args.store, [*receipts, *made])], is_one_shard=True))
     kept = [Run(args.store / folder) for folder in made]
-    return last.finish(night_summary.finish_night(runs.night, kept, gaps, args))
+    return last.finish(summary.finish_night(runs.night, kept, gaps, args))
+
+
+def _build_night(
+    configurations: Sequence[NightConfiguration], hunts: Sequence[Hunt], shard: Shard, store: Path
+) -> Night:
+    """Build the campaign of the night's runs. Its hunts are campaigns of their own, and get the same name."""
+    hunted = []
+    for hunt in hunts:
+        plan = hunt.describe_plan()
+        combination = (describe_hunt_configuration(plan).key, name_faults(plan.nemesis))
+        hunted.append((combination, plan.seed))
+    night = Night(configurations, shard)
+    night.choose_name(store, hunted)
+    for hunt in hunts:
+        hunt.night = night.night
+        hunt.provisional_codes = night.provisional_codes
+    return night
 
 
 def _run_parts(parts: Sequence[_NightPart], args: argparse.Namespace) -> list[CampaignResult]:
@@ -112,8 +139,8 @@ def _run_parts(parts: Sequence[_NightPart], args: argparse.Namespace) -> list[Ca
     return results
 
 
-def parse_configurations(night: nightly.Night, folder: Path, words: Sequence[str], seed: int) -> list[dict[str, Any]]:
-    """The fields of each configuration under each set of faults, for `resolve`.
+def parse_configurations(night: NightFile, folder: Path, words: Sequence[str], seed: int) -> list[WrittenConfiguration]:
+    """Return each configuration under each set of faults, with the options of the command line.
 
     Args:
         folder: Where the night's file is. The path of a system's file is relative to it.
@@ -124,7 +151,8 @@ def parse_configurations(night: nightly.Night, folder: Path, words: Sequence[str
         PlanError, UsageError: A field or an option is wrong.
     """
     configurations = []
-    for fields in nightly.list_configurations(night, seed):
+    for written in list_configurations(night, seed):
+        fields = written.fields
         if system_files.is_file(fields.get("system", "")):
             fields["system"] = allow_system_file(folder / fields["system"])
         args, completed = plan_arguments.parse_fields(words, fields)
@@ -132,5 +160,5 @@ def parse_configurations(night: nightly.Night, folder: Path, words: Sequence[str
             if getattr(args, name):
                 what = "a second file" if name == "plan" else format_flag(name)
                 raise UsageError(f"splitbrain nightly does not take {what}.")
-        configurations.append(completed)
+        configurations.append(replace(written, fields=completed))
     return configurations

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
+from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.cli import plan_arguments, run_options
 from splitbrain.harness.cli.subject import Subject, find_subject
 from splitbrain.harness.interfaces.arguments import Parser
@@ -61,9 +62,7 @@ def main(argv: Sequence[str]) -> int:
     if args.dry:
         return 0
     if args.runs is not None:
-        from splitbrain.harness.cli.run_seeds import run_seeds
-
-        return run_seeds(reopen(test.plan, fields["options"]), args.runs, args)
+        return _run_seeds(reopen(test.plan, fields["options"]), store, args)
     return _run_once(test, store, args)
 
 
@@ -102,6 +101,22 @@ def _require_writable(store: Path) -> None:
         raise StoreError(
             f"No run can be kept in {store}: {existing} cannot be written ({error.strerror}). Name another --store."
         ) from error
+
+
+def _run_seeds(plan: Plan, store: Path, args: argparse.Namespace) -> int:
+    """Make a night with one configuration, which must hold."""
+    from splitbrain.harness.archive.marks import find_marks
+    from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
+    from splitbrain.harness.cli.many_runs import ManyRuns
+    from splitbrain.harness.publishing import overview
+
+    case = NightCase(name=short_name(plan.system), plan=plan, expect="holds", base_image=args.base_image)
+    runs = ManyRuns([NightConfiguration(case, args.runs)], args)
+    result, exit_code = runs.run()
+    if args.keep:
+        overview.prune(store, args.keep, find_marks(args.plan), runs.made)
+        overview.refresh(store, after_batch=True)
+    return result.finish(exit_code)
 
 
 def _run_once(test: Test, store: Path, args: argparse.Namespace) -> int:

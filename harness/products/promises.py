@@ -16,7 +16,7 @@ from typing import Final
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.plan import Setting
-from splitbrain.harness.promises.promise import Configuration, Faults, NamedRow, Promise, Statement, can_cause
+from splitbrain.harness.promises.promise import Configuration, Faults, Promise, can_cause
 from splitbrain.harness.verdicts.guarantees import STRICT, Level, level_of
 from splitbrain.harness.verdicts.verdict import AnomalyKind
 
@@ -81,9 +81,6 @@ class PromiseTable:
     Raises:
         PlanError: There is no such level, or a value of `isolation` has none.
     """
-
-    scenarios: Sequence[NamedRow] = ()
-    statements: Sequence[Statement] = ()
 
     def __init__(
         self,

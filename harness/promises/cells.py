@@ -23,7 +23,7 @@ import msgspec
 
 from splitbrain.harness.plan import Setting
 from splitbrain.harness.plan.flags import format_setting
-from splitbrain.harness.promises.promise import Configuration, Faults, NamedRow, Promise, Promises, Statement
+from splitbrain.harness.promises.promise import Configuration, Faults, Promise, Promises
 from splitbrain.harness.verdicts.verdict import AnomalyKind
 
 if TYPE_CHECKING:
@@ -34,39 +34,22 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
     """The definition of one row of the table.
 
     Attributes:
-        name: The name of a named row; otherwise "".
         workload: The name of the workload.
         configuration: The value of every dimension.
         faults: The fault kinds, sorted.
-        settings: Fields of the plan that this row overrides.
-        options: Options of the system that this row overrides.
         promises: What the system promises for each guarantee that the workload checks.
     """
 
-    name: str = ""
     workload: str
     configuration: dict[str, Setting]
     faults: tuple[str, ...] = ()
-    settings: dict[str, Any] = {}
-    options: dict[str, Setting] = {}
     promises: dict[str, Promise] = {}
 
-    @property
-    def guarantees(self) -> tuple[str, ...]:
-        """The guarantees that this row checks, in column order."""
-        return tuple(self.promises)
-
-    def describe(self, usual: Mapping[str, Setting]) -> str:
-        """Describe how the configuration differs from the usual one."""
-        words = []
-        for name, value in self.configuration.items():
-            if usual.get(name) != value:
-                words.append(f"{name}={format_setting(value)}")
-        return " ".join(words) or "all as usual"
-
-    def format_faults(self) -> str:
-        """Join the kinds of faults: "kill+partition", or "none"."""
-        return "+".join(self.faults) or "none"
+    def describe(self) -> str:
+        """Describe the row in one line: "replication=async read=leader | kill+partition | register"."""
+        settings = " ".join(f"{name}={format_setting(value)}" for name, value in self.configuration.items())
+        faults = "+".join(self.faults) or "none"
+        return " | ".join(part for part in (settings, faults, self.workload) if part)
 
 
 @dataclass(frozen=True)
@@ -78,8 +61,6 @@ class NarrowedPromises:
     faults: Sequence[Faults]
     workloads: Sequence[str]
     guarantees: Sequence[str]
-    scenarios: Sequence[NamedRow]
-    statements: Sequence[Statement]
 
     @classmethod
     def to(cls, whole: Promises, options: Sequence[Option], kinds: Collection[str]) -> NarrowedPromises:
@@ -101,8 +82,6 @@ class NarrowedPromises:
             faults=tuple(faults for faults in whole.faults if faults.issubset(kinds)),
             workloads=whole.workloads,
             guarantees=whole.guarantees,
-            scenarios=whole.scenarios,
-            statements=whole.statements,
         )
 
     def possible(self, configuration: Configuration) -> bool:
@@ -131,19 +110,6 @@ def choose_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> lis
         chosen.append(best)
         uncovered &= ~masks[best]
     return [cells[index] for index in sorted(chosen)]
-
-
-def list_named_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
-    """Return the named rows whose options and faults are available."""
-    known = {name: set(values) for name, values in promises.dimensions.items()}
-    kinds = {kind for faults in promises.faults for kind in faults}
-    cells = []
-    for row in promises.scenarios:
-        has_options = all(value in known.get(name, ()) for name, value in row.configuration.items())
-        if has_options and kinds.issuperset(row.faults):
-            cell = build_cell(promises, judged[row.workload], row.workload, row.configuration, row.faults)
-            cells.append(msgspec.structs.replace(cell, name=row.name, settings=row.settings, options=row.options))
-    return cells
 
 
 def build_cell(

@@ -5,21 +5,16 @@ a bug. If it doesn't, violations are expected.
 
     promises.promise({"replication": "async", ...}, frozenset({"partition"}), "durability")
     Promise(holds=False, reason="a replaced leader cuts off what only it has when it follows the next one")
-
-A statement is a claim, such as "asynchronous replication is fastest", that is checked against the figures of a few
-named scenarios.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, Protocol
+from collections.abc import Mapping, Sequence
+from typing import Protocol
 
 import msgspec
 
 from splitbrain.harness.plan import Setting
-from splitbrain.harness.promises.figures import Figures
 from splitbrain.harness.verdicts.verdict import AnomalyKind
 
 Configuration = Mapping[str, Setting]
@@ -42,43 +37,6 @@ def can_cause(kind: AnomalyKind, *, loses_writes: bool) -> bool:
     return kind.cause != "corruption"
 
 
-class NamedRow(msgspec.Struct, frozen=True, kw_only=True):
-    """A named row of the table, with settings that are tuned to show one behaviour.
-
-    Attributes:
-        name: The name of the row.
-        workload: The name of the workload.
-        configuration: The value of every dimension.
-        faults: The fault kinds.
-        settings: Other fields of the plan, such as `target`, `nodes` or `duration_s`.
-        options: Options of the system that aren't dimensions.
-        docker: Whether the row is also run on containers.
-    """
-
-    name: str
-    workload: str
-    configuration: dict[str, Setting]
-    faults: tuple[str, ...] = ()
-    settings: dict[str, Any] = {}
-    options: dict[str, Setting] = {}
-    docker: bool = False
-
-
-@dataclass(frozen=True)
-class Statement:
-    """A claim about the system that named rows can confirm.
-
-    Attributes:
-        sentence: The claim.
-        scenarios: The names of the rows that it needs.
-        judge: Takes their figures by name. Returns whether they confirm the claim, and a summary of them.
-    """
-
-    sentence: str
-    scenarios: tuple[str, ...]
-    judge: Callable[[Mapping[str, Figures]], tuple[bool, str]]
-
-
 class Promises(Protocol):
     """Everything that a system promises."""
 
@@ -97,14 +55,6 @@ class Promises(Protocol):
     @property
     def faults(self) -> Sequence[Faults]:
         """The combinations of fault kinds to test, starting with the empty one."""
-
-    @property
-    def scenarios(self) -> Sequence[NamedRow]:
-        """The named rows."""
-
-    @property
-    def statements(self) -> Sequence[Statement]:
-        """What the named rows show."""
 
     def possible(self, configuration: Configuration) -> bool:
         """Whether this combination of options is valid and meaningful."""

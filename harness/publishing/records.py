@@ -48,7 +48,7 @@ MEASURES: Final = {
 
 
 def update_record(run: Run, plan: Plan, result: Result, story: Story) -> None:
-    """Rewrite the record in the directory of a run that was judged again. It keeps its night.
+    """Rewrite the record in the directory of a run that was judged again. It keeps its night, and what that expects.
 
     Nothing outside that directory is written, since the run may lie anywhere.
     """
@@ -57,6 +57,7 @@ def update_record(run: Run, plan: Plan, result: Result, story: Story) -> None:
         return
     earlier = earlier_records[-1]
     record = make_record(run, plan, result, story, night=earlier.night)
+    record = msgspec.structs.replace(record, expect=earlier.expect, finds=earlier.finds)
     try:
         run.write(index.RECORD, record.to_line())
     except StoreError as error:
@@ -92,6 +93,7 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
         headline=story.headline,
         reason=why_undecided,
         findings=tuple(_list_findings(result)),
+        symptoms=tuple(symptom.kind.name for symptom in result.symptoms),
         seed=plan.seed,
         decided=0 if why_undecided else 1,
         night=night,

@@ -25,11 +25,10 @@ from typing import Final
 
 from splitbrain.harness.plan import Setting
 from splitbrain.harness.promises.promise import Configuration as Options
-from splitbrain.harness.promises.promise import Faults, NamedRow, Promise, Statement, can_cause
+from splitbrain.harness.promises.promise import Faults, Promise, can_cause
 from splitbrain.harness.verdicts.verdict import AnomalyKind
 
 from .configuration import Configuration
-from .statements import SCENARIOS, STATEMENTS
 
 DIMENSIONS: Final[dict[str, tuple[Setting, ...]]] = {
     "replication": ("quorum", "sync", "async"),
@@ -108,8 +107,6 @@ class StorePromises:
     workloads = WORKLOADS
     guarantees = GUARANTEES
     faults = FAULTS
-    scenarios: tuple[NamedRow, ...] = SCENARIOS
-    statements: tuple[Statement, ...] = STATEMENTS
 
     def possible(self, configuration: Options) -> bool:
         """Whether the server's own validation accepts these options."""

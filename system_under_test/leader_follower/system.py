@@ -37,7 +37,7 @@ HARNESS_FILES = (
     "randomness/streams.py",
 )
 """The harness' modules that the server's `__main__` needs. They import nothing but the standard library."""
-CLIENT_FILES = ("admin.py", "client.py", "connection.py", "system.py", "promises.py", "statements.py")
+CLIENT_FILES = ("admin.py", "client.py", "connection.py", "system.py", "promises.py")
 """The modules of this package that are not copied to the nodes."""
 
 HELP = {

@@ -25,10 +25,10 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import format_count
-from splitbrain.harness.campaigns.batch_records import make_hunt_record
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.hunt import boundaries
+from splitbrain.harness.campaigns.hunt.record import make_hunt_record
 from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts, is_new_problem, name_problem
 from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard

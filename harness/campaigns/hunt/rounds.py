@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import ClassVar, Final
 
 from splitbrain.harness.archive.record import DECIDED
-from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, MistakeInPlanError, Workbench
+from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError, Workbench
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.op import INTERRUPTED, Op
@@ -107,7 +107,6 @@ class Round(Case[RoundFacts]):
     known: frozenset[str] = frozenset()
     problems: frozenset[str] = frozenset()
     may_be_unsupported: bool = False
-    expect: Expect = Expect.MAY_BREAK
 
     is_always_kept: ClassVar[bool] = False
 
@@ -147,12 +146,12 @@ class Round(Case[RoundFacts]):
         is_worth_keeping = has_new_anomaly or has_new_problem or outcome in FAILED
         result = bench.conclude(finished, facts, is_worth_keeping=is_worth_keeping)
         if facts.broken:
-            return replace(result, is_surprising=True)
+            return result
         if facts.difference:  # no verdict of such a simulation can be trusted
             reason = f"Two equal runs differ: {facts.difference}"
-            return replace(result, outcome="harness", reason=reason, is_decided=False)
+            return replace(result, outcome="harness", reason=reason, is_decided=False, is_surprising=False)
         # An allowed anomaly may have hidden a real one, so a round with one does not count as decided.
-        return replace(result, is_decided=outcome == "valid")
+        return replace(result, is_decided=outcome == "valid", is_surprising=False)
 
 
 def name_problem(outcome: str, reason: str) -> str:

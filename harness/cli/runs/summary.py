@@ -8,7 +8,7 @@ from pathlib import Path
 from splitbrain.harness.archive.marks import KNOWN, read_marks
 from splitbrain.harness.archive.merging import merge_night
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.campaigns import night_summary
+from splitbrain.harness.campaigns.night import summary
 from splitbrain.harness.interfaces.arguments import Parser, add_known
 
 
@@ -24,7 +24,7 @@ def build_parser() -> Parser:
         "--expect-jobs", type=int, default=0, metavar="N", help="how many jobs there are (default: as the night before)"
     )
     parser.add_argument("--pipeline", default="", metavar="ID", help="equal for all attempts at one night in CI")
-    night_summary.add_options(parser)
+    summary.add_options(parser)
     return parser
 
 
@@ -40,4 +40,4 @@ def main(argv: Sequence[str]) -> int:
         only_new_fails=args.fail_on == "new",
     )
     made = [Run(args.store / record.run) for record in merged.records]
-    return night_summary.finish_night(merged.night, made, merged.gaps, args)
+    return summary.finish_night(merged.night, made, merged.gaps, args)

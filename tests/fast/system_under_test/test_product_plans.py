@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.campaigns.matrix import TableOptions, build_row_plan
+from splitbrain.harness.campaigns.night.matrix import build_row_plan
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.judging.suites import judged_guarantees
 from splitbrain.harness.promises import Cell
@@ -81,7 +81,7 @@ def test_the_matrix_gives_slow_products_their_own_timing(
     system: str, workload: str, expected: tuple[float, ...]
 ) -> None:
     cell = Cell(workload=workload, configuration={}, faults=("kill",))
-    plan = build_row_plan(cell, TableOptions(system), "docker", 0)
+    plan = build_row_plan(cell, system, "docker")
     assert (plan.duration_s, plan.time_limit_s, plan.rate) == expected
     assert plan.nemesis == ("kill",)
-    assert build_row_plan(cell, TableOptions(system, time_limit=9), "docker", 0).time_limit_s == 9
+    assert build_row_plan(cell, system, "docker", time_limit_s=9).time_limit_s == 9

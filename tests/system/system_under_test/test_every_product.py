@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 
 from splitbrain.harness import cli
-from splitbrain.harness.campaigns.known_anomalies.entries import read_entries
-from splitbrain.harness.campaigns.known_anomalies.results import read_trials
+from splitbrain.harness.archive import index
+from splitbrain.harness.campaigns.night.known_anomalies import read_entries
 from tests.support import ROOT
 
 IN_THE_GATE = ["etcd", "postgres", "redis"]
@@ -66,8 +66,7 @@ def test_the_anomaly_is_found_and_its_control_is_valid(
 
 def compare_with_rollback_files(store: Path) -> None:
     """The run that showed MongoDB's rollback must report exactly the writes that MongoDB says it has lost."""
-    entry = ENTRIES["mongodb"]
-    attempts = [trial for trial in read_trials(store, entry) if trial.arguments == entry.run]
-    command = [sys.executable, ROOT / "benchmarks/runs/mongodb_rollback.py", store / attempts[-1].run]
+    violations = [record for record in index.read(store) if record.outcome == "violation"]
+    command = [sys.executable, ROOT / "benchmarks/runs/mongodb_rollback.py", store / violations[-1].run]
     comparison = subprocess.run(command, capture_output=True, text=True, check=False)
     assert comparison.returncode == 0, comparison.stdout + comparison.stderr

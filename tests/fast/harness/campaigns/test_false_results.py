@@ -15,9 +15,9 @@ from splitbrain.harness.archive import index
 from splitbrain.harness.archive.evidence import NightEvidence, find_gaps
 from splitbrain.harness.archive.jobs import Job
 from splitbrain.harness.archive.receipts import Receipt
-from splitbrain.harness.campaigns import matrix
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt.rounds import Round
+from splitbrain.harness.campaigns.night import matrix
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.testing import simulate
@@ -25,6 +25,8 @@ from splitbrain.system_under_test.leader_follower.client import StoreClient
 from tests.support.campaigns import make_cases_here, make_here
 
 SHORT = "--nodes 3 --time-limit 0.3 --quiet-period 0.2 --rate 150 -c 3 --nemesis none"
+SAFE_ROW = "replication=async election=raft lease=off read=leader fsync=always fencing=true | none | register"
+WEAK_ROW = "read=follower fsync=interval fencing=true | kill+partition+pause+power | session"
 
 
 @pytest.fixture(autouse=True)
@@ -61,19 +63,24 @@ def read_suite(path):
 
 @pytest.mark.usefixtures("panicking")
 def test_a_crash_breaks_a_table_although_it_has_no_column(capsys):
-    assert main(["run", "--matrix", "--only", "quorum at rest", "--runs", "1", "--time-limit", "0.3"]) == 1
-    assert "panic: runtime error: index out of range" in " ".join(capsys.readouterr().out.split())
+    assert main(["run", "--matrix", "--only", SAFE_ROW, "--runs", "1", "--time-limit", "0.3"]) == 1
     [record] = index.read(Path("store"))
-    assert [finding.promised for finding in record.findings] == [True]
-    assert list(Path("store").glob("matrix-*/2*/runs/*/2*/plan.json"))  # `make_here` brings back no other file
+    assert record.headline in capsys.readouterr().out
+    assert [finding.anomaly for finding in record.findings] == ["log-line"]
+    assert "panic: runtime error: index out of range" in Path("store", record.run, "verdict.json").read_text()
+
+
+@pytest.mark.usefixtures("panicking")
+def test_a_crash_breaks_a_row_that_may_break(capsys):
+    assert main(["run", "--matrix", "--only", WEAK_ROW, "--runs", "1", "--time-limit", "0.3"]) == 1
+    assert "Unexpected: log-line." in capsys.readouterr().out
 
 
 def test_a_table_tests_registers_although_the_system_lacks_compare_and_set(monkeypatch):
     system = select({}).system
     monkeypatch.setattr(type(system), "operations", system.operations - {"cas"})
-    options = matrix.TableOptions("leader-follower", rows="named")
-    cell = next(cell for cell in matrix.MatrixCampaign(options, "").cells if cell.workload == "register")
-    assert resolve(matrix.build_row_plan(cell, options, "sim", 0)).plan.workload == "register"
+    cell = next(cell for cell in matrix.list_rows("leader-follower", "sim") if cell.workload == "register")
+    assert resolve(matrix.build_row_plan(cell, "leader-follower", "sim")).plan.workload == "register"
 
 
 # ── malformed answers ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -96,7 +103,7 @@ def garbling(monkeypatch):
 
 @pytest.mark.usefixtures("garbling")
 def test_a_malformed_answer_breaks_a_table(capsys):
-    assert main(["run", "--matrix", "--only", "quorum at rest", "--runs", "1", "--time-limit", "0.3"]) == 1
+    assert main(["run", "--matrix", "--only", SAFE_ROW, "--runs", "1", "--time-limit", "0.3"]) == 1
     assert "Client error" in " ".join(capsys.readouterr().out.split())
 
 

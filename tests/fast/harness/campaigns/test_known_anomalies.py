@@ -1,19 +1,15 @@
-"""The known anomalies can be run, have fair controls, and agree with docs/reference/known-anomalies.md."""
+"""The known anomalies can be run, and have fair controls."""
 
 from __future__ import annotations
 
-import re
 import shlex
 
 import pytest
 
-from splitbrain.harness.campaigns.known_anomalies.document import render_document
-from splitbrain.harness.campaigns.known_anomalies.entries import KnownAnomaly, read_entries
-from splitbrain.harness.campaigns.known_anomalies.results import AnomalyResults
+from splitbrain.harness.campaigns.night.known_anomalies import KnownAnomaly, read_entries
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.faults.catalogue import validate_names
 from splitbrain.harness.plan import Plan
-from tests.support import ROOT
 from tests.support.any_machine import pretend_docker_works
 
 ENTRIES = read_entries()
@@ -45,11 +41,3 @@ def test_a_control_changes_either_the_configuration_or_the_kind_of_fault(
 
 def test_every_product_has_one_entry_for_ci() -> None:
     assert [entry.product for entry in ENTRIES if entry.ci] == sorted({entry.product for entry in ENTRIES})
-
-
-def test_the_document_agrees_with_the_entries() -> None:
-    results = re.compile(r"^\*\*Seen:\*\* .*$", re.MULTILINE)
-    page = (ROOT / "docs" / "reference" / "known-anomalies.md").read_text(encoding="utf-8")
-    expected = render_document([AnomalyResults(entry) for entry in ENTRIES])
-    advice = "run the anomalies, then: splitbrain demo anomalies --markdown > docs/reference/known-anomalies.md"
-    assert results.sub("", page) == results.sub("", expected), advice

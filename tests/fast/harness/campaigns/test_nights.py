@@ -8,16 +8,16 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.base.errors import PlanError, UsageError
-from splitbrain.harness.campaigns.nightly import SEEDS_A_NIGHT, NightCampaign, first_seed, read_night
-from splitbrain.harness.campaigns.options import WHOLE
+from splitbrain.harness.campaigns.night.campaign import Night
+from splitbrain.harness.campaigns.night.file import SEEDS_A_NIGHT, first_seed, read_night
+from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.cli.nightly import parse_configurations
-from splitbrain.harness.runs.resolve import resolve
 from tests.support import ROOT
 
 
-def list_plans(night, words, seed):
-    plans = [resolve(fields).plan for fields in parse_configurations(night, Path(), words, seed)]
-    campaign = NightCampaign(plans, night.runs, WHOLE, Path("no store"))
+def list_plans(night, words, seed, shard=WHOLE):
+    configurations = [written.resolve(night.runs) for written in parse_configurations(night, Path(), words, seed)]
+    campaign = Night(configurations, shard)
     return [case.plan for case in iter(campaign.next_case, None)]
 
 
@@ -44,6 +44,14 @@ def test_a_night_has_every_configuration_under_every_fault_with_seeds_of_its_own
     assert {plan.seed for plan in later} == {plan.seed + SEEDS_A_NIGHT for plan in plans}
 
 
+@pytest.mark.parametrize("count", [2, 5, 13])
+def test_the_shards_make_every_run_once_and_evenly(count: int) -> None:
+    night = read_night(ROOT / "examples" / "nightly.toml")
+    shards = [list_plans(night, [], 1, Shard(number, count)) for number in range(1, count + 1)]
+    whole = list_plans(night, [], 1)
+    assert shards == [whole[first::count] for first in range(count)]
+
+
 def test_a_plan_is_a_night_of_one_run() -> None:
     [plan] = list_plans(read_night(ROOT / "examples" / "all-faults.toml"), ["--on", "sim", "--seed", "7"], 1)
     assert plan.on == "sim"
@@ -61,6 +69,12 @@ def test_a_plan_is_a_night_of_one_run() -> None:
         ("configurations = []\n", "neither configurations nor hunts"),
         ("[[configurations]]\noptions = 3\n", "must be a table"),
         ("[[configurations]]\nnemesis = ['kil']\n", "'kil'"),
+        ("[[configurations]]\nexpect = 'show'\n", '`expect` must be "holds", "shows" or "may break"'),
+        ("[[configurations]]\n[[configurations]]\nexpect = 'shows'\n", "Configuration 2 .* needs the anomaly"),
+        ("[[configurations]]\nfinds = ['stale-read']\n", 'add expect = "shows"'),
+        ("[[configurations]]\nexpect = 'shows'\nfinds = 'stale-read'\n", "must be a list"),
+        ("[[configurations]]\nexpect = 'shows'\nfinds = ['stale-red']\n", "Did you mean 'stale-read'"),
+        ("plan = { expect = 'holds' }\n[[configurations]]\n", "belong to one of the"),
         ("= 3", "does not describe a night"),
     ],
 )

@@ -14,7 +14,8 @@ from splitbrain.harness.archive import index
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import StoreError
-from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
+from splitbrain.harness.campaigns.cases import Case, CaseResult
+from splitbrain.harness.campaigns.night.campaign import Night, NightCase, NightConfiguration
 from splitbrain.harness.campaigns.runner import ATTEMPTS, run_campaign
 from splitbrain.harness.plan import Plan
 from tests.support.campaigns import Listed, workers_here
@@ -22,50 +23,51 @@ from tests.support.campaigns import Listed, workers_here
 PATIENCE_S = 60
 
 
-def case(name="a", seed=0, expect=Expect.HOLDS):
-    return Case(name=name, plan=Plan(seed=seed), expect=expect)
+def case(name="a", seed=0):
+    return Case(name=name, plan=Plan(seed=seed))
 
 
-def make_result(outcome, **fields):
-    return CaseResult(outcome=outcome, is_decided=outcome in ("valid", "violation"), **fields)
+def make_result(outcome, *, is_allowed=False, **fields):
+    is_surprising = outcome == "violation" and not is_allowed
+    return CaseResult(
+        outcome=outcome, is_surprising=is_surprising, is_decided=outcome in ("valid", "violation"), **fields
+    )
 
 
-def run_outcomes(runs, store):
-    """Run a case for each (name, expectation, outcome)."""
-    cases = [case(name, seed, expect) for seed, (name, expect, _) in enumerate(runs)]
-    outcomes = [outcome for _, _, outcome in runs]
-    workers = workers_here(lambda case, _store: make_result(outcomes[case.plan.seed]))
+def run_outcomes(outcomes, store, **fields):
+    """Run a case for each outcome."""
+    cases = [case(seed=seed) for seed in range(len(outcomes))]
+    workers = workers_here(lambda case, _store: make_result(outcomes[case.plan.seed], **fields))
     return run_campaign(Listed(cases), workers, store)
 
 
 @pytest.mark.parametrize(
-    ("expect", "outcomes", "code"),
+    ("outcomes", "is_allowed", "code"),
     [
-        (Expect.HOLDS, ["valid", "untested"], 0),
-        (Expect.HOLDS, ["untested", "inconclusive"], 2),
-        (Expect.HOLDS, ["valid", "infrastructure"], 255),
-        (Expect.HOLDS, ["harness", "violation"], 1),
-        (Expect.MAY_BREAK, ["violation"], 0),
-        (Expect.MAY_BREAK, ["untested"], 2),
-        (Expect.SHOWS, ["valid", "harness", "violation"], 0),
-        (Expect.SHOWS, ["valid", "valid"], 2),
+        (["valid", "untested"], False, 0),
+        (["untested", "inconclusive"], False, 2),
+        (["valid", "infrastructure"], False, 255),
+        (["harness", "violation"], False, 1),
+        (["violation"], True, 0),
+        (["untested"], True, 2),
+        (["harness", "violation"], True, 255),
     ],
 )
-def test_the_exit_code_follows_from_the_expectation(expect, outcomes, code, tmp_path):
-    assert run_outcomes([("a", expect, outcome) for outcome in outcomes], tmp_path).finish() == code
+def test_the_exit_code_follows_from_the_outcomes(outcomes, is_allowed, code, tmp_path):
+    assert run_outcomes(outcomes, tmp_path, is_allowed=is_allowed).finish() == code
 
 
-def test_each_configuration_needs_a_decided_run_of_its_own(tmp_path):
-    assert run_outcomes([("a", Expect.HOLDS, "valid"), ("b", Expect.HOLDS, "untested")], tmp_path).finish() == 2
+def test_each_configuration_of_a_night_needs_a_decided_run_of_its_own(tmp_path):
+    outcomes = {"a": "valid", "b": "untested"}
+    night = Night([NightConfiguration(NightCase(name=name, plan=Plan()), runs=1) for name in outcomes])
+    run_campaign(night, workers_here(lambda case, _store: make_result(outcomes[case.name])), tmp_path)
+    assert night.exit_code == 2
 
 
 def test_untested_runs_are_shown_and_do_not_tighten_the_bound(tmp_path):
-    outcomes = ["valid"] * 10 + ["untested"] * 90
-    total = run_outcomes([("a", Expect.HOLDS, outcome) for outcome in outcomes], tmp_path).total
-    assert total.describe().splitlines() == [
-        "100 runs: 90 untested, 10 valid.",
-        "No failure in 10 decided runs: with 95 % confidence fewer than 26% of such runs fail.",
-    ]
+    total = run_outcomes(["valid"] * 10 + ["untested"] * 90, tmp_path).total
+    assert total.format_outcomes() == "90 untested, 10 valid"
+    assert total.describe_rate().startswith("No failure in 10 decided runs: with 95 % confidence fewer than 26% ")
 
 
 @pytest.mark.parametrize("is_in_order", [False, True])

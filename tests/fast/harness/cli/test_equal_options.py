@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.campaigns import matrix
+from splitbrain.harness.campaigns.night import matrix
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.products import Option
@@ -68,5 +68,5 @@ def test_a_row_of_the_matrix_prefixes_ambiguous_options(monkeypatch: pytest.Monk
     workload = replace(WORKLOAD, options=(*WORKLOAD.options, Option("read", 0.5, "share of reads")))
     monkeypatch.setattr(matrix, "registry", Parts(Etcd(), workload))
     cell = Cell(workload="register", configuration={"read": "serializable"}, faults=(), promises={})
-    plan = matrix.build_row_plan(cell, matrix.TableOptions("etcd"), "docker", 0)
+    plan = matrix.build_row_plan(cell, "etcd", "docker")
     assert (plan.options["read"], plan.options["etcd-read"]) == (0.5, "serializable")

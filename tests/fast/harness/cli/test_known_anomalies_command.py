@@ -1,28 +1,27 @@
-"""`splitbrain demo anomalies`: what counts as found and as valid, and what the next call still has to run."""
+"""`splitbrain demo anomalies`: what counts as found and as valid, and which runs it makes."""
 
 from __future__ import annotations
 
-import datetime
-import fcntl
 import signal
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from splitbrain.harness import cli
+from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.archive.store import create_run
-from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.campaigns.cases import CaseResult
-from splitbrain.harness.campaigns.known_anomalies import entries
-from splitbrain.harness.campaigns.known_anomalies.campaign import AnomalyCase
+from splitbrain.harness.campaigns.night import known_anomalies as entries
+from splitbrain.harness.campaigns.night.campaign import NightCase
 from splitbrain.harness.cli import known_anomalies
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.verdicts.result import Counts, Result
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.anomalies import find_kind
+from splitbrain.harness.verdicts.result import Counts, Finding, Result
 from tests.support.campaigns import make_cases_here
-from tests.support.made_entries import write_entry
+from tests.support.made_entries import ENTRY, write_entry
 
 FOUND = "read-your-writes"  # the anomaly that the entry expects
 OTHER = "log-line"  # an anomaly that it does not expect
@@ -36,42 +35,46 @@ def one_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_entry()
 
 
+def plan_command(command: str, **_: bool) -> Plan:
+    if command == "impossible":
+        raise InfrastructureError("No Docker engine answers.")
+    return Plan(seed=1)
+
+
+def end_as(step: str, case: NightCase, store: Path) -> CaseResult[None]:
+    """Make a case whose run has this outcome, or shows this anomaly."""
+    result = Result(step, "", "", Counts(0, 0, 0, 0), ())
+    if step in (FOUND, OTHER):
+        finding = Finding(kind=find_kind(step), count=3, checker="c", guarantees=(), promised=True)
+        result = structs.replace(result, outcome="violation", findings=(finding,))
+    run = create_run(store, case.plan)
+    run.write("verdict.json", result.to_json())
+    concluded = CaseResult(
+        outcome=result.outcome,
+        is_decided=result.outcome in DECIDED,
+        is_surprising=bool(result.findings),
+        is_worth_keeping=True,
+        run=run,
+    )
+    return case.compare(result, concluded)
+
+
 @pytest.fixture
 def play(monkeypatch: pytest.MonkeyPatch) -> Play:
     """Call the command with runs that end as scripted. Returns the exit code and the runs that were made."""
 
-    def call(script: list[str | BaseException], *options: str) -> tuple[int, list[str]]:
+    def call(script: list[str], *options: str) -> tuple[int, list[str]]:
         runs = []
 
-        def plan_command(command: str, **_: bool) -> Plan:
-            return Plan()
-
-        def make_case(case: AnomalyCase, store: Path) -> CaseResult[None]:
-            # The command must hold the entry's lock while it runs.
-            with (store / "known-anomalies" / ".own-writes.lock").open() as lock, pytest.raises(BlockingIOError):
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            runs.append(f"{case.arguments} {case.plan.seed}")
+        def make_case(case: NightCase, store: Path) -> CaseResult[None]:
+            runs.append(f"{case.expect} {case.plan.seed}")
             step = script[len(runs) - 1]
-            if isinstance(step, KeyboardInterrupt):
+            if step == "Ctrl-C":
                 signal.raise_signal(signal.SIGINT)
                 return CaseResult(outcome="untested", is_interrupted=True)
-
-            anomalies = ()
-            if step in (FOUND, OTHER):
-                outcome = "violation"
-                anomalies = (Anomaly(step, step, f"3 of {step}."),)
-            elif isinstance(step, Exception):
-                outcome = "infrastructure"
-            else:
-                outcome = step
-            answer = "invalid" if anomalies else "valid"
-            verdicts = (Verdict("c", answer, anomalies=anomalies),)
-            run = create_run(store, case.plan)
-            run.write("verdict.json", Result(outcome, "", "", Counts(0, 0, 0, 0), verdicts).to_json())
-            return CaseResult(outcome=outcome, is_worth_keeping=True, run=run)
+            return end_as(step, case, store)
 
         monkeypatch.setattr(known_anomalies, "plan_command", plan_command)
-        monkeypatch.setattr(clock, "utc_now", lambda: datetime.datetime(2026, 1, 2, tzinfo=datetime.UTC))
         make_cases_here(monkeypatch, make_case)
         code = cli.main(["demo", "anomalies", *options])
         assert len(runs) == len(script)
@@ -89,54 +92,35 @@ def play(monkeypatch: pytest.MonkeyPatch) -> Play:
         ([FOUND], ["untested", "valid", "inconclusive", "untested"], 2),
         ([FOUND], [OTHER], 1),
         ([FOUND], ["valid", FOUND], 1),
+        ([FOUND], ["valid", "infrastructure"], 255),
+        (["harness"], ["valid", "valid"], 255),
+        (["valid", "Ctrl-C"], [], 130),
     ],
 )
-def test_the_outcomes_decide_the_exit_code_and_are_final(
-    play: Play, attempts: list[str], controls: list[str], code: int
-) -> None:
+def test_the_outcomes_decide_the_exit_code(play: Play, attempts: list[str], controls: list[str], code: int) -> None:
     assert play(attempts + controls)[0] == code
-    assert play([]) == (code, [])
 
 
-def test_an_interrupted_or_failed_run_is_made_again(play: Play) -> None:
-    assert play(["valid", KeyboardInterrupt()]) == (130, ["unsafe 1", "unsafe 2"])
-    assert play([FOUND, "valid", InfrastructureError("No image.")]) == (255, ["unsafe 2", "safe 1", "safe 2"])
-    assert play(["valid"]) == (0, ["safe 2"])
+def test_attempts_and_controls_count_their_seeds_from_1(play: Play) -> None:
+    assert play(["valid", FOUND, "valid"], "--controls", "1") == (0, ["shows 1", "shows 2", "holds 1"])
 
 
-def test_the_results_of_a_changed_command_are_void(play: Play) -> None:
-    play([FOUND, "valid", "valid"])
-    write_entry(control="safer")
-    assert play(["valid", "valid"]) == (0, ["safer 1", "safer 2"])
+def test_a_shard_makes_all_attempts_or_none(play: Play) -> None:
+    assert play(["valid", FOUND], "--shard", "1/2") == (0, ["shows 1", "shows 2"])
+    assert play(["valid", "valid"], "--shard", "2/2") == (0, ["holds 1", "holds 2"])
 
 
-def test_a_broken_file_is_reported_and_fresh_replaces_it(play: Play, capsys: pytest.CaptureFixture[str]) -> None:
-    play([FOUND, "valid", "valid"])
-    Path("store/known-anomalies/own-writes.json").write_text("[{")
-    assert play([]) == (255, [])
-    assert "--fresh replaces it" in capsys.readouterr().err
-    assert play([FOUND, "valid", "valid"], "--fresh")[0] == 0
+def test_an_anomaly_that_cannot_be_run_fails_and_the_others_run(play: Play, capsys: pytest.CaptureFixture[str]) -> None:
+    Path("other.toml").write_text(ENTRY.format(run="impossible", control="safe").replace("own-writes", "other"))
+    assert play([FOUND, "valid", "valid"])[0] == 255
+    assert "other cannot be run. No Docker engine answers." in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("option", ["--list", "--markdown"])
-def test_results_are_shown_without_running(play: Play, option: str, capsys: pytest.CaptureFixture[str]) -> None:
-    play([OTHER, FOUND, "untested", KeyboardInterrupt()])
-    capsys.readouterr()
-    assert play([], "practice", option) == (0, [])
-    output = capsys.readouterr().out
-    assert "found on 2026-01-02 in attempt 2: 3 of read-your-writes" in output
-    assert "untested on 2026-01-02" in output
-    words = " ".join(output.split())
-    assert "Anomalies found: 1 of 1. Controls run: 1 of 1; none showed a violation." in words
-    assert "Controls valid: 0, and 1 with too few valid runs to count yet." in words
+def test_the_list_runs_nothing(play: Play, capsys: pytest.CaptureFixture[str]) -> None:
+    assert play([], "practice", "--list") == (0, [])
+    assert capsys.readouterr().out == "own-writes: A session misses its writes (practice 1)\n"
 
 
 def test_a_misspelled_name_gets_a_suggestion(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["demo", "anomalies", "own-write"]) == 254
     assert "Did you mean 'own-writes'?" in capsys.readouterr().err
-
-
-def test_fresh_is_not_advised_for_a_store_that_is_a_file(play: Play, capsys: pytest.CaptureFixture[str]) -> None:
-    Path("store").touch()
-    assert play([]) == (255, [])
-    assert capsys.readouterr().err.rstrip().endswith("Not a directory. Choose another folder with --store.")

@@ -2,10 +2,8 @@
 
 from itertools import combinations, product
 
-import pytest
-
 from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.promises import NarrowedPromises, choose_cells, list_named_cells
+from splitbrain.harness.promises import Cell, NarrowedPromises, choose_cells
 from tests.support.made_promises import JUDGED, MadePromises
 
 PROMISES = MadePromises()
@@ -64,17 +62,6 @@ def test_the_rows_are_few_and_always_the_same() -> None:
     assert not any(cell.configuration["copies"] == "one" and cell.configuration["colour"] == "blue" for cell in cells)
 
 
-def test_named_rows_appear_as_far_as_their_switches_and_faults_exist() -> None:
-    (cell,) = list_named_cells(PROMISES, JUDGED)
-    assert cell.name == "one copy"
-    assert cell.faults == ("kill",)
-    assert cell.settings == {"target": "leader"}
-    assert {name: promise.holds for name, promise in cell.promises.items()} == {
-        "linearizability": True,
-        "durability": False,
-    }
-
-
 def test_promises_narrow_to_what_exists() -> None:
     switches = (("copies", "all", ("all", "one")), ("sync", True, ()), ("colour", "red", ("red",)))
     options = [Option(name, default, "", choices) for name, default, choices in switches]
@@ -89,14 +76,6 @@ def test_a_dimension_that_the_system_does_not_have_is_left_out() -> None:
     assert list(narrowed.dimensions) == ["copies"]
 
 
-@pytest.mark.parametrize(
-    ("defaults", "description"),
-    [
-        ({"copies": "one", "sync": True, "colour": "red"}, "all as usual"),
-        ({"copies": "all", "sync": False, "colour": "red"}, "copies=one sync=true"),
-        ({}, "copies=one sync=true colour=red"),
-    ],
-)
-def test_a_row_is_described_by_its_non_default_options(defaults, description) -> None:
-    (cell,) = list_named_cells(PROMISES, JUDGED)
-    assert cell.describe(defaults) == description
+def test_a_row_is_described_by_its_options_faults_and_workload() -> None:
+    cell = Cell(workload="register", configuration={"copies": "one", "sync": True}, faults=("kill", "power"))
+    assert cell.describe() == "copies=one sync=true | kill+power | register"

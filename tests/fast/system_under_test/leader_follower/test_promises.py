@@ -5,8 +5,17 @@ from itertools import product
 import pytest
 
 from splitbrain.system_under_test.leader_follower.promises import DIMENSIONS, FAULTS, GUARANTEES, PROMISES
-from splitbrain.system_under_test.leader_follower.statements import SAFE, SCENARIOS, STATEMENTS
 from splitbrain.system_under_test.leader_follower.system import OPTIONS, SYSTEM
+
+SAFE = {
+    "replication": "quorum",
+    "election": "raft",
+    "lease": "off",
+    "read": "leader",
+    "fsync": "always",
+    "fencing": True,
+}
+"""The default configuration."""
 
 ALL_FAULTS = "partition kill power pause clock"
 SESSION = {"read-your-writes", "monotonic-reads"}
@@ -108,14 +117,3 @@ def test_a_configuration_that_the_server_refuses_is_not_possible() -> None:
     assert not PROMISES.possible(SAFE | {"read": "lease"})
     assert not PROMISES.possible(SAFE | {"election": "none", "lease": "monotonic"})
     assert PROMISES.possible(SAFE | {"read": "lease", "lease": "wall"})
-
-
-def test_every_statement_is_about_rows_that_exist() -> None:
-    names = [scenario.name for scenario in SCENARIOS]
-    assert len(names) == len(set(names))
-    named = set()
-    for statement in STATEMENTS:
-        named.update(statement.scenarios)
-    assert named == set(names)
-    assert all(set(scenario.configuration) == set(DIMENSIONS) for scenario in SCENARIOS)
-    assert all(PROMISES.possible(scenario.configuration) for scenario in SCENARIOS)

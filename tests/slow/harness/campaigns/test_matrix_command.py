@@ -1,22 +1,27 @@
-"""The command `splitbrain run --matrix`, end to end on small tables."""
+"""The command `splitbrain run --matrix`, end to end on a few rows."""
 
 import json
 import signal
 
+import msgspec
 import pytest
 
 from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.night import matrix as rows
 from splitbrain.harness.cli import main
-from splitbrain.harness.promises import Promise
-from splitbrain.system_under_test.leader_follower.promises import StorePromises
+from splitbrain.harness.promises.promise import Promise
+from splitbrain.harness.runs.resolve import select
 from tests.support.campaigns import make_cases_here, make_here
 
-FEW = ("--rows", "named", "--runs", "1", "--jobs", "1", "--time-limit", "4")
+FEW = ("--runs", "1", "--time-limit", "3")
+SAFE = "replication=quorum election=raft lease=off read=leader fsync=always fencing=true | none | "
+FOLLOWERS = "read=follower fsync=interval fencing=true | kill+partition+pause+power | session"
 
 
 @pytest.fixture
-def matrix(tmp_path, capsys):
-    """Run the command, and return its exit code and the table that it printed as JSON."""
+def matrix(tmp_path, capsys, monkeypatch):
+    """Run the command in this process, and return its exit code and what it printed as JSON."""
+    make_cases_here(monkeypatch)
 
     def run(*words):
         capsys.readouterr()
@@ -26,56 +31,39 @@ def matrix(tmp_path, capsys):
     return run
 
 
-def list_states(table):
-    """The state of each guarantee, by the name of the row."""
-    by_row = {}
-    for row in table["rows"]:
-        name = row["cell"]["name"]
-        by_row[name] = {observation["guarantee"]: observation["state"] for observation in row["observations"]}
-    return by_row
+def list_rows(night):
+    return [(row["expect"], row["outcomes"], row["exit_code"]) for row in night["configurations"]]
 
 
-def test_promised_guarantees_hold_and_the_others_break(matrix, tmp_path) -> None:
-    code, table = matrix("--only", "reads | ")
-    assert code == 0
-    assert table["exit_code"] == 0
-    assert list_states(table) == {
-        "follower reads": {"durability": "held", "read-your-writes": "seen", "monotonic-reads": "seen"},
-        "session reads": {"durability": "held", "read-your-writes": "held", "monotonic-reads": "held"},
-    }
-    assert [statement["shown"] for statement in table["statements"]] == [True, True]
-    (folder,) = [path for path in (tmp_path / "store" / "matrix-leader-follower").iterdir() if not path.is_symlink()]
-    assert sorted(path.name for path in folder.iterdir()) == ["matrix.html", "matrix.json", "record.jsonl"]
-    assert json.loads((folder / "matrix.json").read_text())["rows"] == table["rows"]
-
-
-def test_a_run_of_the_table_is_repeated_by_its_command(matrix, capsys, tmp_path) -> None:
-    _, table = matrix("--only", "async with the leader cut off")
-    observations = table["rows"][0]["observations"]
-    observation = next(candidate for candidate in observations if candidate["state"] == "seen")
-    words = observation["repeat"].split()[1:]
-    assert main([*words, "--store", str(tmp_path / "again"), "--json"]) == 1
-    again = json.loads(capsys.readouterr().out)
-    sentences = [anomaly["sentence"] for verdict in again["verdicts"] for anomaly in verdict.get("anomalies", ())]
-    assert observation["sentence"] in sentences
+def test_a_row_may_break_what_it_does_not_promise(matrix) -> None:
+    code, night = matrix("--only", FOLLOWERS, "--time-limit", "6")
+    assert code == night["exit_code"] == 0
+    assert list_rows(night) == [("may break", {"violation": 1}, 0)]
 
 
 def test_a_promise_that_is_not_kept_is_a_failure_and_its_run_is_kept(matrix, monkeypatch) -> None:
-    monkeypatch.setattr(StorePromises, "promise", lambda *_: Promise(True, "we wish it did"))
-    code, table = matrix("--only", "follower reads")
+    (row,) = [cell for cell in rows.list_rows("leader-follower", "sim") if FOLLOWERS in cell.describe()]
+    wish = Promise(True, "we wish it did")
+    wished = msgspec.structs.replace(row, promises=row.promises | {"read-your-writes": wish})
+    monkeypatch.setattr(rows, "choose_cells", lambda *_: [wished])
+    monkeypatch.setattr(type(select({}).system.promises), "promise", lambda *_: wish)
+    code, night = matrix("--time-limit", "6")
     assert code == 1
-    assert list_states(table)["follower reads"]["read-your-writes"] == "broken"
-    (kept,) = [run["kept"] for run in table["rows"][0]["runs"]]
-    assert main(["check", kept, "--json"]) == 1
+    assert list_rows(night) == [("may break", {"violation": 1}, 1)]
+    assert main(["check", night["results"][0]["run"], "--json"]) == 1
 
 
-def test_the_table_is_the_same_over_several_processes(matrix) -> None:
-    serial = matrix("--only", "quorum at rest", "--runs", "2")[1]
-    parallel = matrix("--only", "quorum at rest", "--runs", "2", "--jobs", "2")[1]
-    assert serial["rows"] == parallel["rows"]
+def test_a_row_whose_sessions_stay_with_the_leader_is_decided(matrix) -> None:
+    code, night = matrix("--only", f"{SAFE}session")
+    assert code == 0
+    assert list_rows(night) == [("holds", {"untested": 1}, 0)]
 
 
-def test_an_interrupted_table_has_the_rows_that_ran_and_is_not_reported_as_complete(monkeypatch, capsys, tmp_path):
+def test_a_row_without_enough_operations_is_not_decided(matrix) -> None:
+    assert matrix("--only", f"{SAFE}session", "--time-limit", "0.05")[0] == 2
+
+
+def test_an_interrupted_table_is_not_reported_as_complete(monkeypatch, capsys, tmp_path):
     made = []
 
     def make(case, store):
@@ -87,25 +75,18 @@ def test_an_interrupted_table_has_the_rows_that_ran_and_is_not_reported_as_compl
 
     make_cases_here(monkeypatch, make)
     assert main(["run", "leader-follower", "--matrix", *FEW, "--store", str(tmp_path / "store")]) == 130
-    assert capsys.readouterr().err.endswith("splitbrain: Interrupted.\n")
-    (stored,) = tmp_path.glob("store/*/2*/matrix.json")
-    assert [len(row["runs"]) for row in json.loads(stored.read_text())["rows"]] == [1]
-
-
-def test_the_shards_of_a_table_share_out_its_rows(matrix) -> None:
-    def names(*words):
-        return [row["cell"]["name"] for row in matrix("--dry", *words)[1]["rows"]]
-
-    shards = [names("--shard", f"{number}/3") for number in (1, 2, 3)]
-    assert all(shards)
-    assert sorted(name for shard in shards for name in shard) == sorted(names())
+    printed = capsys.readouterr()
+    assert printed.err.endswith("splitbrain: Interrupted.\n")
+    assert "\n1 run: " in printed.out
+    assert "\n1 of " in printed.out
 
 
 def test_a_dry_table_runs_nothing(tmp_path, capsys) -> None:
     assert main(["run", "leader-follower", "--matrix", "--dry", "--store", str(tmp_path / "store")]) == 0
     out = capsys.readouterr().out
-    assert "quorum with the leader cut off" in out
-    assert "must hold" in out
+    assert f"{SAFE}session\n" in out
+    assert "durability must hold" in out
+    assert "durability may break: " in out
     assert not (tmp_path / "store").exists()
 
 
@@ -115,7 +96,6 @@ def test_a_dry_table_runs_nothing(tmp_path, capsys) -> None:
         (["leader-folower"], "Did you mean 'leader-follower'?"),
         (["leader-follower", "--only", "no such row"], "No row of the table contains 'no such row'"),
         (["leader-follower", "--runs", "0"], "must be a whole number of at least 1"),
-        (["leader-follower", "--rows", "nmed"], "Did you mean 'named'?"),
     ],
 )
 def test_bad_arguments_get_one_sentence(words, message, capsys) -> None:

@@ -1,4 +1,4 @@
-"""`splitbrain demo anomalies`: what counts as found and as valid, and what the next call still has to run.
+"""`splitbrain demo anomalies`: what counts as found and as valid.
 
 These tests start a process, open a socket or take long; the others are in tests/fast.
 """
@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness import cli
-from splitbrain.harness.campaigns.known_anomalies import entries
+from splitbrain.harness.campaigns.night import known_anomalies as entries
 from tests.support.made_entries import write_entry
 
 
@@ -25,14 +25,13 @@ def test_real_runs_find_an_anomaly_of_the_practice_store(capsys: pytest.CaptureF
     common = "--workload session --nemesis none --time-limit 2"
     write_entry(f"{common} --replication async --read follower", f"{common} --read session")
     assert cli.main(["demo", "anomalies", "--controls", "1"]) == 0
-    assert "missed the client's own write" in capsys.readouterr().out
+    assert "Clients missed their own writes (as expected)" in capsys.readouterr().out
 
 
-def test_a_missing_engine_uses_up_no_attempt(
+def test_a_missing_engine_fails_the_command(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
     write_entry("--system etcd")
     assert cli.main(["demo", "anomalies"]) == 255
-    assert "Docker" in capsys.readouterr().out
-    assert not Path("store/known-anomalies/own-writes.json").exists()
+    assert "Docker" in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""The named rows of the table of promises that are run on containers."""
+"""The practice store keeps its promises on containers: in a row of its table, and under faults in a night."""
 
 from __future__ import annotations
 
@@ -11,25 +11,47 @@ from splitbrain.harness.cli import main
 
 pytestmark = pytest.mark.docker
 
+NIGHT = """
+plan = { on = "docker", seed = 1, nodes = 3, interval_s = 0.7, duration_s = 0.9, time_limit_s = 5, quiet_s = 2 }
 
-def test_the_store_keeps_its_promises_on_containers(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    words = ["run", "leader-follower", "--matrix", "--on", "docker", "--time-limit", "5"]
+[[configurations]]
+nemesis = ["partition"]
+target = "leader"
+expect = "holds"
+
+[[configurations]]
+nodes = 5
+nemesis = ["kill"]
+target = "minority"
+expect = "holds"
+
+[[configurations]]
+workload = "session"
+nemesis = ["partition"]
+options = { read = "session" }
+expect = "holds"
+
+[[configurations]]
+workload = "session"
+nemesis = ["partition"]
+options = { read = "follower" }
+
+[[configurations]]
+nemesis = ["partition"]
+target = "leader"
+options = { replication = "async" }
+"""
+
+
+def test_a_row_of_the_table_holds_on_containers(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    row = "replication=sync election=raft lease=off read=leader-local fsync=always fencing=true | none | register"
+    words = ["run", "leader-follower", "--matrix", "--on", "docker", "--only", row, "--time-limit", "3"]
     code = main([*words, "--store", str(tmp_path / "store"), "--json"])
-    table = json.loads(capsys.readouterr().out)
-    states = {
-        row["cell"]["name"]: {observation["guarantee"]: observation["state"] for observation in row["observations"]}
-        for row in table["rows"]
-    }
-    troubles = [row["troubles"] for row in table["rows"]]
-    assert code == 0, (states, troubles)
-    assert states["quorum with the leader cut off"] == {"linearizability": "held", "durability": "held"}
-    assert states["quorum with a minority killed"] == {"linearizability": "held", "durability": "held"}
-    assert states["session reads"] == {"durability": "held", "read-your-writes": "held", "monotonic-reads": "held"}
-    assert states["follower reads"]["durability"] == "held"
-    assert set(states) == {
-        "quorum with the leader cut off",
-        "async with the leader cut off",
-        "quorum with a minority killed",
-        "follower reads",
-        "session reads",
-    }
+    night = json.loads(capsys.readouterr().out)
+    assert (code, night["outcomes"]) == (0, {"valid": 1}), night["results"]
+
+
+def test_the_store_keeps_its_promises_under_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (tmp_path / "night.toml").write_text(NIGHT)
+    code = main(["nightly", str(tmp_path / "night.toml"), "--store", str(tmp_path / "store")])
+    assert code == 0, capsys.readouterr().out

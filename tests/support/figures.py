@@ -1,4 +1,4 @@
-"""Measures a run. A system's statements about itself are checked against these figures.
+"""Measures a run of the practice store, for the tests of what its pattern claims.
 
     measure(history, result).acked_per_s_in_faults
 
@@ -9,9 +9,7 @@ was active, and none had been for SETTLED_S: all nodes can reach each other, and
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
-from statistics import median
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -30,10 +28,9 @@ _WRITES: Final = ("write", "cas")
 
 
 class Figures(msgspec.Struct, frozen=True):
-    """The figures of one run, or the sums and medians of several.
+    """The figures of one run.
 
     Attributes:
-        runs: The number of runs.
         acked: The number of acknowledged writes and compare-and-sets.
         lost: How many of them the durability checker reports as lost.
         write_ms_p50: The median latency of a write.
@@ -41,10 +38,9 @@ class Figures(msgspec.Struct, frozen=True):
             or entirely outside all faults.
         unavailable_s_max: The longest time during which clients sent requests and none succeeded.
         deposed_acks, deposed_acks_clear: Writes that a replaced leader acknowledged; see the module docstring.
-        broken: For each guarantee, how many runs violated it.
+        broken: The guarantees that it violated.
     """
 
-    runs: int
     acked: int
     lost: int
     write_ms_p50: float
@@ -53,7 +49,7 @@ class Figures(msgspec.Struct, frozen=True):
     unavailable_s_max: float
     deposed_acks: int
     deposed_acks_clear: int
-    broken: dict[str, int]
+    broken: set[str]
 
 
 class _Span(NamedTuple):
@@ -77,7 +73,6 @@ def measure(history: History, result: Result) -> Figures:
     starts = (op.time or 0 for op in history.events if op.type == "invoke" and op.is_client() and op.f in _WRITES)
     inside, outside = _measure_rates(writes, windows, end_ns=max(starts, default=0))
     return Figures(
-        runs=1,
         acked=len(writes),
         lost=lost,
         write_ms_p50=measures.get("write_ms_p50", 0.0),
@@ -86,30 +81,7 @@ def measure(history: History, result: Result) -> Figures:
         unavailable_s_max=measures.get("unavailable_s_max", 0.0),
         deposed_acks=len(stale),
         deposed_acks_clear=sum(_is_settled(start_ns, windows) for start_ns in stale),
-        broken={name: 1 for name, answer in answers_by_guarantee(result.verdicts).items() if answer == "invalid"},
-    )
-
-
-def combine_figures(figures: Sequence[Figures]) -> Figures:
-    """Combine the runs of one cell: sum the counts, take the median of rates and latencies, and the longest outage."""
-    broken = Counter[str]()
-    for run in figures:
-        broken += Counter(run.broken)
-
-    def median_of(name: str) -> float:
-        return float(median(getattr(run, name) for run in figures))
-
-    return Figures(
-        runs=sum(run.runs for run in figures),
-        acked=sum(run.acked for run in figures),
-        lost=sum(run.lost for run in figures),
-        write_ms_p50=median_of("write_ms_p50"),
-        acked_per_s_in_faults=median_of("acked_per_s_in_faults"),
-        acked_per_s_outside=median_of("acked_per_s_outside"),
-        unavailable_s_max=max(run.unavailable_s_max for run in figures),
-        deposed_acks=sum(run.deposed_acks for run in figures),
-        deposed_acks_clear=sum(run.deposed_acks_clear for run in figures),
-        broken=dict(sorted(broken.items())),
+        broken={name for name, answer in answers_by_guarantee(result.verdicts).items() if answer == "invalid"},
     )
 
 

@@ -1,4 +1,7 @@
-"""Reads the known anomalies, which are data: one TOML file for each product."""
+"""Turns published anomalies of real products into the configurations of a night.
+
+The anomalies are data: one TOML file for each product. Each has a run that shows it, and a control that must hold.
+"""
 
 from __future__ import annotations
 
@@ -10,15 +13,23 @@ import msgspec
 
 from splitbrain import system_under_test
 from splitbrain.harness.base.errors import UsageError, suggest_name
+from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
+from splitbrain.harness.plan import Plan
 
 FOLDER: Final = Path(system_under_test.__file__).with_name("anomalies")
+ATTEMPTS: Final = 3
+"""The most runs that try to show an anomaly."""
+CONTROLS: Final = 2
+"""How many runs of its control must be valid."""
+SPARE_CONTROLS: Final = 2
+"""How many untested or inconclusive runs of a control are replaced. A violation is never replaced."""
 
 
 class KnownAnomaly(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One known anomaly.
 
     Attributes:
-        name: Identifies it on the command line and in the store.
+        name: Identifies it on the command line.
         title: What happens, as a heading.
         product, version: What shows it.
         source: The address of a publication or a manual page that describes it.
@@ -27,6 +38,7 @@ class KnownAnomaly(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         finds: Kinds of anomalies (`Anomaly.name`). A run must show one of them; no other violation counts.
         run: The arguments of `splitbrain run` that show it, without a seed.
         control: The arguments for the safe configuration, under the same workload and faults.
+        seen, seen_in_control: What these commands showed when somebody last ran them, with the date.
         ci: Whether the integration tests run it for its product.
     """
 
@@ -40,6 +52,8 @@ class KnownAnomaly(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     finds: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
     run: str
     control: str
+    seen: str = "not run yet"
+    seen_in_control: str = "not run yet"
     ci: bool = False
 
 
@@ -80,3 +94,13 @@ def select_entries(names: Sequence[str]) -> list[KnownAnomaly]:
     if not names:
         return entries
     return [entry for entry in entries if entry.name in names or entry.product in names]
+
+
+def build_configurations(entry: KnownAnomaly, run: Plan, control: Plan, controls: int) -> list[NightConfiguration]:
+    """Build the two configurations of an entry from the plans of its commands. `controls` runs must be valid."""
+    attempt = NightCase(name=entry.name, plan=run, expect="shows", finds=entry.finds)
+    safe = NightCase(name=f"the control of {entry.name}", plan=control, expect="holds")
+    return [
+        NightConfiguration(attempt, runs=ATTEMPTS, enough=1),
+        NightConfiguration(safe, runs=controls + SPARE_CONTROLS, enough=controls),
+    ]

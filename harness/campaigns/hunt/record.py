@@ -1,13 +1,13 @@
-"""Makes the records of `hunt`, `run --matrix` and `demo bugs` for the index. One record sums up many runs."""
+"""Makes the record of a hunt for the index. It sums up all rounds."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from splitbrain.harness.archive.record import DECIDED, Record, RecordedAnomaly, RunConfiguration
+from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
@@ -16,7 +16,6 @@ from splitbrain.harness.publishing.records import configuration_of, variant_of
 from splitbrain.harness.verdicts.verdict import FAILED, Outcome, are_enough_decided
 
 if TYPE_CHECKING:
-    from splitbrain.harness.promises.table import MatrixTable
     from splitbrain.harness.verdicts.hunt import HuntReport
 
 
@@ -83,41 +82,6 @@ def describe_hunt_configuration(plan: Plan) -> RunConfiguration:
     configuration = configuration_of(plan)
     settings = dict(sorted({**configuration.settings, "search": "hunt"}.items()))
     return msgspec.structs.replace(configuration, settings=settings)
-
-
-def make_matrix_records(folder: Run, table: MatrixTable) -> Iterator[Record]:
-    """Make a record for each row of the table, which is one configuration under one set of faults."""
-    from splitbrain.harness.verdicts.anomalies import find_kind
-
-    for number, row in enumerate(table.rows):
-        cell = row.cell
-        unusual = {name: value for name, value in cell.configuration.items() if value != table.usual.get(name)}
-        configuration = RunConfiguration(
-            system=table.system, workload=cell.workload, on=table.on, settings=unusual | dict(cell.options)
-        )
-        findings = [
-            RecordedAnomaly(
-                anomaly=observation.guarantee,
-                headline=find_kind(observation.guarantee).headline,
-                text=observation.sentence,
-                promised=observation.promise.holds,
-                failed=observation.broken,
-            )
-            for observation in row.observations
-            if observation.broken
-        ]
-        yield _make_record(
-            folder,
-            table.system,
-            kind="matrix",
-            configuration=configuration,
-            faults=tuple(sorted(cell.faults)),
-            findings=findings,
-            runs=len(row.runs),
-            decided=sum(run.outcome in DECIDED for run in row.runs),
-            reason=row.troubles[0] if row.troubles else "",
-            page=f"matrix.html#row-{number}",
-        )
 
 
 def _make_record(

@@ -2,10 +2,9 @@
 
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.promises import measure
-from splitbrain.harness.promises.figures import combine_figures
 from splitbrain.harness.verdicts.result import Counts, Result
 from splitbrain.harness.verdicts.verdict import Verdict
+from tests.support.figures import measure
 from tests.support.made_runs import about
 
 SECOND = 1_000_000_000
@@ -96,7 +95,7 @@ def test_measures_of_the_checkers_are_copied() -> None:
     assert figures.lost == 7
     assert figures.write_ms_p50 == 4.0
     assert figures.unavailable_s_max == 1.5
-    assert figures.broken == {"durability": 1}
+    assert figures.broken == {"durability"}
 
 
 def test_a_run_without_events_has_figures_too() -> None:
@@ -104,16 +103,3 @@ def test_a_run_without_events_has_figures_too() -> None:
     assert figures.acked == 0
     assert figures.acked_per_s_in_faults == 0.0
     assert figures.acked_per_s_outside == 0.0
-
-
-def test_several_runs_add_up() -> None:
-    figures = combine_figures(
-        [measure(RUN, make_result()), measure(RUN, make_result(lost=2)), measure(RUN, make_result(lost=3))]
-    )
-    assert figures.runs == 3
-    assert figures.acked == 15
-    assert figures.lost == 5
-    assert figures.write_ms_p50 == 4.0
-    assert figures.unavailable_s_max == 1.5
-    assert figures.deposed_acks_clear == 3
-    assert figures.broken == {"durability": 2}

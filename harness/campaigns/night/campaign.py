@@ -1,0 +1,231 @@
+"""Makes the runs of some configurations, each with one seed after another, and says whether they went as expected.
+
+case = NightCase(name="etcd", plan=plan, expect="holds")
+night = Night([NightConfiguration(case, runs=20)])
+run_campaign(night, workers, store).finish(night.exit_code)
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from splitbrain.harness.archive import index
+from splitbrain.harness.archive.record import Expect, Record, name_faults, name_night
+from splitbrain.harness.base import clock
+from splitbrain.harness.campaigns.cases import Case, CaseResult, Workbench
+from splitbrain.harness.campaigns.options import WHOLE, Shard
+from splitbrain.harness.campaigns.runner import Campaign, identify
+from splitbrain.harness.campaigns.tally import (
+    FAILED_CODE,
+    INCONCLUSIVE_CODE,
+    SURPRISE_CODE,
+    RunTally,
+    pick_most_urgent,
+)
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.products.choices import draw_choices
+from splitbrain.harness.publishing.records import configuration_of
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.verdicts.result import Result
+
+SUMMARY_CODES: Final = (SURPRISE_CODE, INCONCLUSIVE_CODE, FAILED_CODE)
+"""The exit codes that the summary of a named night decides anew, with the marks and the earlier nights."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class NightCase(Case[None]):
+    """One run of a night.
+
+    Attributes:
+        expect: What it should show.
+        finds: With "shows": kinds of anomalies, of which it should show one.
+        configuration: The place of its configuration in the night, from 0.
+    """
+
+    expect: Expect = "may break"
+    finds: tuple[str, ...] = ()
+    configuration: int = 0
+
+    def make(self, bench: Workbench) -> CaseResult[None]:
+        finished = bench.execute(resolve(self.plan, base_image=self.base_image))
+        return self.compare(finished.result, bench.conclude(finished, is_worth_keeping=True))
+
+    def compare(self, judged: Result, result: CaseResult[None]) -> CaseResult[None]:
+        """Say in the case's result whether the run is evidence, and whether it is a surprise."""
+        if self.expect == "shows":  # only a run that shows the anomaly is evidence
+            shown = [finding.kind.name for finding in (*judged.findings, *judged.symptoms)]
+            result = replace(result, is_decided=any(name in shown for name in self.finds))
+        if self.expect == "holds" or result.outcome != "violation":
+            return result
+        findings = judged.findings
+        not_excused = [finding.kind.name for finding in findings if finding.promised is not False]
+        unexpected = [name for name in not_excused if name not in self.finds]
+        if unexpected:  # the run's headline may name another anomaly
+            result = replace(result, reason=f"Unexpected: {', '.join(unexpected)}. {result.reason}".rstrip())
+        # A configuration that is broken on purpose often shows more than the anomaly that it is known for.
+        is_allowed = self.expect == "shows" or (bool(findings) and not unexpected)
+        return replace(result, is_surprising=not is_allowed)
+
+    def complete_record(self, record: Record) -> Record:
+        # A summary also covers the other runs of its day. What their commands expected must not change its verdict.
+        if not record.night:
+            return record
+        return msgspec.structs.replace(record, expect=self.expect, finds=self.finds)
+
+
+@dataclass(frozen=True)
+class NightConfiguration:
+    """One plan with several seeds.
+
+    Attributes:
+        case: Its first run. Each further run has the next seed.
+        runs: How many runs it gets at most.
+        enough: How many decided runs it needs. It ends as soon as it has them, or when a run fails or is a surprise.
+            With 0, it makes all runs, and half of them must be decided.
+        targets: What the faults of the first, second, ... run aim at; empty for the plan's target in every run.
+    """
+
+    case: NightCase
+    runs: int
+    enough: int = 0
+    targets: tuple[str, ...] = ()
+
+    def build_plan(self, number: int) -> Plan:
+        """Build the plan of a run. `number` counts from 0."""
+        plan = msgspec.structs.replace(self.case.plan, seed=self.case.plan.seed + number)
+        if self.targets:
+            plan = msgspec.structs.replace(plan, target=self.targets[number % len(self.targets)])
+        return draw_choices(plan)
+
+
+@dataclass
+class ConfigurationRuns:
+    """The runs of one configuration in this shard.
+
+    Attributes:
+        numbers: Which of the configuration's runs they are, from 0.
+        begun: How many of them have begun.
+        tally: Those that have ended.
+    """
+
+    configuration: NightConfiguration
+    numbers: range
+    begun: int = 0
+    tally: RunTally = field(default_factory=RunTally)
+
+    @property
+    def exit_code(self) -> int:
+        return self.tally.find_exit_code(self.configuration.enough)
+
+    def needs_run(self) -> bool:
+        """Whether another run should begin now."""
+        if self.begun == len(self.numbers):
+            return False
+        enough = self.configuration.enough
+        if not enough:
+            return True
+        if self.tally.surprises or self.tally.failed:
+            return False
+        under_way = self.begun - self.tally.runs
+        return self.tally.decided + under_way < enough
+
+
+class Night(Campaign):
+    """One shard of the runs of some configurations. `on_run` gets each case with its result, in order.
+
+    Attributes:
+        parts: The runs of each configuration that has some in this shard.
+    """
+
+    is_in_order = True
+
+    def __init__(
+        self,
+        configurations: Sequence[NightConfiguration],
+        shard: Shard = WHOLE,
+        on_run: Callable[[NightCase, CaseResult[None]], None] = lambda _case, _result: None,
+    ) -> None:
+        self.shard = shard
+        self.parts = _select_runs(configurations, shard)
+        self._configurations = configurations
+        self._on_run = on_run
+        self.identity = identify([_describe(configuration) for configuration in configurations])
+        if not any(part.configuration.enough for part in self.parts):
+            self.size = sum(len(part.numbers) for part in self.parts)
+            self.provisional_codes = (INCONCLUSIVE_CODE,)  # other shards may have enough decided runs
+
+    @property
+    def exit_code(self) -> int:
+        """The most urgent exit code of its configurations."""
+        return pick_most_urgent(*(part.exit_code for part in self.parts))
+
+    def next_case(self) -> NightCase | None:
+        for position, part in enumerate(self.parts):
+            if part.needs_run():
+                plan = part.configuration.build_plan(part.numbers[part.begun])
+                part.begun += 1
+                return replace(part.configuration.case, plan=plan, configuration=position)
+        return None
+
+    def add(self, case: NightCase, result: CaseResult[None]) -> None:
+        self.parts[case.configuration].tally.add(result)
+        self._on_run(case, result)
+
+    def choose_name(self, store: Path, hunted: Sequence[tuple[tuple[str, str], int]] = ()) -> None:
+        """Give the night its name in a store. A summary then judges it, and compares it with the nights before.
+
+        Args:
+            hunted: The combination and the first seed of each hunt that belongs to the night.
+        """
+        planned = []
+        for part in self.parts:
+            plan = part.configuration.case.plan
+            combination = find_combination(plan)
+            planned += [(combination, plan.seed + number) for number in part.numbers]
+        combinations = {find_combination(configuration.case.plan) for configuration in self._configurations}
+        combinations |= {combination for combination, _seed in hunted}
+        # Shards may share a store. Another shard's runs of these combinations have other seeds, and are part of the
+        # same night.
+        own_seeds = None if self.shard == WHOLE else {*planned, *hunted}
+        self.night = name_night(clock.utc_now(), combinations, index.read(store, verify=True), own_seeds)
+        self.planned = tuple((", ".join(combination), seed) for combination, seed in planned)
+        self.series = identify([_describe(configuration, seed=0) for configuration in self._configurations])
+        self.provisional_codes = SUMMARY_CODES
+
+
+def find_combination(plan: Plan) -> tuple[str, str]:
+    """Name the configuration and the faults of a plan, as its record does."""
+    return configuration_of(plan).key, name_faults(plan.nemesis)
+
+
+def _select_runs(configurations: Sequence[NightConfiguration], shard: Shard) -> list[ConfigurationRuns]:
+    """Give the runs to the shards in turn, and return this shard's.
+
+    With 3 runs of each configuration, shard 2/2 gets run 1 of the first, and runs 0 and 2 of the second.
+    """
+    parts = []
+    turn = 0
+    for configuration in configurations:
+        numbers = range(configuration.runs)
+        first = (shard.number - 1 - turn) % shard.count
+        if configuration.enough:  # each of its runs depends on those before it, so one shard makes them all
+            numbers = numbers if first == 0 else range(0)
+            turn += 1
+        else:
+            numbers = numbers[first :: shard.count]
+            turn += configuration.runs
+        if numbers:
+            parts.append(ConfigurationRuns(configuration, numbers))
+    return parts
+
+
+def _describe(configuration: NightConfiguration, **changes: int) -> tuple[object, ...]:
+    """Return all that determines a configuration's runs, with these changes to its plan."""
+    case = configuration.case
+    plan = msgspec.structs.replace(case.plan.masked(), **changes)
+    return plan, case.expect, case.finds, configuration.runs, configuration.enough, configuration.targets

@@ -1,0 +1,171 @@
+"""Reads the file that describes a night: many configurations under many faults, each with several seeds.
+
+    runs = 3                                    # seeds of each configuration under each fault
+    faults = [["partition"], ["kill"]]          # for configurations without a `nemesis` of their own
+    plan = { time_limit_s = 10 }                # what all configurations have in common
+    [[configurations]]
+    options = { replication = "quorum" }
+    [[configurations]]
+    options = { replication = "async" }
+    expect = "shows"                            # or "holds"; the default is "may break"
+    finds = ["lost-write"]
+    [[hunts]]                                   # after the runs; each shard makes its share of the rounds
+    time_limit_s = 600
+    plan = { system = "etcd" }
+
+A plan file describes a night, too: one configuration, one run.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import date
+from pathlib import Path
+from typing import Annotated, Any, Final, get_args
+
+import msgspec
+
+from splitbrain.checkers.core.kinds import COMMON_KINDS
+from splitbrain.harness.archive.record import Expect
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError, UsageError, suggest_name
+from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
+from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration, find_combination
+from splitbrain.harness.plan import Plan, read_plan
+from splitbrain.harness.products.choices import reopen
+from splitbrain.harness.runs.resolve import Test, resolve
+
+SEEDS_A_NIGHT: Final = 1000
+"""The seeds of two nights are this far apart."""
+
+
+def first_seed(day: date) -> int:
+    """Return the first seed of a night: $SPLITBRAIN_SEED, or else a number derived from the date."""
+    text = os.environ.get("SPLITBRAIN_SEED", "")
+    if not text:
+        return day.toordinal() * SEEDS_A_NIGHT
+    try:
+        return int(text)
+    except ValueError as error:
+        raise UsageError(f"SPLITBRAIN_SEED must be a whole number, not {text!r}.") from error
+
+
+class NightHunt(HuntOptions, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """A hunt with the fields of its `plan`. It keeps going, because a known finding must not hide a new one."""
+
+    keep_going: bool = True
+    plan: dict[str, Any] = msgspec.field(default_factory=dict)
+
+
+class NightFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The content of the file; see the module docstring."""
+
+    configurations: tuple[dict[str, Any], ...] = ()
+    runs: Annotated[int, msgspec.Meta(ge=1, le=SEEDS_A_NIGHT)] = 1
+    faults: tuple[tuple[str, ...], ...] = ()
+    plan: dict[str, Any] = {}
+    hunts: tuple[NightHunt, ...] = ()
+
+    def __post_init__(self) -> None:
+        if not self.configurations and not self.hunts:
+            raise ValueError("it has neither configurations nor hunts")
+        for shared in (self.plan, *(hunt.plan for hunt in self.hunts)):
+            if "expect" in shared or "finds" in shared:
+                raise ValueError("`expect` and `finds` belong to one of the [[configurations]], not to a plan")
+
+
+@dataclass(frozen=True)
+class WrittenConfiguration:
+    """A configuration of the file under one set of faults. `fields` are those of its plan, for `resolve`."""
+
+    fields: dict[str, Any]
+    expect: Expect
+    finds: tuple[str, ...]
+
+    def resolve(self, runs: int) -> NightConfiguration:
+        """Complete its plan.
+
+        Raises:
+            PlanError, UsageError: The plan is refused, or `finds` names no kind of anomaly.
+        """
+        test = resolve(self.fields)
+        for name in self.finds:
+            if name not in _list_anomalies(test):
+                advice = suggest_name(name, set(_list_anomalies(test)))
+                raise PlanError(f"`finds` of this night names {name!r}, which no checker reports.{advice}")
+        plan = reopen(test.plan, self.fields["options"])
+        case = NightCase(name=", ".join(find_combination(plan)), plan=plan, expect=self.expect, finds=self.finds)
+        return NightConfiguration(case, runs, enough=1 if self.expect == "shows" else 0)
+
+
+def _list_anomalies(test: Test) -> Iterator[str]:
+    """Yield the names of all kinds of anomalies. The test's own come first, since the others take time to load."""
+    for checker in test.checkers:
+        yield from (kind.name for kind in checker.info.kinds)
+    yield from (kind.name for kind in COMMON_KINDS)
+    for name in registry.names("checkers"):
+        checker = registry.load("checkers", name)()
+        yield from (kind.name for kind in checker.info.kinds)
+
+
+def read_night(path: Path) -> NightFile:
+    """Read the description of a night, or a plan.
+
+    Raises:
+        PlanError: The file cannot be read, or a field is wrong.
+    """
+    try:
+        fields = msgspec.toml.decode(path.read_bytes())
+        if "configurations" in fields or "hunts" in fields:
+            return msgspec.convert(fields, NightFile)
+    except OSError as error:
+        raise PlanError(f"{path}: cannot be read: {error.strerror}.") from error
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+        raise PlanError(f"{path}: this does not describe a night: {error}.") from error
+    read_plan(path)  # only to validate it
+    return NightFile(configurations=(fields,))
+
+
+def list_configurations(night: NightFile, seed: int) -> list[WrittenConfiguration]:
+    """Return each configuration under each set of faults. `seed` is their default seed.
+
+    Raises:
+        PlanError: A field is invalid.
+    """
+    configurations = []
+    for number, written in enumerate(night.configurations, 1):
+        own_fields = dict(written)
+        expect = own_fields.pop("expect", "may break")
+        finds = own_fields.pop("finds", [])
+        mistake = _find_mistake(expect, finds)
+        if mistake:
+            raise PlanError(f"Configuration {number} of this night is invalid: {mistake}")
+        if not all(isinstance(part.get("options", {}), dict) for part in (night.plan, own_fields)):
+            raise PlanError('The options of a configuration must be a table, such as { replication = "quorum" }.')
+        options = {**night.plan.get("options", {}), **own_fields.get("options", {})}
+        fields = {"seed": seed, **night.plan, **own_fields, "options": options}
+        variants = [fields]
+        if night.faults and "nemesis" not in own_fields:
+            variants = [{**fields, "nemesis": faults} for faults in night.faults]
+        for variant in variants:
+            try:
+                msgspec.convert(variant, Plan)
+            except msgspec.ValidationError as error:
+                raise PlanError(f"Configuration {number} of this night is invalid: {error}.") from error
+            configurations.append(WrittenConfiguration(fields=variant, expect=expect, finds=tuple(finds)))
+    return configurations
+
+
+def _find_mistake(expect: object, finds: object) -> str:
+    """Say what is wrong with the `expect` and the `finds` of a configuration; "" if nothing is."""
+    if expect not in get_args(Expect):
+        return f'`expect` must be "holds", "shows" or "may break", not {expect!r}.'
+    if not isinstance(finds, list) or not all(isinstance(name, str) for name in finds):
+        return f'`finds` must be a list of anomalies, such as ["stale-read"], not {finds!r}.'
+    if finds and expect != "shows":
+        return '`finds` names what a run should show: add expect = "shows".'
+    if expect == "shows" and not finds:
+        return 'expect = "shows" needs the anomaly, such as finds = ["stale-read"]. Otherwise a crash would pass.'
+    return ""

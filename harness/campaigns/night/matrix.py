@@ -1,0 +1,140 @@
+"""Turns a system's table of promises into the configurations of a night: one for each row that `cells.py` chooses."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+import msgspec
+
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
+from splitbrain.harness.faults.catalogue import system_faults, usable_faults
+from splitbrain.harness.interfaces.environment_kind import Environment, find_environment
+from splitbrain.harness.interfaces.options import prefix_clashing
+from splitbrain.harness.interfaces.protocols import Tunable
+from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.judging.suites import judged_guarantees
+from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.promises.cells import Cell, NarrowedPromises, choose_cells
+from splitbrain.harness.runs.resolve import select
+from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.verdict import FAILED, answers_by_guarantee
+
+SIMULATED_RUNS: Final = 4
+"""Default number of runs per row in the simulation. Real runs are slow, so each row gets one."""
+BASE: Final[dict[str, Any]] = {
+    "nodes": 3,
+    "interval_s": 0.6,
+    "duration_s": 0.9,
+    "time_limit_s": 6.0,
+    "quiet_s": 2.0,
+    "check_budget_s": 60.0,
+}
+"""Short runs with many faults: if a fault breaks a promise, one of the first few does."""
+TIMING: Final = ("interval_s", "duration_s", "time_limit_s", "quiet_s")
+CHOSEN_BY_ROW: Final = ("workload", "nemesis")
+"""The fields of a plan for which a product's defaults are ignored."""
+TARGETS: Final = ("leader", "random", "minority", "one")
+POWER_TARGETS: Final = ("all", "leader", "random", "minority")
+"""Targets of the first, second, ... run of a row. A power cut of all nodes loses the most, so it comes first."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class RowCase(NightCase):
+    """One run of a row. It is evidence if it confirms the guarantees that are `promised`, whatever else breaks."""
+
+    promised: tuple[str, ...]
+
+    def compare(self, judged: Result, result: CaseResult[None]) -> CaseResult[None]:
+        result = replace(super().compare(judged, result), is_decided=self._is_decided(judged))
+        # No row allows answers that do not fit their requests.
+        if any(verdict.counts.get("malformed_answers") for verdict in judged.verdicts):
+            return replace(result, is_surprising=True)
+        return result
+
+    def _is_decided(self, result: Result) -> bool:
+        if result.outcome in FAILED:
+            return False
+        if result.outcome == "violation" and not self.promised:
+            return True
+        # A configuration that sends every read to the leader is tested, too, although its sessions never hop.
+        gaps = [gap for claim in result.claims if claim.name != "sessions" for gap in claim.gaps]
+        is_tested = bool(result.claims) and all(gap.is_tolerated for gap in gaps)
+        answers = answers_by_guarantee(result.verdicts)
+        return is_tested and all(answers.get(guarantee) == "valid" for guarantee in self.promised)
+
+
+def list_rows(system_name: str, on: str) -> list[Cell]:
+    """Choose rows that cover a system's promises, as far as the environment `on` can test them.
+
+    Raises:
+        UsageError: The system makes no promises.
+    """
+    system = registry.load("systems", system_name)
+    if system.promises is None:
+        raise UsageError(f"The system {system_name!r} does not say what it promises.")
+    environment = find_environment(on)(1, None)
+    promises = NarrowedPromises.to(system.promises, system.options, _find_fault_kinds(system, environment))
+    judged = {workload: judged_guarantees(workload, promises) for workload in promises.workloads}
+    return choose_cells(promises, judged)
+
+
+def _find_fault_kinds(system: System, environment: Environment) -> set[str]:
+    """Return the kinds of faults that can be injected into this system in this environment."""
+    lacking = environment.lacking({}) if isinstance(environment, Tunable) else {}
+    offered = environment.faults | system_faults(system)
+    return {name for name, kind in usable_faults().items() if kind.needs <= offered and name not in lacking}
+
+
+def build_configuration(cell: Cell, plan: Plan, runs: int | None) -> NightConfiguration:
+    """Build the configuration of a row from the plan of its first run. Each run aims its faults at other nodes.
+
+    Args:
+        runs: None for the default of the plan's environment.
+    """
+    promised = tuple(guarantee for guarantee, promise in cell.promises.items() if promise.holds)
+    promises_all = len(promised) == len(cell.promises)
+    case = RowCase(name=cell.describe(), plan=plan, expect="holds" if promises_all else "may break", promised=promised)
+    targets: tuple[str, ...] = ()
+    if cell.faults:
+        targets = POWER_TARGETS if "power" in cell.faults else TARGETS
+    default_runs = SIMULATED_RUNS if case.is_simulated else 1
+    return NightConfiguration(case, runs or default_runs, targets=targets)
+
+
+def build_row_plan(cell: Cell, system_name: str, on: str, *, seed: int = 1, time_limit_s: float | None = None) -> Plan:
+    """Build the plan of a row in the environment `on`. Without `time_limit_s`, its length suits the system."""
+    system = registry.load("systems", system_name)
+    workload = registry.load("workloads", cell.workload)
+
+    # Every option of the system gets a value, under another name if the workload has an option of the same name.
+    renamed_options = prefix_clashing(system.options, system.name, workload.options)
+    options: dict[str, Setting] = {}
+    for option, renamed in zip(system.options, renamed_options, strict=True):
+        options[renamed.name] = cell.configuration.get(option.name, option.default)
+
+    fields = _base_settings(system)
+    fields["combine"] = len(cell.faults) > 1
+    if time_limit_s:
+        fields["time_limit_s"] = time_limit_s
+
+    plan = Plan(
+        system=system_name, workload=cell.workload, on=on, seed=seed, nemesis=cell.faults, options=options, **fields
+    )
+    # `select` adapts the workload to the system, such as one without compare-and-set. So the defaults come after it.
+    defaults = {option.name: option.default for option in workload.options}
+    return msgspec.structs.replace(plan, options=defaults | select(plan).plan.options)
+
+
+def _base_settings(system: System) -> dict[str, Any]:
+    """Return `BASE` with a product's defaults. One that needs slower faults gets the timing of `splitbrain run`."""
+    defaults = system.defaults
+    is_slow = any(name in defaults for name in TIMING)
+    base = dict(BASE)
+    if is_slow:
+        for name in TIMING:
+            del base[name]
+    return base | {name: value for name, value in defaults.items() if name not in CHOSEN_BY_ROW}

@@ -1,0 +1,159 @@
+"""Runs and prints a night without a summary page: `run --runs N`, `run --matrix` and `demo anomalies`."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Sequence
+from typing import Any, Final
+
+from splitbrain.harness.archive.store import Run, default_store
+from splitbrain.harness.base.output import escape_line
+from splitbrain.harness.base.words import format_count
+from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.night.campaign import ConfigurationRuns, Night, NightCase, NightConfiguration
+from splitbrain.harness.campaigns.options import WHOLE
+from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.campaigns.statistics import compute_interval, compute_upper_bound
+from splitbrain.harness.campaigns.tally import (
+    AS_EXPECTED_CODE,
+    FAILED_CODE,
+    INCONCLUSIVE_CODE,
+    SURPRISE_CODE,
+    CampaignResult,
+    pick_most_urgent,
+)
+from splitbrain.harness.interfaces.arguments import print_json
+from splitbrain.harness.publishing.records import read_story
+
+STATES: Final = {
+    AS_EXPECTED_CODE: "as expected",
+    SURPRISE_CODE: "BROKEN",
+    INCONCLUSIVE_CODE: "not shown",
+    FAILED_CODE: "failed",
+}
+"""The word for a configuration, by its exit code."""
+
+
+class ManyRuns:
+    """Prints a line for each run, and at the end the configurations that did not go as expected.
+
+    Args:
+        args: The campaign's options, `store` and `json`.
+
+    Attributes:
+        made: The directory of each run so far.
+    """
+
+    def __init__(self, configurations: Sequence[NightConfiguration], args: argparse.Namespace) -> None:
+        self.made: list[Run] = []
+        self._night = Night(configurations, args.shard or WHOLE, self._add)
+        self._args = args
+        self._has_headings = len(configurations) > 1
+        self._last_configuration: int | None = None
+        self._rows: list[dict[str, Any]] = []
+
+    def run(self, earlier_code: int = AS_EXPECTED_CODE) -> tuple[CampaignResult, int]:
+        """Make and print the runs. The caller then passes the exit code to the result's `finish`.
+
+        Args:
+            earlier_code: The exit code for what has gone wrong before the night began.
+        """
+        args = self._args
+        plans = [part.configuration.case.plan for part in self._night.parts]
+        with open_workers(args.jobs, args.executor, plans) as workers:
+            result = run_campaign(self._night, workers, args.store or default_store())
+        exit_code = pick_most_urgent(earlier_code, self._night.exit_code)
+        if args.json:
+            print_json(self._to_json(result, exit_code))
+        elif result.total.runs:
+            self._print_totals(result)
+        return result, exit_code
+
+    def _add(self, case: NightCase, result: CaseResult[None]) -> None:
+        run = result.run
+        assert run is not None, "a night keeps every run"
+        self.made.append(run)
+        if self._args.json:
+            self._rows.append(
+                {
+                    "configuration": case.name,
+                    "seed": case.plan.seed,
+                    "outcome": result.outcome,
+                    "reason": result.reason,
+                    "run": str(run.path),
+                }
+            )
+            return
+        if self._has_headings and case.configuration != self._last_configuration:
+            self._last_configuration = case.configuration
+            _print(f"{case.name} ({_describe_expectation(case)})")
+        _print(f"seed {case.plan.seed:<8} {result.outcome:<14} {run.path}")
+        if result.outcome == "violation" and (story := read_story(run)):
+            _print(f"{'':14}{story.headline}{_describe_allowance(case, result)}")
+        if result.reason:
+            _print(f"{'':14}{result.reason}")
+
+    def _print_totals(self, result: CampaignResult) -> None:
+        total = result.total
+        _print("")
+        _print(f"{format_count(total.runs, 'run')}: {total.format_outcomes()}.")
+        if not self._has_headings:  # different configurations have no common rate
+            _print(total.describe_rate())
+            return
+        parts = self._night.parts
+        unexpected = [part for part in parts if part.exit_code != AS_EXPECTED_CODE]
+        _print(f"{len(parts) - len(unexpected)} of {format_count(len(parts), 'configuration')} went as expected.")
+        for part in unexpected:
+            if part.tally.runs:  # after Ctrl-C, many have none
+                _print(f"  {STATES[part.exit_code]:<10} {part.configuration.case.name}: {part.tally.format_outcomes()}")
+
+    def _to_json(self, result: CampaignResult, exit_code: int) -> dict[str, Any]:
+        total = result.total
+        decided = max(total.decided, total.surprises)
+        return {
+            "runs": total.runs,
+            "outcomes": dict(sorted(total.outcomes.items())),
+            "decided": decided,
+            "failures": total.surprises,
+            "failure_rate_below": compute_upper_bound(total.surprises, decided),
+            "failure_rate_interval": compute_interval(total.surprises, decided),
+            "confidence": 0.95,
+            "interrupted": result.is_interrupted,
+            "error": str(result.error or ""),
+            "exit_code": result.final_exit_code(exit_code),
+            "configurations": [_part_to_json(part) for part in self._night.parts],
+            "results": self._rows,
+        }
+
+
+def _part_to_json(part: ConfigurationRuns) -> dict[str, Any]:
+    case = part.configuration.case
+    return {
+        "name": case.name,
+        "expect": case.expect,
+        "finds": case.finds,
+        "outcomes": dict(sorted(part.tally.outcomes.items())),
+        "exit_code": part.exit_code,
+    }
+
+
+def _describe_expectation(case: NightCase) -> str:
+    if case.expect == "shows":
+        return f"must show {' or '.join(case.finds)}"
+    return "must hold" if case.expect == "holds" else "may break what it does not promise"
+
+
+def _describe_allowance(case: NightCase, result: CaseResult[None]) -> str:
+    """Say in brackets why a violation does not count; "" if it counts."""
+    if result.is_surprising:
+        return ""
+    if case.expect == "shows":
+        return " (as expected)" if result.is_decided else " (not the expected anomaly)"
+    return " (not promised)"
+
+
+def _print(line: str) -> None:
+    sys.stdout.write(escape_line(line) + "\n")
+    sys.stdout.flush()

@@ -1,0 +1,66 @@
+"""`expect` and `finds` of a night's configuration decide what its summary accepts."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.archive import index
+from splitbrain.harness.cli import main
+from tests.support.campaigns import make_cases_here
+
+PLAN = "plan = { seed = 1, nodes = 3, time_limit_s = 0.5, quiet_s = 0.2, nemesis = [] }"
+SAFE = 'workload = "session"\noptions = { read = "session" }'
+WEAK = 'workload = "session"\noptions = { replication = "async", read = "follower" }'
+BUGGY = 'workload = "session"\noptions = { read = "session", bug = "token-ignored" }'
+SHOWS = 'expect = "shows"\nfinds = ["read-your-writes", "monotonic-reads", "token-ignored"]'
+SHOWS_LOSS = 'expect = "shows"\nfinds = ["lost-write"]'
+
+
+@pytest.fixture(autouse=True)
+def work_in_tmp_path(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("SPLITBRAIN_STORE", "store")
+    make_cases_here(monkeypatch)
+
+
+def run_night(configuration, expectation, runs=1):
+    Path("night.toml").write_text(f"runs = {runs}\n{PLAN}\n[[configurations]]\n{configuration}\n{expectation}\n")
+    return main(["nightly", "night.toml"])
+
+
+@pytest.mark.parametrize(
+    ("configuration", "expectation", "code", "said"),
+    [
+        (WEAK, "", 0, "known "),
+        (WEAK, 'expect = "holds"', 1, "New: "),
+        (SAFE, 'expect = "holds"', 0, "Nothing new"),
+        (BUGGY, SHOWS, 0, "known "),
+        (SAFE, SHOWS, 2, "No run showed read-your-writes or monotonic-reads"),
+        (WEAK, SHOWS_LOSS, 2, "No run showed lost-write."),
+        (BUGGY, SHOWS_LOSS, 1, "New: "),
+    ],
+    ids=["weak", "weak holds", "safe holds", "bug shows", "safe shows", "weak shows another", "bug shows another"],
+)
+def test_a_night_and_the_summary_of_its_store_follow_the_expectation(configuration, expectation, code, said, capsys):
+    assert run_night(configuration, expectation) == code
+    assert said in capsys.readouterr().out
+    assert main(["runs", "summary", "store", "--store", "merged"]) == code
+
+
+def test_the_first_run_that_shows_the_anomaly_is_the_last():
+    assert run_night(WEAK, SHOWS, runs=5) == 0
+    assert len(index.read(Path("store"))) == 1
+
+
+def test_a_run_that_is_checked_again_keeps_what_its_night_expects():
+    assert run_night(WEAK, 'expect = "holds"') == 1
+    assert main(["check", "store/latest", "--json"]) == 1
+    assert main(["runs", "summary", "store", "--store", "merged"]) == 1
+
+
+def test_what_another_command_expects_does_not_fail_a_summary():
+    words = "run -w session --replication async --read follower --nemesis none --time-limit 0.5 --seed 1 --runs 1"
+    assert main(words.split()) == 1
+    assert main(["runs", "summary", "store", "--store", "merged"]) == 0
