@@ -73,10 +73,10 @@ class VisibleLines(Widget):
         self._owner.action_move(-1)
 
 
-class Sheet(ModalScreen[None]):
+class TextScreen(ModalScreen[None]):
     """Text over the whole screen: all keys, or long details."""
 
-    DEFAULT_CSS = "Sheet { background: $background; padding: 0 1 }"
+    DEFAULT_CSS = "TextScreen { background: $background; padding: 0 1 }"
     BINDINGS: ClassVar[list[BindingType]] = [bind("escape,q,question_mark,space,enter", "app.pop_screen")]
 
     def __init__(self, text: Text) -> None:
@@ -176,7 +176,7 @@ class TabScreen(Screen[None]):
         self.action_move(direction * self.tab.total)
 
     def action_details(self) -> None:
-        self.app.push_screen(Sheet(format_details(self.tab.current)))
+        self.app.push_screen(TextScreen(format_details(self.tab.current)))
 
     def action_filter(self) -> None:
         self.typed = self.tab.filter
@@ -231,4 +231,4 @@ class TabScreen(Screen[None]):
         lines.append(Text("\nFilters: all words must match, | is or, ! is not", "bold"))
         for example, meaning in self.FILTERS:
             lines.append(format_keys([(example.ljust(30), meaning)]))
-        self.app.push_screen(Sheet(Text("\n").join(lines)))
+        self.app.push_screen(TextScreen(Text("\n").join(lines)))
