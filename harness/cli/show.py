@@ -216,8 +216,9 @@ def load_run(path: Path) -> LoadedRun:
     from splitbrain.reports.viewer.loaded import LoadedRun
 
     run = open_run(path)
-    result = stories.complete_result(run.result())
+    result = run.result()
     stored = stories.load_stored(run, result)
+    result = stories.complete_result(result, stored.sources.history)
     story = build_story(result, stored.sources)
     decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None)
     return LoadedRun(

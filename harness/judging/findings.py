@@ -3,21 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final
 
 from msgspec.structs import replace
 
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.checkers.core.protocol import Budget, Checker
+from splitbrain.checkers.core.symptoms import with_symptoms
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.history import History
 from splitbrain.harness.judging.run_facts import RunFacts
+from splitbrain.harness.judging.suites import create_checkers
 from splitbrain.harness.judging.without_reads import CONFLICTING_UPDATES, judge_updates
 from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.verdicts.anomalies import count_findings, count_symptoms
 from splitbrain.harness.verdicts.guarantees import TRANSACTIONS
 from splitbrain.harness.verdicts.result import Finding, Result
 from splitbrain.harness.verdicts.verdict import AnomalyKind, Verdict, answers_by_guarantee
+
+SYMPTOMS_S: Final = 10.0
+"""The time for finding the symptoms of a result that was stored without them."""
 
 
 def with_findings(result: Result, promises: RunPromises | None = None) -> Result:
@@ -98,33 +105,44 @@ def _list_broken_guarantees(verdicts: Sequence[Verdict]) -> list[str]:
 # ── results of older versions ────────────────────────────────────────────────────────────────────────────────────────
 
 
-def with_missing_findings(result: Result, promises: RunPromises | None) -> Result:
-    """Add findings to a result that was stored before results had them.
+def with_missing_findings(result: Result, promises: RunPromises | None, history: History | None) -> Result:
+    """Add findings to a result that was stored before results had them, and symptoms if its history is given.
 
     Its kinds of anomalies have no cause, so they are replaced by those that the installed checkers declare.
     """
     kinds = {kind.name: kind for kind in list_installed_kinds()}
-    verdicts = tuple(_with_current_kinds(verdict, kinds) for verdict in result.verdicts)
-    return with_findings(replace(result, verdicts=verdicts), promises)
+    verdicts = [_upgrade_verdict(verdict, kinds) for verdict in result.verdicts]
+    if history is not None:
+        checkers = _create_installed_checkers()
+        budget = Budget(SYMPTOMS_S)
+        verdicts = [with_symptoms(history, verdict, checkers.get(verdict.checker), budget) for verdict in verdicts]
+    return with_findings(replace(result, verdicts=tuple(verdicts)), promises)
 
 
 def list_installed_kinds() -> list[AnomalyKind]:
     """Return the kinds of anomalies that the installed checkers declare, one of each name."""
     kinds = {kind.name: kind for kind in (*COMMON_KINDS, CONFLICTING_UPDATES)}
-    for name in registry.names("checkers"):
-        try:
-            checker = registry.load("checkers", name)()
-        except (PlanError, TypeError):  # a plug-in that is broken, or needs arguments
-            continue
+    for checker in _create_installed_checkers().values():
         for kind in checker.info.kinds:
             kinds.setdefault(kind.name, kind)
     return list(kinds.values())
 
 
-def _with_current_kinds(verdict: Verdict, kinds: dict[str, AnomalyKind]) -> Verdict:
+def _create_installed_checkers() -> dict[str, Checker]:
+    checkers = {}
+    for name in registry.names("checkers"):
+        with suppress(PlanError, TypeError):  # a plug-in that is broken, or needs arguments
+            [checkers[name]] = create_checkers([name])
+    return checkers
+
+
+def _upgrade_verdict(verdict: Verdict, kinds: dict[str, AnomalyKind]) -> Verdict:
     current = {kind.name: kinds.get(kind.name, kind) for kind in verdict.kinds}
     for anomaly in verdict.anomalies:
         if anomaly.name in kinds:
             current[anomaly.name] = kinds[anomaly.name]
-    parts = tuple(_with_current_kinds(part, kinds) for part in verdict.parts)
-    return replace(verdict, kinds=tuple(current.values()), parts=parts)
+    parts = tuple(_upgrade_verdict(part, kinds) for part in verdict.parts)
+    # The file has sorted the guarantees by name, but the most general one must come first.
+    names = sorted(verdict.guarantees, key=lambda name: name not in (TRANSACTIONS, verdict.checker))
+    guarantees = {name: verdict.guarantees[name] for name in names}
+    return replace(verdict, kinds=tuple(current.values()), parts=parts, guarantees=guarantees)

@@ -1,7 +1,7 @@
 """Builds the story, the page or the listing of a run.
 
-Reports know nothing of systems and plug-ins. This module looks up what they need, such as a system's log patterns and
-promises, and passes it to them.
+Reports know nothing of systems and plug-ins. This module looks up what they need, such as a system's log patterns, and
+passes it to them.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
     from splitbrain.harness.publishing.pages import render_run_page
     from splitbrain.reports.story import build_story
 
-    result = complete_result(result)
     stored = load_stored(run, result)
+    result = complete_result(result, stored.sources.history)
     story = build_story(result, stored.sources)
     return story, render_run_page(run, result, story, stored)
 
@@ -40,8 +40,8 @@ def build_run_story(run: Run, result: Result) -> Story:
     """Build the story of a stored run from its history and its logs."""
     from splitbrain.reports.story import build_story
 
-    result = complete_result(result)
-    return build_story(result, load_stored(run, result).sources)
+    sources = load_stored(run, result).sources
+    return build_story(complete_result(result, sources.history), sources)
 
 
 def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
@@ -52,15 +52,15 @@ def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
     return list_run(finished.result, stored.sources, anomaly)
 
 
-def complete_result(result: Result) -> Result:
-    """Return a stored result with its findings, which older versions did not store."""
+def complete_result(result: Result, history: History | None = None) -> Result:
+    """Return a stored result with its findings, which older versions did not store. Symptoms need the `history`."""
     from splitbrain.harness.judging.findings import with_missing_findings
     from splitbrain.harness.runs.resolve import find_system
 
     if result.findings or not list_anomalies(result):
         return result
     system = find_system(str(result.plan.get("system", "")))
-    return with_missing_findings(result, _find_promises(result, system))
+    return with_missing_findings(result, _find_promises(result, system), history)
 
 
 def _find_promises(result: Result, system: System) -> RunPromises | None:
