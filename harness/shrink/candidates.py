@@ -25,7 +25,7 @@ from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.processor_limit import choose_limit_s
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
-from splitbrain.harness.verdicts.anomalies import find_kind, list_anomalies
+from splitbrain.harness.verdicts.anomalies import count_findings, list_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import Anomaly
 
@@ -34,7 +34,7 @@ WantedAnomalies = frozenset[tuple[str, str]]
 
 
 def choose_anomalies(result: Result, name: str | None = None) -> WantedAnomalies:
-    """Return the run's anomalies that are called `name`, or else its most serious kind of anomalies.
+    """Return the run's anomalies that are called `name`, or else those of its worst finding.
 
     Raises:
         UsageError: It has none.
@@ -43,8 +43,8 @@ def choose_anomalies(result: Result, name: str | None = None) -> WantedAnomalies
     if not anomalies:
         raise UsageError(f"Nothing to shrink: the run is {result.outcome}, and shows no anomaly.")
     if name is None:
-        worst = max(anomalies, key=lambda anomaly: find_kind(anomaly.name, anomaly.guarantee, result.verdicts).severity)
-        name = worst.name
+        findings = result.findings or count_findings(result)  # older versions stored none
+        name = findings[0].kind.name
     wanted = frozenset((anomaly.guarantee, anomaly.name) for anomaly in anomalies if anomaly.name == name)
     if not wanted:
         names = {anomaly.name for anomaly in anomalies}
