@@ -1,5 +1,6 @@
-"""Declares an object of its own, a queue that is full at two elements, and judges a history of it.
+"""Declares an object of its own: a queue that is full at two elements.
 
+    splitbrain check examples/histories/small-queue.jsonl --plugin examples/small_queue.py
     .venv/bin/python examples/small_queue.py
 
 Two offers were accepted and nothing was taken, so the third offer cannot have been accepted.
@@ -7,14 +8,14 @@ Two offers were accepted and nothing was taken, so the third offer cannot have b
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
-from splitbrain.checkers.core.protocol import Budget
+from splitbrain import AnomalyKind, Budget, Header, History, Op
 from splitbrain.checkers.core.recheck import verify
+from splitbrain.checkers.datatypes.unique_ids import UniqueIds
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.models import IMPOSSIBLE, UNKNOWN, Call, Model
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.checkers.models import IMPOSSIBLE, UNKNOWN, Call, Decision, Model, blame_calls
 
 
 def step(queue: tuple[Any, ...], call: Call) -> Any:
@@ -37,13 +38,35 @@ def may_have_returned(call: Call, result: Any) -> bool:
     return call.result is UNKNOWN or call.result == result
 
 
+def count_elements(calls: Sequence[Call], _initial: Any) -> Decision:
+    """Find three offers that were accepted before any take began. Leave all other queues to the search."""
+    first_take = min((call.invoke for call in calls if call.f == "take"), default=float("inf"))
+    accepted = [call for call in calls if call.f == "offer" and call.ok and call.result is True]
+    early = [call for call in accepted if call.response < first_take]
+    if len(early) < 3:
+        return Decision(inapplicable="the queue was not overfull before the first take")
+    sentence = "Three offers were accepted before anything was taken."
+    return Decision(anomalies=[blame_calls("overfull", early[:2], early[2], sentence)])
+
+
+OVERFULL = AnomalyKind(
+    name="overfull",
+    headline="A queue held more than it can",
+    one="queue accepted an element although it was full",
+    many="queues accepted elements although they were full",
+)
 SMALL_QUEUE = Model(
     name="small-queue",
     fs=("offer", "take"),
     step=step,
     initial=(),
-    summary="holds two: offer, take",
+    summary="a queue that holds two: offer, take",
+    # The rest is optional.
+    fast_rule=count_elements,
+    kinds=(OVERFULL,),
+    checkers=lambda _header, _functions: [Linearizability(), UniqueIds(f="take")],
 )
+MODELS = {"small-queue": SMALL_QUEUE}
 
 
 def record_offers(elements: str) -> History:

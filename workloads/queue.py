@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from splitbrain.checkers.core.advisory import Extra
 from splitbrain.checkers.datatypes import TotalQueue
-from splitbrain.checkers.datatypes.checker import linearizable_queue
+from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending, phases
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
@@ -90,6 +90,6 @@ WORKLOAD = QueueWorkload(
     options=object_options(
         "queue", ops_per_key=400, reads=Option("dequeues", 0.45, "share of dequeues; with fewer than half, queues grow")
     ),
-    # The order of a queue is judged where that needs no search, and does not decide the run.
-    create_checkers=lambda: (TotalQueue(), Extra(linearizable_queue())),
+    # The order of a queue is judged where that needs no search, which can take longer than the run.
+    create_checkers=lambda: (TotalQueue(), Extra(Linearizability("queue", may_search=False))),
 )

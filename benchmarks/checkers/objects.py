@@ -31,7 +31,7 @@ import sessions
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.datatypes import FencedLock, LinearizableCounter, SetFull, TotalQueue
-from splitbrain.checkers.datatypes.checker import FastPathChecker
+from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
@@ -295,18 +295,18 @@ class Case:
 
 
 CASES = {
-    "queue": Case(model="queue", checker=FastPathChecker("queue"), make_object=lambda: ReferenceQueue(0.5)),
-    "queue, long": Case(model="queue", checker=FastPathChecker("queue"), make_object=lambda: ReferenceQueue(0.6)),
+    "queue": Case(model="queue", checker=Linearizability("queue"), make_object=lambda: ReferenceQueue(0.5)),
+    "queue, long": Case(model="queue", checker=Linearizability("queue"), make_object=lambda: ReferenceQueue(0.6)),
     "total queue": Case(
         model="total-queue", checker=TotalQueue(), make_object=lambda: ReferenceQueue(0.5), finish=Recording.drain
     ),
-    "stack": Case(model="stack", checker=FastPathChecker("stack"), make_object=lambda: ReferenceStack(0.5)),
-    "stack, deep": Case(model="stack", checker=FastPathChecker("stack"), make_object=lambda: ReferenceStack(0.6)),
-    "set by element": Case(model="set", checker=FastPathChecker("set"), make_object=SetByElement),
+    "stack": Case(model="stack", checker=Linearizability("stack"), make_object=lambda: ReferenceStack(0.5)),
+    "stack, deep": Case(model="stack", checker=Linearizability("stack"), make_object=lambda: ReferenceStack(0.6)),
+    "set by element": Case(model="set", checker=Linearizability("set"), make_object=SetByElement),
     "set, whole reads": Case(
         model="set", checker=SetFull(), make_object=GrowingSet, share=0.02, finish=Recording.read_once
     ),
-    "mutex": Case(model="mutex", checker=FastPathChecker("mutex"), make_object=ReferenceMutex),
+    "mutex": Case(model="mutex", checker=Linearizability("mutex"), make_object=ReferenceMutex),
     "fenced lock": Case(model="fenced-lock", checker=FencedLock(), make_object=ReferenceFencedLock),
     "counter, adds": Case(model="counter", checker=LinearizableCounter(), make_object=lambda: ReferenceCounter("add")),
     "counter, numbers": Case(

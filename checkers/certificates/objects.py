@@ -22,7 +22,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbroken_rule, refute
+from splitbrain.checkers.certificates import Checks, describe_unbroken_rule, refute
 from splitbrain.checkers.certificates.counters import CounterClaim
 from splitbrain.checkers.certificates.events import (
     NEVER,
@@ -61,12 +61,6 @@ def verify_objects(history: History, verdict: Verdict, declared: Model | str = "
         spec = MUTEX
     else:
         spec = model(str(name))
-    if name == "set":
-        functions = {op.f for op in operations(history)}
-        if "read" in functions:  # the set is judged as a whole
-            if "remove" in functions or "contains" in functions:
-                return [_give_up_on_mixed_sets]
-            spec = model("grow-set")
 
     ops = [op for op in operations(history) if op.f in spec.fs]
     objects = _split_into_objects(spec, ops, history.header)
@@ -82,10 +76,6 @@ def _find_model_name(verdict: Verdict, default: Model | str) -> Any:
         if "model" in certificate:
             return certificate["model"]
     return default
-
-
-def _give_up_on_mixed_sets() -> str:
-    raise GaveUpError("some sets are read as a whole, and others element by element")
 
 
 def _split_into_objects(spec: Model, ops: Iterable[Operation], header: Header) -> Objects:
@@ -106,7 +96,7 @@ def _split_into_objects(spec: Model, ops: Iterable[Operation], header: Header) -
             error=op.error,
         )
         prepared = spec.prepare_call(call, header)
-        name = frozen(spec.key(prepared or call))
+        name = frozen(spec.key(call))
         object_ops = objects.setdefault((name,), {})  # in a tuple, because the name may be None
         if prepared is not None:
             object_ops[op.invoke] = TimedAction(invoke=op.invoke, response=op.response, action=prepared)

@@ -1,8 +1,7 @@
-"""Re-checks verdicts on linearizability of registers and mutexes.
+"""Re-checks verdicts on linearizability of registers.
 
 Definition (Herlihy and Wing, 1990; see `orders`). The operations on each key have an order that respects real time, in
-which a read returns the value written last, and a compare-and-set succeeds exactly if it finds the expected value. A
-mutex is a register whose acquire changes "free" to "held", and whose release changes it back.
+which a read returns the value written last, and a compare-and-set succeeds exactly if it finds the expected value.
 
 A compare-and-set that failed with a mismatch found another value than it expected; the header's `fail_cas` may say that
 it returns this value, or that it is ignored. Other failed operations have no effect.
@@ -38,8 +37,6 @@ from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
-FREE: Final = b"free"
-HELD: Final = b"held"
 INITIAL_WRITE: Final = -1
 """Stands for the event that wrote the initial value."""
 
@@ -86,7 +83,7 @@ def take_effect(state: bytes, effect: RegisterEffect) -> Any:
 
 
 def effect_of(op: Operation, header: Header) -> RegisterEffect | None:
-    """The effect of an operation on a register or a mutex; None if it neither changes nor reveals the state."""
+    """The effect of an operation on a register; None if it neither changes nor reveals the state."""
     f = op.f
     if f == "read":
         return RegisterEffect(sees=json_of(op.result)) if op.kind == "ok" else None
@@ -96,10 +93,6 @@ def effect_of(op: Operation, header: Header) -> RegisterEffect | None:
         return RegisterEffect(writes=json_of(op.argument))
     if f == "cas":
         return RegisterEffect(sees=json_of(op.argument[0]), writes=json_of(op.argument[1]))
-    if f == "acquire":
-        return RegisterEffect(sees=FREE, writes=HELD)
-    if f == "release":
-        return RegisterEffect(sees=HELD, writes=FREE)
     return None
 
 
@@ -149,8 +142,6 @@ class _RegisterHistory:
 
     @cached_property
     def initial(self) -> bytes:
-        if self.recorded[0].f in ("acquire", "release"):
-            return FREE
         return json_of(self.header.initial)
 
     @cached_property

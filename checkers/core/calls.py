@@ -17,6 +17,7 @@ import numpy as np
 
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
 from splitbrain.harness.verdicts.verdict import Anomaly
@@ -74,6 +75,17 @@ def group_by_key(history: History, fs: frozenset[str] | None = None) -> dict[Has
         if fs is None or call.f in fs:
             calls_by_code.setdefault(key_code, []).append(call)
     return {to_token(calls[0].key): calls for calls in calls_by_code.values()}
+
+
+def refuse_unknown_functions(operations: Operations, model: str, fs: Sequence[str]) -> None:
+    """Raise `HistoryError` if an operation has none of the functions `fs` of the named model."""
+    for code, f in enumerate(operations.fs):
+        if f in fs:
+            continue
+        rows = np.flatnonzero(operations.f == code)
+        if len(rows):
+            first = operations.invoke[rows[0]]
+            raise HistoryError(f"Event {first} asks for {f!r}; the model {model} has {', '.join(fs)}.")
 
 
 def _build_chunks(history: History) -> Iterator[Sequence[Call]]:

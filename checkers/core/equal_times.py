@@ -14,16 +14,15 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.harness.base import registry
 from splitbrain.harness.history import History
 from splitbrain.harness.history.ties import Ties
-from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import Verdict, withdraw_answer
 
 ORDERS_MAX: Final = 200
 EVENTS_MAX: Final = 400_000
 """Every order is tried if there are at most ORDERS_MAX, with at most this many events in all."""
-_MODELS_WITH_STATEFUL_PROCESSES: Final = ("fenced-lock", "kafka", "lock", "watch")
 _ADVICE: Final = "The times are too coarse. Give each event an index."
 _LOOSENED: Final = "Operations that end and begin at the same time were taken to overlap. A name like p0+1 means p0."
 
@@ -43,8 +42,7 @@ def judge_with_ties(history: History, judge: Callable[[History], Result], budget
     ties = Ties(history)
     orders_max = min(ORDERS_MAX, EVENTS_MAX // max(1, len(history.events)))
     can_try_all = not ties.has_more_orders_than(orders_max)
-    model = history.header.model
-    if not can_try_all and model in MODELS and model not in _MODELS_WITH_STATEFUL_PROCESSES:
+    if not can_try_all and _has_stateless_processes(history.header.model):
         loosened = ties.loosen()
         loosened_result = judge(loosened)
         if loosened_result.outcome == "violation":
@@ -64,6 +62,10 @@ def judge_with_ties(history: History, judge: Callable[[History], Result], budget
     if is_proven:
         return history, result
     return history, _withdraw(result)
+
+
+def _has_stateless_processes(model: str) -> bool:
+    return model in registry.names("models") and registry.load("models", model).has_stateless_processes
 
 
 def _withdraw(result: Result) -> Result:

@@ -1,9 +1,9 @@
-"""Data types: what each kind of object does, and how to check it without a search.
+"""Checks data types, such as queues, sets and locks, without a search.
 
-`model` defines what a model is; `registers` and `collections` declare the built-in ones. The search in
-`checkers.linearizability` can check any model, but may take exponential time. The other modules here are fast rules for
-one type each. They use what an object returns (the number of an increment, a fencing token, the elements of a list) to
-order the operations directly, and then check that real time agrees with that order.
+`checkers.models` says what each kind of object does. The search in `checkers.linearizability` can check any model, but
+may take exponential time. The modules here are fast rules and checkers for one type each. They use what an object
+returns (the number of an increment, a fencing token, the elements of a list) to order the operations directly, and then
+check that real time agrees with that order.
 """
 
 from typing import TYPE_CHECKING

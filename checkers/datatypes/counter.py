@@ -33,8 +33,9 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_value
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.linearizability.by_object import Ruling, judge_objects
-from splitbrain.checkers.models.decision import BrokenRule, Decision, Order, build_broken_rule
+from splitbrain.checkers.linearizability.by_object import judge_keys
+from splitbrain.checkers.models.collections import COUNTER
+from splitbrain.checkers.models.decision import Decision, Order, blame_calls
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
@@ -167,36 +168,34 @@ class LinearizableCounter:
         cost="O(n log k)",
         source="credits: increments are counted as late as they can be",
     )
-    verify = staticmethod(partial(verify_objects, declared="counter"))
+    verify = staticmethod(partial(verify_objects, declared=COUNTER))
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        rules = partial(_apply_rules, start=history.header.initial or 0)
-        objects = judge_objects(history, FS, rules, "counter", budget)
-        increments = sum(call.ok and call.f != "read" for calls in objects.calls_by_key.values() for call in calls)
-        return objects.build_verdict(
-            self.info.name,
-            history.header,
-            {"increments": increments},
-            invalid_summary=f"{len(objects.anomalies):,} operations returned impossible numbers.",
-            valid_summary=f"All of {increments:,} acknowledged increments were counted once.",
+        rule = partial(_apply_rules, start=history.header.initial or 0)
+        tally = judge_keys(history, COUNTER, rule, budget)
+        increments = sum(call.ok and call.f != "read" for counter in tally.objects for call in counter.calls)
+        summary = tally.choose_summary(
+            invalid=f"{len(tally.anomalies):,} operations returned impossible numbers.",
+            valid=f"All of {increments:,} acknowledged increments were counted once.",
         )
+        return tally.build_verdict(self.info.name, summary, {**tally.counts, "increments": increments}, budget)
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
-    """Judge one counter, as a fast rule; see `decision`."""
-    start = initial or 0
-    if type(start) is not int or any(call.f not in FS for call in calls):
-        return None
+    """Judge one counter, as the model's fast rule. Numbers such as 2.0 are left to the search."""
     if not calls:
-        return []
-    return _apply_rules(calls, start).to_decision()
+        return Decision()
+    decision = _apply_rules(calls, initial or 0)
+    if decision.unknowable:
+        return Decision(inapplicable=decision.unknowable)
+    return decision
 
 
-def _apply_rules(calls: Sequence[Call], start: Any) -> Ruling:
+def _apply_rules(calls: Sequence[Call], start: Any) -> Decision:
     """Judge one counter. From the first value that is not a whole number, it is undecidable."""
     if type(start) is not int:
-        return Ruling(unknowable="counters do not start with a whole number")
+        return Decision(unknowable="counters do not start with a whole number")
     if all(call.status == FAIL or _find_non_integer_event(call) is None for call in calls):
         return _judge_integers(calls, start)
 
@@ -206,10 +205,10 @@ def _apply_rules(calls: Sequence[Call], start: Any) -> Ruling:
     earlier_calls = _cut_off(calls, cutoff)
     anomalies = _judge_integers(earlier_calls, start).anomalies if earlier_calls else ()
     if not anomalies:
-        return Ruling(unknowable=f"a value of counter{format_name(calls[0].key)} is not a whole number")
+        return Decision(unknowable=f"a value of counter{format_name(calls[0].key)} is not a whole number")
     # The verifier has to stop reading at the cutoff as well.
     anomalies = [replace(anomaly, certificate={**anomaly.certificate, "before": cutoff}) for anomaly in anomalies]
-    return Ruling(anomalies=anomalies)
+    return Decision(anomalies=anomalies)
 
 
 def _find_non_integer_event(call: Call) -> int | None:
@@ -232,16 +231,10 @@ def _cut_off(calls: Sequence[Call], cutoff: int) -> list[Call]:
     return known
 
 
-def _judge_integers(calls: Sequence[Call], start: int) -> Ruling:
-    key = calls[0].key
+def _judge_integers(calls: Sequence[Call], start: int) -> Decision:
     if any(call.f == "increment" and call.ok and call.result is not None for call in calls):
-        return _NumberedCounter(key=key, calls=calls, start=start).judge()
-    decision = _judge_unnumbered(calls, start)
-    if decision is None:
-        return Ruling(inapplicable=f"counter{format_name(key)} is changed by several amounts")
-    if isinstance(decision, BrokenRule):
-        return Ruling(anomalies=[decision.to_anomaly(key)])
-    return Ruling(order=decision)
+        return _NumberedCounter(key=calls[0].key, calls=calls, start=start).judge()
+    return _judge_unnumbered(calls, start)
 
 
 # ── increments return the new number ─────────────────────────────────────────────────────────────────────────────────
@@ -270,21 +263,21 @@ class _NumberedCounter:
         """The counter's name for a sentence, such as "counter k3"."""
         return f"counter{format_name(self.key)}"
 
-    def judge(self) -> Ruling:
+    def judge(self) -> Decision:
         """Apply the rules. They are exact for increments by one; otherwise only bounds are checked."""
         increments = [call for call in self.calls if call.f != "read" and call.status != FAIL]
         answered = [call for call in self.calls if call.ok]
         has_adds = any(call.f == "add" for call in self.calls)
         if has_adds or any(call.result is None and call.f != "read" for call in answered):
-            return Ruling(inapplicable=f"{self.name} has changes of several kinds")
+            return Decision(inapplicable=f"{self.name} has changes of several kinds")
         if all(call.argument == 1 for call in increments):
             return self._judge_increments_by_one(increments, answered)
-        return Ruling(
+        return Decision(
             anomalies=self._find_out_of_bounds(answered, increments),
             inapplicable=f"{self.name} has increments by more or less than one",
         )
 
-    def _judge_increments_by_one(self, increments: Sequence[Call], answered: Sequence[Call]) -> Ruling:
+    def _judge_increments_by_one(self, increments: Sequence[Call], answered: Sequence[Call]) -> Decision:
         anomalies = []
         increment_by_number: dict[int, Call] = {}
         acknowledged = [call for call in increments if call.ok]
@@ -310,10 +303,10 @@ class _NumberedCounter:
         indeterminate = [call for call in increments if call.indeterminate]
         fillers = self._fill_gaps(ranked, increment_by_number, indeterminate)
         if isinstance(fillers, Anomaly):
-            return Ruling(anomalies=[*anomalies, fillers])
+            return Decision(anomalies=[*anomalies, fillers])
         if anomalies:
-            return Ruling(anomalies=anomalies)
-        return Ruling(order=order_by_rank(ranked + fillers))
+            return Decision(anomalies=anomalies)
+        return Decision(order=order_by_rank(ranked + fillers))
 
     def _fill_gaps(
         self, ranked: Sequence[RankedCall], returned: Container[int], indeterminate: Sequence[Call]
@@ -430,9 +423,11 @@ def _judge_unnumbered(calls: Sequence[Call], start: int) -> Decision:
         least, most = bounds.find_range(read)
         if not least <= number <= most:
             sentence = _explain_range(read, number, least, most)
-            violation = build_broken_rule("out-of-bounds", "counter-range", [], read, sentence)
-            return violation.add_retry_caveat() if number > most else violation
-    return None
+            violation = blame_calls("out-of-bounds", [], read, sentence, rule="counter-range")
+            if number > most:
+                violation = add_retry_caveat(violation)
+            return Decision(anomalies=[violation])
+    return Decision(inapplicable=f"counter{format_name(calls[0].key)} is changed by several amounts")
 
 
 class _UnnumberedCounter:
@@ -466,19 +461,22 @@ class _UnnumberedCounter:
         self.counted: list[Call | None] = []
 
     def judge(self) -> Decision:
-        """Return a legal order, or the violation."""
+        """Find a legal order, or the first violation."""
         for read in self.reads:
             if read.f != "read":
                 self.levels.append(-1)  # the sweep chooses the level of an add of 0
                 continue
             level, remainder = divmod(_get_number(read, self.start) - self.start, self.amount)
             if remainder:
-                return self._describe_impossible_number(read)
+                return Decision(anomalies=[self._describe_impossible_number(read)])
             self.levels.append(level)
         misfit = self._sweep()
         if misfit is None:
-            return self._build_order()
-        return self._find_witness(self.reads[misfit], self.levels[misfit])
+            return Decision(order=self._build_order())
+        witness = self._find_witness(self.reads[misfit], self.levels[misfit])
+        if witness is None:
+            return Decision(inapplicable="no two reads of the counter show why one of them does not fit")
+        return Decision(anomalies=[witness])
 
     def _sweep(self) -> int | None:
         """Fill `counted`. Returns the index of the first read that does not fit, if any."""
@@ -537,7 +535,7 @@ class _UnnumberedCounter:
             order += reads_by_level.get(level, ())
         return order
 
-    def _find_witness(self, read: Call, level: int) -> BrokenRule | None:
+    def _find_witness(self, read: Call, level: int) -> Anomaly | None:
         """Find the latest other read, or else the start, such that the adds between it and `read` do not fit."""
         baselines = [_Baseline(read=None, invoke=-1, response=-1, level=0)]
         for other, other_level in zip(self.reads, self.levels, strict=True):
@@ -559,7 +557,7 @@ class _UnnumberedCounter:
                 return self._describe_too_high(baseline, read, most)
         return None
 
-    def _describe_too_low(self, baseline: _Baseline, read: Call, add_count: int) -> BrokenRule:
+    def _describe_too_low(self, baseline: _Baseline, read: Call, add_count: int) -> Anomaly:
         number_before = self.start + baseline.level * self.amount
         since = "the start" if baseline.read is None else f"p{baseline.read.process} had read {number_before}"
         adds = f"an add of {self.amount}" if add_count == 1 else f"{add_count:,} adds of {self.amount}"
@@ -575,7 +573,7 @@ class _UnnumberedCounter:
         between = [add for add in self.adds if baseline.response < add.invoke and add.response < read.invoke]
         return _blame_interval("stale-read", "counter-few", baseline, read, between, sentence)
 
-    def _describe_too_high(self, baseline: _Baseline, read: Call, add_count: int) -> BrokenRule:
+    def _describe_too_high(self, baseline: _Baseline, read: Call, add_count: int) -> Anomaly:
         number_before = self.start + baseline.level * self.amount
         since = "the start" if baseline.read is None else f"p{baseline.read.process} read {number_before}"
         adds = "one add" if add_count == 1 else f"{add_count:,} adds"
@@ -584,14 +582,14 @@ class _UnnumberedCounter:
             f"been at most {adds} of {self.amount}."
         )
         between = [add for add in self.adds if baseline.invoke < add.response and add.invoke < read.response]
-        return _blame_interval("counted-twice", "counter-excess", baseline, read, between, sentence).add_retry_caveat()
+        return add_retry_caveat(_blame_interval("counted-twice", "counter-excess", baseline, read, between, sentence))
 
-    def _describe_impossible_number(self, read: Call) -> BrokenRule:
+    def _describe_impossible_number(self, read: Call) -> Anomaly:
         sentence = (
             f"p{read.process} read {format_value(read.result)} from the counter, which starts at {self.start} and only "
             f"ever changes by {self.amount}."
         )
-        return build_broken_rule("impossible-number", "counter-step", [], read, sentence)
+        return blame_calls("impossible-number", [], read, sentence, rule="counter-step")
 
 
 class _Baseline(NamedTuple):
@@ -605,6 +603,6 @@ class _Baseline(NamedTuple):
 
 def _blame_interval(
     name: str, rule: str, baseline: _Baseline, read: Call, adds: Sequence[Call], sentence: str
-) -> BrokenRule:
-    certificate = {"from": baseline.invoke, "to": read.invoke}
-    return build_broken_rule(name, rule, [baseline.read, *adds[-ADDS_SHOWN:]], read, sentence, **certificate)
+) -> Anomaly:
+    certificate: dict[str, Any] = {"from": baseline.invoke, "to": read.invoke}
+    return blame_calls(name, [baseline.read, *adds[-ADDS_SHOWN:]], read, sentence, rule=rule, **certificate)

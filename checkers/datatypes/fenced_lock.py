@@ -39,8 +39,10 @@ from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_name
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.linearizability.by_object import Ruling, judge_objects
+from splitbrain.checkers.linearizability.by_object import judge_keys
 from splitbrain.checkers.linearizability.double_holders import find_double_holders
+from splitbrain.checkers.models.decision import Decision
+from splitbrain.checkers.models.locks import LOCK
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL
@@ -63,23 +65,21 @@ class FencedLock:
         cost="O(n log n)",
         source="tokens that grow, sections that do not overlap",
     )
-    verify = staticmethod(partial(verify_objects, declared="fenced-lock"))
+    verify = staticmethod(partial(verify_objects, declared=LOCK))
     find_symptoms = staticmethod(find_double_holders)
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        objects = judge_objects(history, {"acquire", "release"}, _apply_rules, "fenced-lock", budget)
-        acquired = sum(call.ok and call.f == "acquire" for calls in objects.calls_by_key.values() for call in calls)
-        return objects.build_verdict(
-            self.info.name,
-            history.header,
-            {"acquired": acquired},
-            invalid_summary=f"{len(objects.anomalies):,} operations broke mutual exclusion or got a wrong token.",
-            valid_summary=f"Locks were acquired {acquired:,} times, by one holder at a time and with growing tokens.",
+        tally = judge_keys(history, LOCK, _apply_rules, budget)
+        acquired = sum(call.ok and call.f == "acquire" for lock in tally.objects for call in lock.calls)
+        summary = tally.choose_summary(
+            invalid=f"{len(tally.anomalies):,} operations broke mutual exclusion or got a wrong token.",
+            valid=f"Locks were acquired {acquired:,} times, by one holder at a time and with growing tokens.",
         )
+        return tally.build_verdict(self.info.name, summary, {**tally.counts, "acquired": acquired}, budget)
 
 
-def _apply_rules(calls: Sequence[Call]) -> Ruling:
+def _apply_rules(calls: Sequence[Call]) -> Decision:
     return _LockCalls(calls).judge()
 
 
@@ -120,11 +120,11 @@ class _LockCalls:
             else:
                 self.indeterminate_acquires.append(call)
 
-    def judge(self) -> Ruling:
+    def judge(self) -> Decision:
         """Apply all rules."""
         tokens = [*(call.result for call in self.acquires), *self.releases]
         if any(type(token) is not int for token in tokens):
-            return Ruling(unknowable=f"a token of {self.name} is not a whole number")
+            return Decision(unknowable=f"a token of {self.name} is not a whole number")
         self.acquires.sort(key=attrgetter("result", "invoke"))
         anomalies = [*self._find_repeated_tokens(), *self._find_bad_releases()]
 
@@ -135,7 +135,7 @@ class _LockCalls:
         chain = self._build_chain()
         anomalies += [self._describe_inversion(higher.call, lower.call) for higher, lower in find_inversions(chain)]
         if anomalies or self.unknowable:
-            return Ruling(anomalies=anomalies, unknowable=self.unknowable)
+            return Decision(anomalies=anomalies, unknowable=self.unknowable)
         return self._place_refusals(chain)
 
     # ── the order of tokens ──────────────────────────────────────────────────────────────────────────────────────────
@@ -202,7 +202,7 @@ class _LockCalls:
 
     # ── refusals ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _place_refusals(self, chain: Sequence[RankedCall]) -> Ruling:
+    def _place_refusals(self, chain: Sequence[RankedCall]) -> Decision:
         """Put every refusal at the earliest position that explains it, and report those that have none."""
         steps = [entry.call for entry in chain]
         refusals = sorted(self.refusals, key=attrgetter("response"))
@@ -239,8 +239,8 @@ class _LockCalls:
                 reached.append(max(position, reached[-1]))
 
         if anomalies or self.unknowable:
-            return Ruling(anomalies=anomalies, unknowable=self.unknowable)
-        return Ruling(order=order_by_rank(ranked))
+            return Decision(anomalies=anomalies, unknowable=self.unknowable)
+        return Decision(order=order_by_rank(ranked))
 
     def _find_position(self, refusal: Call, lowest: int, highest: int) -> int | None:
         """Find the first position from `lowest` to `highest` at which the call would be refused."""

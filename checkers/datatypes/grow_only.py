@@ -44,7 +44,10 @@ from splitbrain.checkers.core.json_values import parse_reported_change, thawed, 
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
-from splitbrain.checkers.linearizability.by_object import Ruling, judge_objects
+from splitbrain.checkers.linearizability.by_object import judge_keys
+from splitbrain.checkers.models.collections import LIST, SET_FULL
+from splitbrain.checkers.models.decision import Decision
+from splitbrain.checkers.models.declaration import Model
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
@@ -70,11 +73,11 @@ class AppendOnly:
         cost="O(size of reads + n log n)",
         source="nested reads and a sweep by rank",
     )
-    verify = staticmethod(partial(verify_objects, declared="log"))
+    verify = staticmethod(partial(verify_objects, declared=LIST))
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        return _check_objects(self.info.name, history, budget, f="append", model="log")
+        return _check_objects(self.info.name, history, budget, f="append", model=LIST)
 
 
 @dataclass(frozen=True)
@@ -89,30 +92,30 @@ class SetFull:
         cost="O(size of reads)",
         source="the set-full test of Jepsen, duplicates counted as they are",
     )
-    verify = staticmethod(partial(verify_objects, declared="grow-set"))
+    verify = staticmethod(partial(verify_objects, declared=SET_FULL))
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        return _check_objects(self.info.name, history, budget, f="add", model="grow-set")
+        return _check_objects(self.info.name, history, budget, f="add", model=SET_FULL)
 
 
-def _check_objects(checker: str, history: History, budget: Budget, *, f: str, model: str) -> Verdict:
+def _check_objects(checker: str, history: History, budget: Budget, *, f: str, model: Model) -> Verdict:
     counts = {"acknowledged_elements": 0, "lost": 0, "stale": 0, "never_read": 0, "duplicated": 0}
 
-    def apply_rules(calls: Sequence[Call]) -> Ruling:
+    def apply_rules(calls: Sequence[Call]) -> Decision:
         target = GrowOnlyObject(calls, f, history.header.initial)
-        ruling = target.judge()
+        decision = target.judge()
         totals = target.count_elements()
-        totals["stale"] = sum(anomaly.name == "stale-read" for anomaly in ruling.anomalies)
+        totals["stale"] = sum(anomaly.name == "stale-read" for anomaly in decision.anomalies)
         for label, number in totals.items():
             counts[label] += number
         unread = totals["never_read"]
         if not unread:
-            return ruling
+            return decision
         elements = "an acknowledged element" if unread == 1 else f"{unread:,} acknowledged elements"
-        return ruling._replace(unknowable=f"{target.name} was not read after {elements}")
+        return decision._replace(unknowable=f"{target.name} was not read after {elements}")
 
-    objects = judge_objects(history, {f, "read"}, apply_rules, model, budget)
+    tally = judge_keys(history, model, apply_rules, budget)
 
     acknowledged = f"{counts['acknowledged_elements']:,} acknowledged elements"
     damage = []
@@ -123,14 +126,19 @@ def _check_objects(checker: str, history: History, budget: Budget, *, f: str, mo
     if counts["duplicated"]:
         damage.append(f"{counts['duplicated']:,} were duplicated")
     if not damage:
-        damage.append(f"{len(objects.anomalies):,} contradictions between what was added and what was read")
-    return objects.build_verdict(
-        checker,
-        history.header,
-        counts,
-        invalid_summary="; ".join(damage) + ".",
-        valid_summary=f"All of {acknowledged} stayed, each once.",
-    )
+        damage.append(f"{len(tally.anomalies):,} contradictions between what was added and what was read")
+    summary = tally.choose_summary(invalid="; ".join(damage) + ".", valid=f"All of {acknowledged} stayed, each once.")
+    return tally.build_verdict(checker, summary, {**tally.counts, **counts}, budget)
+
+
+def decide_list(calls: Sequence[Call], initial: Any = None) -> Decision:
+    """Judge one list, as the model's fast rule."""
+    return GrowOnlyObject(calls, "append", initial).judge() if calls else Decision()
+
+
+def decide_set(calls: Sequence[Call], initial: Any = None) -> Decision:
+    """Judge one set, as the model's fast rule."""
+    return GrowOnlyObject(calls, "add", initial).judge() if calls else Decision()
 
 
 class _IndexedRead:
@@ -211,10 +219,10 @@ class GrowOnlyObject:
             return None
         return parse_reported_change(insert.argument, insert.result)
 
-    def judge(self) -> Ruling:
+    def judge(self) -> Decision:
         """Apply all rules."""
         if self.inapplicable:
-            return Ruling(inapplicable=self.inapplicable)
+            return Decision(inapplicable=self.inapplicable)
         anomalies: list[Anomaly] = []
         rules = (self._find_wrong_answers, self._find_unexpected, self._find_missing, self._find_incomparable_reads)
         try:
@@ -224,7 +232,7 @@ class GrowOnlyObject:
             if not anomalies:
                 raise
         if anomalies:
-            return Ruling(anomalies=anomalies)
+            return Decision(anomalies=anomalies)
         return self._judge_order()
 
     def count_elements(self) -> dict[str, int]:
@@ -338,7 +346,7 @@ class GrowOnlyObject:
             return all(to_token(a) == to_token(b) for a, b in zip(smaller.elements, larger.elements, strict=False))
         return smaller.positions.keys() <= larger.positions.keys()
 
-    def _judge_order(self) -> Ruling:
+    def _judge_order(self) -> Decision:
         """Rank all calls, and check the ranks against real time. The other rules must have passed.
 
         A read of n elements has rank 2n, and inserts have the odd ranks in between. For a list that is read as [a] and
@@ -355,12 +363,12 @@ class GrowOnlyObject:
             # An inversion proves nothing if it may come from how equal elements were matched with their appends.
             inversions = [pair for pair in inversions if not any(map(self._has_ambiguous_rank, pair))]
             if not inversions:
-                return Ruling(inapplicable=f"an element was appended to {self.name} more than once")
+                return Decision(inapplicable=f"an element was appended to {self.name} more than once")
         if inversions:
-            return Ruling(anomalies=[self._describe_inversion(higher, lower) for higher, lower in inversions])
+            return Decision(anomalies=[self._describe_inversion(higher, lower) for higher, lower in inversions])
         if self.reporting_adds:
-            return Ruling(order=self._order_inserting_adds_first(ranked))
-        return Ruling(order=order_by_rank(ranked))
+            return Decision(order=self._order_inserting_adds_first(ranked))
+        return Decision(order=order_by_rank(ranked))
 
     def _has_ambiguous_rank(self, call: Call) -> bool:
         return call.f == "read" or to_token(call.argument) in self.repeats

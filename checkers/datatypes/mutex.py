@@ -25,8 +25,9 @@ from typing import Any, Final
 
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_times
-from splitbrain.checkers.models.decision import BrokenRule, Decision, Order, build_broken_rule
+from splitbrain.checkers.models.decision import Decision, Order, blame_calls
 from splitbrain.harness.history.operations import FAIL, NEVER
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 # The kinds of calls.
 ACQUIRE: Final = 0
@@ -42,7 +43,7 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     kinds: list[int] = []
     for call in calls:
         if call.f not in ("acquire", "release"):
-            return None
+            return Decision(inapplicable=f"a mutex has no {call.f}")
         if call.status != FAIL:
             relevant.append(call)
             kinds.append(ACQUIRE if call.f == "acquire" else RELEASE)
@@ -54,8 +55,9 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     builder = _LazyOrder(relevant, kinds, starts_held)
     culprit = builder.place_all()
     if culprit is None:
-        return builder.order
-    return _find_unbalanced_interval(relevant, culprit, starts_held) or _describe_prefix(relevant, culprit)
+        return Decision(order=builder.order)
+    anomaly = _find_unbalanced_interval(relevant, culprit, starts_held) or _describe_prefix(relevant, culprit)
+    return Decision(anomalies=[anomaly])
 
 
 class _LazyOrder:
@@ -120,7 +122,7 @@ class _LazyOrder:
         self.order.append(self._calls[index].invoke)
 
 
-def _find_unbalanced_interval(calls: Sequence[Call], culprit: Call, starts_held: bool) -> BrokenRule | None:
+def _find_unbalanced_interval(calls: Sequence[Call], culprit: Call, starts_held: bool) -> Anomaly | None:
     """Find the shortest interval that ends with the culprit and has too many calls of its kind."""
     if culprit.status == FAIL:
         return None
@@ -148,7 +150,7 @@ def _find_unbalanced_interval(calls: Sequence[Call], culprit: Call, starts_held:
     return None
 
 
-def _describe_imbalance(same_kind: Sequence[Call], opposite: Sequence[Call], since: int, until: int) -> BrokenRule:
+def _describe_imbalance(same_kind: Sequence[Call], opposite: Sequence[Call], since: int, until: int) -> Anomaly:
     """Report the interval from `since` (-1 for the start) to `until`. The calls are already cut off at `until`."""
     inside = [call for call in same_kind if call.invoke >= since]
     overlapping = [call for call in opposite if call.response >= since]
@@ -176,10 +178,10 @@ def _describe_imbalance(same_kind: Sequence[Call], opposite: Sequence[Call], sin
     shown = [*inside, *overlapping]
     if len(shown) > SHOWN_MAX:
         shown = inside[-SHOWN_MAX:]
-    return build_broken_rule(name, "mutex-stretch", shown, culprit, sentence, f=culprit.f, since=since, until=until)
+    return blame_calls(name, shown, culprit, sentence, rule="mutex-stretch", f=culprit.f, since=since, until=until)
 
 
-def _describe_prefix(calls: Sequence[Call], culprit: Call) -> BrokenRule:
+def _describe_prefix(calls: Sequence[Call], culprit: Call) -> Anomaly:
     """Blame all calls up to the culprit's end, and show the last few."""
     if culprit.status == FAIL:
         name = "refused-a-free-lock"
@@ -193,4 +195,4 @@ def _describe_prefix(calls: Sequence[Call], culprit: Call) -> BrokenRule:
     earlier = [call for call in calls if call.invoke < culprit.response and call is not culprit]
     earlier.sort(key=lambda call: min(call.response, culprit.response))
     shown = earlier[-(SHOWN_MAX - 1) :]
-    return build_broken_rule(name, "mutex-run", shown, culprit, sentence, until=culprit.response)
+    return blame_calls(name, shown, culprit, sentence, rule="mutex-run", until=culprit.response)

@@ -28,9 +28,10 @@ from typing import Final
 
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import to_token
-from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.models.decision import BrokenRule, build_broken_rule
+from splitbrain.checkers.core.wording import add_retry_caveat, format_value
+from splitbrain.checkers.models.decision import blame_calls
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 SHOWN_MAX: Final = 20
 """The witness of a false empty take shows at most this many values. The certificate has all of them."""
@@ -106,14 +107,14 @@ class PutsAndTakes:
         takes = [self.takes[value] for value in values]
         return [*puts, *takes]
 
-    def blame_values(self, name: str, values: Sequence[int], culprit: Call, sentence: str, *others: Call) -> BrokenRule:
+    def blame_values(self, name: str, values: Sequence[int], culprit: Call, sentence: str, *others: Call) -> Anomaly:
         """Report that the calls on these values have no legal order. The witness also shows the calls `others`."""
         elements = [self.puts[value].argument for value in values]
         calls = [*self.list_calls(values), *others]
-        return build_broken_rule(name, f"{self.noun}-values", calls, culprit, sentence, values=elements, observers=[])
+        return blame_calls(name, calls, culprit, sentence, rule=f"{self.noun}-values", values=elements, observers=[])
 
 
-def match_puts_and_takes(calls: Sequence[Call], noun: str, put: str, take: str) -> PutsAndTakes | BrokenRule | None:
+def match_puts_and_takes(calls: Sequence[Call], noun: str, put: str, take: str) -> PutsAndTakes | Anomaly | None:
     """Collect the calls on a queue or stack by value.
 
     Args:
@@ -191,7 +192,7 @@ def _add_values(matched: PutsAndTakes, puts: Sequence[Call], takes: Sequence[Cal
         matched.take_until.append(take_until)
 
 
-def find_empty_moments(matched: PutsAndTakes) -> list[EmptyMoment] | BrokenRule | None:
+def find_empty_moments(matched: PutsAndTakes) -> list[EmptyMoment] | Anomaly | None:
     """Find a moment outside all spans for every empty take.
 
     Returns:
@@ -261,7 +262,7 @@ def _find_cover(call: Call, spans: Sequence[Span]) -> list[int]:
 # ── violations ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _describe_false_empty(matched: PutsAndTakes, take: Call, cover: Sequence[int]) -> BrokenRule:
+def _describe_false_empty(matched: PutsAndTakes, take: Call, cover: Sequence[int]) -> Anomaly:
     elements = [matched.puts[value].argument for value in cover]
     contents = ", then ".join(map(format_value, elements[:NAMED_MAX]))
     if len(cover) > NAMED_MAX:
@@ -271,10 +272,10 @@ def _describe_false_empty(matched: PutsAndTakes, take: Call, cover: Sequence[int
         cover = [*cover[: SHOWN_MAX - 1], cover[-1]]
     rule = f"{matched.noun}-covered"
     calls = matched.list_calls(cover)
-    return build_broken_rule("false-empty", rule, calls, take, sentence, values=elements, observer=take.invoke)
+    return blame_calls("false-empty", calls, take, sentence, rule=rule, values=elements, observer=take.invoke)
 
 
-def _describe_invented(noun: str, take: Call, failed_puts: Sequence[Call]) -> BrokenRule:
+def _describe_invented(noun: str, take: Call, failed_puts: Sequence[Call]) -> Anomaly:
     token = to_token(take.result)
     failed_put = next((put for put in failed_puts if to_token(put.argument) == token), None)
     if failed_put is None:
@@ -284,24 +285,24 @@ def _describe_invented(noun: str, take: Call, failed_puts: Sequence[Call]) -> Br
         name = "aborted-element"
         why = f"although p{failed_put.process} had failed to put it in"
     sentence = f"p{take.process} took {format_value(take.result)} out of the {noun}, {why}."
-    return build_broken_rule(name, f"{noun}-values", [failed_put], take, sentence, values=[take.result], observers=[])
+    return blame_calls(name, [failed_put], take, sentence, rule=f"{noun}-values", values=[take.result], observers=[])
 
 
-def _describe_duplicate(noun: str, put: Call, first: Call, second: Call) -> BrokenRule:
+def _describe_duplicate(noun: str, put: Call, first: Call, second: Call) -> Anomaly:
     sentence = (
         f"p{first.process} and p{second.process} both took {format_value(put.argument)} out of the {noun}, into "
         "which it was put once."
     )
-    duplicate = build_broken_rule(
-        "duplicate-element", f"{noun}-values", [put, first], second, sentence, values=[put.argument], observers=[]
+    duplicate = blame_calls(
+        "duplicate-element", [put, first], second, sentence, rule=f"{noun}-values", values=[put.argument], observers=[]
     )
-    return duplicate.add_retry_caveat()
+    return add_retry_caveat(duplicate)
 
 
-def _describe_early_take(noun: str, put: Call, take: Call) -> BrokenRule:
+def _describe_early_take(noun: str, put: Call, take: Call) -> Anomaly:
     sentence = (
         f"p{take.process} took {format_value(put.argument)} out of the {noun} before p{put.process} began to put it in."
     )
-    return build_broken_rule(
-        "element-from-the-future", f"{noun}-values", [put], take, sentence, values=[put.argument], observers=[]
+    return blame_calls(
+        "element-from-the-future", [put], take, sentence, rule=f"{noun}-values", values=[put.argument], observers=[]
     )

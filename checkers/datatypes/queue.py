@@ -15,7 +15,7 @@ If the value in the way was never dequeued, an indeterminate dequeue may have ta
 
 Sorting takes O(n log n), everything else O(n). After Lee and Mathur (OOPSLA 2025) and Abdulla et al. (PLDI 2025).
 
-Limits: the rule may return None for a queue that has indeterminate dequeues, empty dequeues, and values that no client
+Limits: the rule may not apply to a queue that has indeterminate dequeues, empty dequeues, and values that no client
 got, all at once. `puts_and_takes` explains these terms, and has further limits.
 """
 
@@ -33,45 +33,52 @@ from splitbrain.checkers.datatypes.puts_and_takes import (
     find_empty_moments,
     match_puts_and_takes,
 )
-from splitbrain.checkers.models.decision import BrokenRule, Decision, Order
+from splitbrain.checkers.models.decision import Decision, Order
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history.operations import NEVER
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 _BOTH_CALLS: Final = 2
+_DEPENDS_ON_INDETERMINATE: Final = Decision(inapplicable="it matters what the indeterminate dequeues took")
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     """Judge one queue. The rule applies only if it starts empty."""
     if initial:
-        return None
+        return Decision(inapplicable="the queue does not start empty")
     queue = match_puts_and_takes(calls, "queue", put="enqueue", take="dequeue")
-    if not isinstance(queue, PutsAndTakes):
-        return queue
+    if queue is None:
+        return Decision(inapplicable="the dequeues cannot be matched with their enqueues")
+    if isinstance(queue, Anomaly):
+        return Decision(anomalies=[queue])
     empty_moments = find_empty_moments(queue)
-    if isinstance(empty_moments, BrokenRule):
-        return empty_moments
+    if isinstance(empty_moments, Anomaly):
+        return Decision(anomalies=[empty_moments])
     if queue.indeterminate_takes and queue.empty_takes and queue.find_untaken():
         return _decide_without_indeterminate_takes(queue, empty_moments)
     if empty_moments is None:
-        return None
+        return _DEPENDS_ON_INDETERMINATE
 
     exits = _ExitOrder(queue)
-    return exits.build() or _build_order(queue, exits, empty_moments)
+    inversion = exits.build()
+    if inversion is not None:
+        return Decision(anomalies=[inversion])
+    return Decision(order=_build_order(queue, exits, empty_moments))
 
 
 def _decide_without_indeterminate_takes(queue: PutsAndTakes, empty_moments: list[EmptyMoment] | None) -> Decision:
-    """Decide a queue if its indeterminate dequeues cannot help, or are not needed. Otherwise return None."""
+    """Decide a queue if its indeterminate dequeues cannot help, or are not needed."""
     # They cannot help if the values that clients did dequeue have no legal order by themselves.
     inversion = _ExitOrder(queue.without(queue.find_untaken())).build()
     if inversion is not None:
-        return inversion
+        return Decision(anomalies=[inversion])
 
     # They are not needed if there is a legal order in which none of them happened.
     queue.indeterminate_takes = []
     exits = _ExitOrder(queue)
     if empty_moments is not None and exits.build() is None:
-        return _build_order(queue, exits, empty_moments)
-    return None
+        return Decision(order=_build_order(queue, exits, empty_moments))
+    return _DEPENDS_ON_INDETERMINATE
 
 
 class _ExitOrder:
@@ -89,7 +96,7 @@ class _ExitOrder:
         self._has_left = bytearray(len(queue))
         self._excused_pairs: list[tuple[int, int]] = []  # (overtaken, overtaker) for each assumed take
 
-    def build(self) -> BrokenRule | None:
+    def build(self) -> Anomaly | None:
         """Remove the values one by one. Returns a violation if none can leave next."""
         # The loop below is hot, so it uses only local names.
         queue = self._queue
@@ -163,7 +170,7 @@ class _ExitOrder:
         self.values.append(overtaken)
         return True
 
-    def _describe_inversion(self, overtaken: int, overtaker: int) -> BrokenRule:
+    def _describe_inversion(self, overtaken: int, overtaker: int) -> Anomaly:
         queue = self._queue
         put = queue.puts[overtaker]
         take = queue.takes[overtaker]

@@ -29,8 +29,9 @@ from typing import Any, Final
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Truth, is_false, parse_reported_change, to_token
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.models.decision import BrokenRule, Decision, build_broken_rule
+from splitbrain.checkers.models.decision import Decision, blame_calls
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 _FS: Final = frozenset({"add", "remove", "contains"})
 _START: Final = attrgetter("invoke")
@@ -46,11 +47,11 @@ Placement = tuple[int, int, int]
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     """Judge one set. The rule applies only if it starts empty."""
     if initial:
-        return None
+        return Decision(inapplicable="the set does not start empty")
     elements: dict[Hashable, _ElementCalls] = {}
     for call in calls:
         if call.f not in _FS:
-            return None
+            return Decision(inapplicable=f"{call.f} is not about one element")
         if call.status == FAIL or (call.status == INFO and call.f == "contains"):
             continue
         token = to_token(call.argument)
@@ -63,16 +64,16 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     needs_search = False
     for element in elements.values():
         outcome = element.judge()
-        if isinstance(outcome, BrokenRule):
-            return outcome
+        if isinstance(outcome, Anomaly):
+            return Decision(anomalies=[outcome])
         if outcome is None:
             needs_search = True
         else:
             placements += outcome
     if needs_search:
-        return None
+        return Decision(inapplicable="an element may have been added or removed twice")
     placements.sort()
-    return [invoke for _, _, invoke in placements]
+    return Decision(order=[invoke for _, _, invoke in placements])
 
 
 @dataclass(slots=True)
@@ -117,7 +118,7 @@ class _ElementCalls:
         else:
             self.needs_search = True
 
-    def judge(self) -> list[Placement] | BrokenRule | None:
+    def judge(self) -> list[Placement] | Anomaly | None:
         """Return a placement for each call, a violation, or None if the element needs the search."""
         if self.needs_search:
             return None
@@ -143,11 +144,11 @@ class _ElementCalls:
             return [(call.invoke, _BEFORE_ADD, call.invoke) for call in self.found_absent + blind_removes]
 
         outcome = self._judge_added(add, remove)
-        if blind_removes and isinstance(outcome, BrokenRule):
+        if blind_removes and isinstance(outcome, Anomaly):
             return None
         return outcome
 
-    def _judge_added(self, add: Call, remove: Call | None) -> list[Placement] | BrokenRule:
+    def _judge_added(self, add: Call, remove: Call | None) -> list[Placement] | Anomaly:
         """Judge an element that was added, assuming that an acknowledged remove found it."""
         # Each of these calls shows that the element was present at some moment while the call was open.
         if remove is not None and remove.ok:
@@ -200,12 +201,12 @@ class _ElementCalls:
 # ── violations ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _blame_element(name: str, ops: Sequence[Call], culprit: Call, sentence: str) -> BrokenRule:
+def _blame_element(name: str, ops: Sequence[Call], culprit: Call, sentence: str) -> Anomaly:
     observers = [call.invoke for call in (*ops, culprit) if call.f == "contains" or is_false(call.result)]
-    return build_broken_rule(name, "set-values", ops, culprit, sentence, values=[culprit.argument], observers=observers)
+    return blame_calls(name, ops, culprit, sentence, rule="set-values", values=[culprit.argument], observers=observers)
 
 
-def _describe_phantom(ops: Sequence[Call], sighting: Call, ending: str) -> BrokenRule:
+def _describe_phantom(ops: Sequence[Call], sighting: Call, ending: str) -> Anomaly:
     """Report a call that found the element when it cannot have been there. `ending` completes the sentence."""
     element = format_value(sighting.argument)
     if sighting.f == "remove":
@@ -215,7 +216,7 @@ def _describe_phantom(ops: Sequence[Call], sighting: Call, ending: str) -> Broke
     return _blame_element("phantom-element", ops, sighting, sentence)
 
 
-def _describe_loss(add: Call, first: Call, absence: Call) -> BrokenRule:
+def _describe_loss(add: Call, first: Call, absence: Call) -> Anomaly:
     since = "its add was acknowledged" if first is add else f"p{first.process} had seen it"
     sentence = (
         f"p{absence.process} did not find {format_value(absence.argument)} in the set after {since}, although it was "
@@ -224,7 +225,7 @@ def _describe_loss(add: Call, first: Call, absence: Call) -> BrokenRule:
     return _blame_element("lost-element", [add, first], absence, sentence)
 
 
-def _describe_gap(add: Call, remove: Call, first: Call, last: Call, absence: Call) -> BrokenRule:
+def _describe_gap(add: Call, remove: Call, first: Call, last: Call, absence: Call) -> Anomaly:
     first_verb = "added" if first is add else "seen"
     last_verb = "remove" if last is remove else "see"
     sentence = (

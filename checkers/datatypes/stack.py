@@ -35,9 +35,10 @@ from splitbrain.checkers.datatypes.puts_and_takes import (
 )
 from splitbrain.checkers.datatypes.stack_nesting import POP, PUSH, Nesting
 from splitbrain.checkers.datatypes.stack_spans import SpanCover
-from splitbrain.checkers.models.decision import BrokenRule, Decision, Order
+from splitbrain.checkers.models.decision import Decision, Order
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
+from splitbrain.harness.verdicts.verdict import Anomaly
 
 SHOWN_MAX: Final = 40
 """Minimizing a witness stops after this many values; all remaining candidates are then included."""
@@ -53,13 +54,15 @@ TimedCall = tuple[int, int]
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     """Judge one stack. The rule applies only if it starts empty."""
     if initial:
-        return None
+        return Decision(inapplicable="the stack does not start empty")
     stack = match_puts_and_takes(calls, "stack", put="push", take="pop")
-    if not isinstance(stack, PutsAndTakes):
-        return stack
+    if stack is None:
+        return Decision(inapplicable="the pops cannot be matched with their pushes")
+    if isinstance(stack, Anomaly):
+        return Decision(anomalies=[stack])
     empty_moments = find_empty_moments(stack)
-    if isinstance(empty_moments, BrokenRule):
-        return empty_moments
+    if isinstance(empty_moments, Anomaly):
+        return Decision(anomalies=[empty_moments])
 
     # A value whose push and pop overlap can come and go at one moment, so it constrains nothing.
     brief_values = [value for value in range(len(stack)) if stack.take_from[value] <= stack.put_until[value]]
@@ -71,16 +74,16 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
         peeled = _peel(timeline)
         if len(peeled) == len(lasting):
             nested = _nest(lasting, timeline, peeled, empty_moments)
-            return _merge_brief_values(stack, brief_values, nested)
+            return Decision(order=_merge_brief_values(stack, brief_values, nested))
 
     # Look for a violation. Values that an indeterminate pop may have taken cannot be part of it.
     maybe_gone = lasting.find_untaken() if stack.indeterminate_takes else frozenset()
     suspects = lasting.without(maybe_gone)
     peeled = _peel(_CompressedTimes(suspects))
     if len(peeled) == len(suspects):
-        return None
+        return Decision(inapplicable="it matters what the indeterminate pops took")
     stuck = suspects.without(frozenset(value for value, _, _ in peeled))
-    return _report_stuck_values(stuck)
+    return Decision(anomalies=[_report_stuck_values(stuck)])
 
 
 class _CompressedTimes:
@@ -259,7 +262,7 @@ def _merge_brief_values(stack: PutsAndTakes, brief_values: Sequence[int], nested
 # ── a violation ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _report_stuck_values(stuck: PutsAndTakes) -> BrokenRule:
+def _report_stuck_values(stuck: PutsAndTakes) -> Anomaly:
     """Reduce values that have no legal order to a few that still have none, and report these."""
 
     def is_invalid(values: Sequence[int]) -> bool:

@@ -7,13 +7,21 @@ The definition is from Herlihy and Wing, "Linearizability: A Correctness Conditi
 |---|---|---|
 | a register whose written values all differ | `zone_arrays`, then `zones` | O(n log n) |
 | any other register | `by_register`: `stale`, then `search` | O(n log n), then exponential at worst |
-| an object of another model | a rule of `checkers.datatypes`, else `by_model`: `search` | exponential at worst |
+| an object of another model | `by_object`: the model's fast rule, else `by_model`: `search` | exponential at worst |
 
 `register`, `objects` and `batches` turn operations into the numbered `steps` that the searches work on. `search` lets
 `depth_first` (with `limits` and `visits`), `frontier` and `segments` take turns. A violation is made small by `witness`
-and put into words by `wording` and `prior_states`. `partial_orders` computes the orders that a report draws.
+and put into words by `wording` and `prior_states`. `tally` builds the verdict. `partial_orders` computes the orders
+that a report draws.
 """
 
-from splitbrain.checkers.linearizability.checker import Linearizability
+from typing import TYPE_CHECKING
+
+from splitbrain.checkers.core.lazy_imports import build_lazy_getattr
+
+if TYPE_CHECKING:
+    from splitbrain.checkers.linearizability.checker import Linearizability
+else:
+    __getattr__ = build_lazy_getattr(__name__, {"Linearizability": "checker"})
 
 __all__ = ["Linearizability"]

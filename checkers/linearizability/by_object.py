@@ -1,183 +1,136 @@
 """Judges the objects of a history one by one, until the budget is spent.
 
-    objects = judge_objects(history, {"append", "read"}, rules, "log", budget)
-    objects.anomalies, objects.orders, objects.why_inconclusive
+    tally = judge_keys(history, LIST, rule, budget)
+    tally.build_verdict(...)
 
-All objects go through the checker's rules first. Those that the rules cannot decide are then searched, smallest first.
-Results are kept when time runs out, so a slow object never hides the violation of another.
+Every object goes through a rule first. Those that the rule leaves open are then searched, the smallest first. The
+checker `linearizability` applies the model's fast rule. The checkers of counters, lists, sets and locks bring their
+own.
+
+The search is imported only if it is needed, since that takes longer than most rules do.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
 
-from splitbrain.checkers.core.calls import Call, group_by_key, select_anomalies
+import msgspec
+
+from splitbrain.checkers.core.calls import Call, group_by_key
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget
 from splitbrain.checkers.core.proven_anomalies import record_proven
-from splitbrain.checkers.models.decision import BrokenRule, Decision
-from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
-from splitbrain.harness.history import History
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Verdict
+from splitbrain.checkers.linearizability.objects import RecordedObject, prepare_object
+from splitbrain.checkers.linearizability.steps import Undecided
+from splitbrain.checkers.linearizability.tally import Tally
+from splitbrain.checkers.models import Decision, Model
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.verdicts.verdict import Anomaly
+
+Rule = Callable[[Sequence[Call]], Decision]
+"""Judges all calls on one object, including failed ones, in order of invocation."""
 
 
-class Ruling(NamedTuple):
-    """The result of the rules for one object.
+def judge_keys(history: History, model: Model, rule: Rule, budget: Budget) -> ObjectTally:
+    """Judge each key as one object. Functions that the model lacks are ignored, but something must be left."""
+    calls_by_key = group_by_key(history, frozenset(model.fs))
+    objects = [RecordedObject(calls[0].key, calls) for calls in calls_by_key.values()]
+    tally = judge_objects(objects, model, history.header, rule, budget)
+    if not objects:
+        tally.unknowable = f"no operation is {' or '.join(sorted(model.fs))}"
+    return tally
 
-    Attributes:
-        anomalies: The violations that the rules found.
-        order: If there are none, the invocations in an order that explains all answers.
-        inapplicable: Why the rules do not apply; a search may still decide.
-        unknowable: Why no checker can decide, whatever the order.
+
+def judge_objects(
+    objects: Sequence[RecordedObject], model: Model, header: Header, rule: Rule, budget: Budget
+) -> ObjectTally:
+    """Apply the rule to every object, and then search those that it leaves open.
+
+    Raises:
+        HistoryError: The model cannot make sense of a call.
     """
-
-    anomalies: Sequence[Anomaly] = ()
-    order: Sequence[int] = ()
-    inapplicable: str = ""
-    unknowable: str = ""
-
-    def to_decision(self) -> Decision:
-        """Reduce the ruling to a `Decision`, keeping the anomaly with the fewest operations."""
-        if self.anomalies:
-            smallest = min(self.anomalies, key=lambda anomaly: (len(anomaly.ops), anomaly.culprit or 0))
-            return BrokenRule(
-                name=smallest.name,
-                rule=smallest.rule,
-                ops=smallest.ops,
-                culprit=smallest.culprit or smallest.ops[-1],
-                sentence=smallest.sentence,
-                certificate=smallest.certificate,
-                other_cause=smallest.other_cause,
-            )
-        if self.inapplicable or self.unknowable:
-            return None
-        return list(self.order)
-
-
-Rules = Callable[[Sequence[Call]], Ruling]
-
-
-def judge_objects(history: History, fs: Collection[str], rules: Rules, model: str, budget: Budget) -> ObjectResults:
-    """Judge every object that has a call of one of the functions `fs`.
-
-    Args:
-        rules: Judges one object without a search.
-        model: The name of the model for the search, where the rules do not apply.
-        budget: The time for all objects together.
-    """
-    objects = ObjectResults(calls_by_key=group_by_key(history, frozenset(fs)), model=model)
-    if not objects.calls_by_key:
-        objects.why_inconclusive = f"no operation is {' or '.join(sorted(fs))}"
-    try:
-        with deadline_after(budget.limit_s(SEARCH_ENDS)):
-            objects.judge(rules, history.header, budget)
-    except TimeIsUp:
-        objects.why_inconclusive = "the time ran out"
-    return objects
-
-
-@dataclass
-class ObjectResults:
-    """The results for the objects of a history.
-
-    Attributes:
-        calls_by_key: The calls on each object, by the token of its key.
-        model: The name of the objects' model.
-        orders: The certificate's entry for each decided object.
-        decided: The number of decided objects.
-        why_inconclusive: Why some objects are undecided, or "".
-    """
-
-    calls_by_key: Mapping[Hashable, Sequence[Call]]
-    model: str
-    anomalies: list[Anomaly] = field(default_factory=list)
-    orders: list[dict[str, Any]] = field(default_factory=list)
-    decided: int = 0
-    why_inconclusive: str = ""
-
-    def judge(self, rules: Rules, header: Header, budget: Budget) -> None:
-        """Apply the rules to every object, and then search the objects that they leave open."""
-        to_search: list[tuple[Sequence[Call], Ruling]] = []
-        for calls in self.calls_by_key.values():
+    tally = ObjectTally(total=len(objects), objects=objects, model=model, header=header)
+    with suppress(TimeIsUp), deadline_after(budget.limit_s(SEARCH_ENDS)):
+        left_open: list[tuple[int, Decision]] = []
+        for number, target in enumerate(objects):
+            checkpoint()
             if budget.spent():
-                self.why_inconclusive = "the time ran out"
-                return
-            ruling = rules(calls)
-            if ruling.inapplicable and not ruling.anomalies:
-                to_search.append((calls, ruling))
-            else:
-                self._record(calls, ruling)
-        to_search.sort(key=lambda pair: len(pair[0]))  # fewest calls first
-        for calls, ruling in to_search:
-            self._search(calls, ruling, header, budget)
+                tally.record(number, target, Undecided(until=0))
+                continue
+            decision = rule(target.calls)
+            tally.record_decision(number, decision)
+            if decision.inapplicable and not decision.anomalies:
+                left_open.append((number, decision))
 
-    def _record(self, calls: Sequence[Call], ruling: Ruling) -> None:
-        self.anomalies += map(record_proven, ruling.anomalies)
-        if ruling.unknowable and not ruling.anomalies:
-            self.why_inconclusive = self.why_inconclusive or ruling.unknowable
-            return
-        self.decided += 1
-        self.orders.append({"key": calls[0].key, "order": list(ruling.order)})
+        left_open.sort(key=lambda item: len(objects[item[0]]))
+        for number, decision in left_open:
+            if budget.spent():
+                break
+            try:
+                tally.search(number, decision, budget)
+            except (TypeError, ValueError, LookupError) as error:  # the model cannot handle one of the values
+                tally.note_unknowable(
+                    f"{decision.inapplicable}, and the search failed with {type(error).__name__}: {error}"
+                )
+    return tally
 
-    def _search(self, calls: Sequence[Call], ruling: Ruling, header: Header, budget: Budget) -> None:
+
+@dataclass(kw_only=True)
+class ObjectTally(Tally):
+    """The results for objects of one model, with what is needed to search and to explain them."""
+
+    objects: Sequence[RecordedObject]
+    model: Model
+    header: Header
+
+    def record_decision(self, number: int, decision: Decision) -> None:
+        """Record what a rule or the search says about an object."""
+        target = self.objects[number]
+        if decision.anomalies:
+            anomalies = tuple(msgspec.structs.replace(anomaly, key=target.key) for anomaly in decision.anomalies)
+            if number not in self.broken:  # otherwise this is a smaller witness of the same violation
+                for anomaly in anomalies:
+                    record_proven(anomaly)
+            self.record(number, target, anomalies)
+        elif decision.inapplicable:
+            self.record(number, target, Undecided(until=0))
+        elif decision.unknowable:
+            self.record(number, target, Undecided(until=0))
+            self.note_unknowable(decision.unknowable)
+        else:
+            self.record(number, target, list(decision.order))
+
+    def note_unknowable(self, why: str) -> None:
+        """Keep the first reason why an object cannot be decided."""
+        self.unknowable = self.unknowable or why
+
+    def search(self, number: int, by_rule: Decision, budget: Budget) -> None:
         """Decide an object by search. A violation is recorded at once, and replaced when a better witness is found."""
         from splitbrain.checkers.linearizability.by_model import decide_object
-        from splitbrain.checkers.linearizability.objects import build_object
-        from splitbrain.checkers.models import model
 
-        decided_before = self.decided
-        anomalies_before = self.anomalies
-        try:
-            target = build_object(model(self.model), calls, header)
-            for decision in decide_object(target, budget.spent):
-                if isinstance(decision, list):
-                    order = [target.calls[step].invoke for step in decision]
-                    self._record(calls, Ruling(order=order, unknowable=ruling.unknowable))
-                elif isinstance(decision, Anomaly):
-                    self.anomalies = [*anomalies_before, record_proven(decision)]
-                    self.decided = decided_before + 1
-                else:
-                    self.why_inconclusive = self.why_inconclusive or ruling.inapplicable
-        except (TypeError, ValueError, LookupError):  # the model cannot handle one of the values
-            self.why_inconclusive = self.why_inconclusive or ruling.inapplicable
+        recorded = self.objects[number]
+        target = prepare_object(recorded, self.model, self.header)
+        if why := self.model.explain_undecidable(target.initial, target.calls):
+            self.note_unknowable(why)
+            return
+        self.searched += 1
+        for answer in decide_object(target, self.watch(recorded, budget)):
+            if isinstance(answer, Undecided):
+                self.record(number, recorded, answer)
+            elif isinstance(answer, Anomaly):
+                self.record_decision(number, Decision(anomalies=[answer]))
+            else:
+                order = [target.calls[step].invoke for step in answer]
+                self.record_decision(number, Decision(order=order, unknowable=by_rule.unknowable))
 
-    def build_verdict(
-        self, checker: str, header: Header, counts: Mapping[str, int], *, invalid_summary: str, valid_summary: str
-    ) -> Verdict:
-        """Combine the results for all objects. `counts` are added to the numbers of anomalies and keys."""
-        counts = {"anomalies": len(self.anomalies), "keys": len(self.calls_by_key), **counts}
-        if self.anomalies:
-            from splitbrain.checkers.linearizability.prior_states import add_prior_states
+    def complete_anomalies(self, listed: Sequence[Anomaly]) -> tuple[Anomaly, ...]:
+        if not listed:
+            return ()
+        from splitbrain.checkers.linearizability.prior_states import add_prior_states
 
-            anomalies = add_prior_states(
-                select_anomalies(self.anomalies), self.calls_by_key.values(), self.model, header
-            )
-            return Verdict(
-                checker=checker,
-                answer="invalid",
-                summary=invalid_summary,
-                anomalies=anomalies,
-                counts=counts,
-                undecided_keys=self._list_undecided_keys(),
-            )
-        if self.why_inconclusive:
-            return Verdict(
-                checker=checker,
-                answer="unknown",
-                summary="Not every object could be decided.",
-                counts=counts,
-                reason=f"{self.why_inconclusive}; objects decided: {self.decided} of {len(self.calls_by_key)}.",
-                undecided_keys=self._list_undecided_keys(),
-            )
-        return Verdict(
-            checker=checker, answer="valid", summary=valid_summary, counts=counts, certificate={"keys": self.orders}
-        )
-
-    def _list_undecided_keys(self) -> tuple[Any, ...]:
-        decided = {to_token(entry["key"]) for entry in self.orders}
-        decided |= {to_token(anomaly.key) for anomaly in self.anomalies}
-        keys = [calls[0].key for calls in self.calls_by_key.values() if to_token(calls[0].key) not in decided]
-        return tuple(keys[:UNDECIDED_KEYS_MAX])
+        broken = [self.objects[number] for number in self.broken]
+        calls_by_key = {to_token(target.key): target.calls for target in broken}
+        return add_prior_states(listed, calls_by_key, self.model, self.header)

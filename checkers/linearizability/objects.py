@@ -6,21 +6,21 @@ work with small numbers, and call the model's `step` once for each pair of state
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator, Sequence, Sized
+from collections.abc import Callable, Hashable, Sequence, Sized
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Final
 
-from splitbrain.checkers.core.calls import iterate_calls
+from splitbrain.checkers.core.calls import group_by_key, iterate_calls, refuse_unknown_functions
 from splitbrain.checkers.core.json_values import frozen, thawed
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.linearizability.batches import BatchTransitions
 from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Steps, TooManyStatesError, Transitions
 from splitbrain.checkers.models import IMPOSSIBLE, Call, Model
+from splitbrain.checkers.models.declaration import get_key
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.operations import NEVER
 
 STATES_NAMED: Final = 4
 """The maximum number of states that a sentence lists."""
@@ -28,6 +28,23 @@ STATES: Final = 2_000_000
 ELEMENTS: Final = 40_000_000
 """A search gives up after this many states of one object, or this many elements in all its states."""
 STATE_LENGTH: Final = 60
+_BAD_VALUE: Final = (TypeError, ValueError, LookupError, RecursionError)
+
+
+@dataclass(slots=True)
+class RecordedObject:
+    """One object of a history, with all its calls as they were recorded, in order of invocation."""
+
+    key: Any
+    calls: Sequence[Call]
+
+    def __len__(self) -> int:
+        return len(self.calls)
+
+    @property
+    def indeterminate(self) -> int:
+        """The number of indeterminate calls."""
+        return sum(call.indeterminate for call in self.calls)
 
 
 @dataclass(frozen=True)
@@ -41,18 +58,6 @@ class ModelObject:
 
     def __len__(self) -> int:
         return len(self.calls)
-
-    @property
-    def indeterminate(self) -> int:
-        """The number of indeterminate calls."""
-        return sum(call.response == NEVER for call in self.calls)
-
-    def add_calls(self, calls: Sequence[Call], header: Header) -> None:
-        """Prepare calls and add those that the model does not leave out. Use this before `steps` or `reduced`."""
-        for call in calls:
-            prepared = self.model.prepare_call(call, header)
-            if prepared is not None:
-                self.calls.append(prepared)
 
     @cached_property
     def steps(self) -> Steps:
@@ -165,54 +170,53 @@ def _size_of(state: Any) -> int:
     return 1
 
 
-def build_object(model: Model, calls: Sequence[Call], header: Header) -> ModelObject:
-    """Build one object from all calls on it, including failed ones.
+def split_into_objects(history: History, model: Model) -> list[RecordedObject]:
+    """Divide the calls of a history among its objects, in order of the first call on each.
 
     Raises:
-        TypeError, ValueError, LookupError: The model does not support a value.
+        HistoryError: A call of a function that the model does not have, or one that it cannot make sense of.
     """
-    target = ModelObject(model=model, key=calls[0].key, initial=model.initial_state(header))
-    target.add_calls(calls, header)
+    refuse_unknown_functions(history.operations, model.name, model.fs)
+    if model.key is get_key:
+        return [RecordedObject(calls[0].key, calls) for calls in group_by_key(history).values()]
+    calls_by_key: dict[Hashable, list[Call]] = {}
+    for call in iterate_calls(history):
+        try:
+            key = frozen(model.key(call))
+            calls_by_key.setdefault(key, []).append(call)
+        except _BAD_VALUE as error:
+            raise _describe_bad_value(call, model, error) from error
+    return [RecordedObject(thawed(key), calls) for key, calls in calls_by_key.items()]
+
+
+def prepare_object(recorded: RecordedObject, model: Model, header: Header) -> ModelObject:
+    """Convert the calls on an object to the form that the model's `step` expects.
+
+    Raises:
+        HistoryError: The model cannot make sense of a call.
+    """
+    target = ModelObject(model=model, key=recorded.key, initial=model.initial_state(header))
+    for call in recorded.calls:
+        checkpoint()
+        try:
+            prepared = model.prepare_call(call, header)
+        except _BAD_VALUE as error:
+            raise _describe_bad_value(call, model, error) from error
+        if prepared is not None:
+            target.calls.append(prepared)
     return target
 
 
 def build_objects(history: History, model: Model) -> list[ModelObject]:
-    """The objects of a history, in order of the first call on each.
-
-    Raises:
-        HistoryError: a call of a function that the model does not have, or one that it cannot make sense of.
-    """
-    initial = model.initial_state(history.header)
-    by_key: dict[Hashable, ModelObject] = {}
-    for call, prepared in _prepared_calls(history, model):
-        checkpoint()
-        key = frozen(model.key(prepared or call))
-        target = by_key.get(key)
-        if target is None:
-            target = ModelObject(model=model, key=thawed(key), initial=initial)
-            by_key[key] = target
-        if prepared is not None:
-            target.calls.append(prepared)
-    return list(by_key.values())
+    """Split a history into objects, and prepare them all. Raises `HistoryError` as `split_into_objects` does."""
+    return [prepare_object(recorded, model, history.header) for recorded in split_into_objects(history, model)]
 
 
-def _prepared_calls(history: History, model: Model) -> Iterator[tuple[Call, Call | None]]:
-    """Yield each call with its prepared form, which is None if the model leaves the call out."""
-    for call in iterate_calls(history):
-        if call.f not in model.fs:
-            wanted = ", ".join(model.fs)
-            raise HistoryError(f"Event {call.invoke} asks for {call.f!r}; the model {model.name} has {wanted}.")
-        try:
-            prepared = model.prepare_call(call, history.header)
-            hash(frozen(model.key(prepared or call)))  # a key that cannot be used fails here, and gets a message
-        except RecursionError as error:
-            raise HistoryError(f"Event {call.invoke}: the value of {call.f} is nested too deeply.") from error
-        except (TypeError, ValueError, LookupError) as error:
-            values = f"{format_value(call.argument)} → {format_value(call.result)}"
-            raise HistoryError(
-                f"Event {call.invoke}: the model {model.name} cannot make sense of {call.f} {values}: {error}."
-            ) from error
-        yield call, prepared
+def _describe_bad_value(call: Call, model: Model, error: Exception) -> HistoryError:
+    if isinstance(error, RecursionError):
+        return HistoryError(f"Event {call.invoke}: the value of {call.f} is nested too deeply.")
+    values = f"{format_value(call.argument)} → {format_value(call.result)}"
+    return HistoryError(f"Event {call.invoke}: the model {model.name} cannot make sense of {call.f} {values}: {error}.")
 
 
 def join_states(words: Sequence[str]) -> str:

@@ -1,7 +1,7 @@
 """Finds the states that an object may have been in when a violation begins.
 
     PriorStateFinder().describe(target, ops)             "[1] or [1,2]": before the first of `ops`; "" if unknown
-    add_prior_states(anomalies, keys, "queue", header)   the same anomalies, each with its states
+    add_prior_states(anomalies, calls, QUEUE, header)    the same anomalies, each with its states
 
 A state is possible if some legal order of the earlier calls ends in it: one with all calls that had ended by then, and
 any of those that were open or indeterminate. If there is no such order, the history was broken before.
@@ -17,23 +17,21 @@ effect in any order. Then the text only says that the elements of the witness we
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.core.json_values import Truth, to_token
+from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.linearizability.frontier import StepWindow, search_end_states
-from splitbrain.checkers.linearizability.objects import ModelObject, join_states
+from splitbrain.checkers.linearizability.objects import ModelObject, RecordedObject, join_states, prepare_object
 from splitbrain.checkers.linearizability.steps import TooManyStatesError
-from splitbrain.checkers.models import IMPOSSIBLE, Call, Model, model
-from splitbrain.checkers.models.collections import GROW_SET, SET
-from splitbrain.checkers.models.registers import MUTEX
+from splitbrain.checkers.models import Call, Model
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.operations import FAIL
 from splitbrain.harness.verdicts.verdict import Anomaly
 
 CALLS: Final = 20_000
@@ -115,89 +113,37 @@ def _position(calls: Sequence[Call], event: int) -> int:
 
 
 def add_prior_states(
-    anomalies: Iterable[Anomaly], keys: Iterable[Sequence[Call]], name: str, header: Header
+    anomalies: Iterable[Anomaly], calls_by_key: Mapping[Token, Sequence[Call]], model: Model, header: Header
 ) -> tuple[Anomaly, ...]:
     """Add to each anomaly the states that its object may have been in before the first of its operations.
 
     Args:
-        anomalies: The anomalies that fast rules found.
-        keys: The calls on each object, including failed ones.
-        name: The name of the objects' model.
-        header: The header of the history.
+        calls_by_key: The calls on each object that has an anomaly, including failed ones.
     """
-    calls = {to_token(own[0].key): own for own in keys}
-    declared: dict[Any, Model] = {}
     finder = PriorStateFinder()
-    annotated = list[Anomaly]()
+    annotated = []
     for anomaly in anomalies:
-        key = to_token(anomaly.key)
-        if key not in declared:
-            declared[key] = _model_of(name, calls[key])
-        annotated.append(_add_states(anomaly, calls[key], declared[key], header, finder))
+        before = anomaly.before or _describe_states(anomaly, calls_by_key[to_token(anomaly.key)], model, header, finder)
+        annotated.append(msgspec.structs.replace(anomaly, before=before))
     return tuple(annotated)
 
 
-def _add_states(
-    anomaly: Anomaly, calls: Sequence[Call], declared: Model, header: Header, finder: PriorStateFinder
-) -> Anomaly:
-    if anomaly.before:
-        return anomaly
+def _describe_states(
+    anomaly: Anomaly, calls: Sequence[Call], model: Model, header: Header, finder: PriorStateFinder
+) -> str:
     moment = min(anomaly.ops)
     before = finder.scan_before(calls, moment)
     if before is None:
-        return anomaly
-    element = ""
-    if declared.name == SET.name:  # a set is judged element by element
-        culprit = calls[_position(calls, anomaly.culprit or 0)]
-        element = format_value(culprit.argument)
-        before = [call for call in before if format_value(call.argument) == element]
+        return ""
     states = None
     if len(before) <= finder.calls:
         try:
-            target = ModelObject(model=declared, key=anomaly.key, initial=declared.initial_state(header))
-            target.add_calls(before, header)
-            states = finder.states(target, moment)
-        except (TypeError, ValueError, LookupError):  # a value that the rule accepts and the model does not
-            return anomaly
+            target = prepare_object(RecordedObject(anomaly.key, before), model, header)
+        except (HistoryError, TypeError, ValueError, LookupError):  # the rule accepts a value, and the model does not
+            return ""
+        states = finder.states(target, moment)
     if states is not None:
-        text = join_states([f"{element} {declared.describe_state(state)}".lstrip() for state in states])
-    elif header.initial:
-        text = ""
-    else:
-        text = finder.describe_without(calls, anomaly.ops)
-    return msgspec.structs.replace(anomaly, before=text)
-
-
-def _model_of(name: str, calls: Sequence[Call]) -> Model:
-    """The model of an object that a rule has judged."""
-    if name == MUTEX.name:
-        return _MUTEX
-    if name == SET.name and any(call.f == "read" for call in calls):
-        return GROW_SET  # a read returns the whole set, so it cannot be judged element by element
-    return model(name)
-
-
-def _interpret_mutex(call: Call, _: Header) -> Call | None:
-    """Leave out failed calls, except an acquire that was refused because the mutex was held."""
-    if call.status != FAIL:
-        return call
-    if call.f == "acquire" and call.error == "held":
-        return call
-    return None
-
-
-def _step_mutex(held: bool, call: Call) -> Any:
-    if call.status == FAIL:
-        # An acquire is refused only while the mutex is held, and the refusal leaves it so.
-        return held if held else IMPOSSIBLE
-    return MUTEX.step(held, call)
-
-
-_MUTEX: Final = replace(
-    MUTEX,
-    step=_step_mutex,
-    initial=lambda value: value in (Truth(True), "held"),
-    is_read_only=lambda call: call.status == FAIL,
-    interpret=_interpret_mutex,
-)
-"""A mutex that may be held at first, and whose refusals are observations."""
+        return join_states([model.describe_state(state) for state in states])
+    if header.initial:
+        return ""
+    return finder.describe_without(calls, anomaly.ops)

@@ -8,8 +8,6 @@ remain:
     NOT   the state was something else                definite (a refused compare-and-set)
     WRITE the state becomes `produced`                definite or indeterminate
     CAS   it was `expected` and becomes `produced`    definite or indeterminate
-
-A mutex is a register as well: acquire is a compare-and-set from "free" to "held", and release is the reverse.
 """
 
 from __future__ import annotations
@@ -22,7 +20,9 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.checkers.core.calls import refuse_unknown_functions
 from splitbrain.checkers.linearizability.steps import Steps, Transitions
+from splitbrain.checkers.models.registers import REGISTER
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.header import Header
@@ -38,12 +38,8 @@ NO_STEP: Final = -1
 """The kind of an operation that is left out."""
 NO_VALUE: Final = -1
 """In `expected` and `produced`: none. A READ that expects it can never be right."""
-MODELS: Final[dict[str, tuple[str, ...]]] = {
-    "register": ("read", "write", "cas"),
-    "cas-register": ("read", "write", "cas"),
-    "mutex": ("acquire", "release"),
-}
-_MUTEX: Final = {"acquire": ("free", "held"), "release": ("held", "free")}
+MODELS: Final = (REGISTER.name, *REGISTER.synonyms)
+"""The names of the model whose histories are judged in columns."""
 
 
 @dataclass(frozen=True)
@@ -127,19 +123,8 @@ def build_columns(history: History, model: str) -> RegisterColumns:
     Raises:
         HistoryError: An operation that the model does not have, or a compare-and-set without its two values.
     """
-    _refuse_unknown(history.operations, model)
-    return RegisterColumns(history.operations, history.header, model)
-
-
-def _refuse_unknown(operations: Operations, model: str) -> None:
-    known = MODELS[model]
-    for code, f in enumerate(operations.fs):
-        if f in known:
-            continue
-        rows = np.flatnonzero(operations.f == code)
-        if len(rows):
-            first = operations.invoke[rows[0]]
-            raise HistoryError(f"Event {first} asks for {f!r}; the model {model} has {', '.join(known)}.")
+    refuse_unknown_functions(history.operations, model, REGISTER.fs)
+    return RegisterColumns(history.operations, history.header)
 
 
 class RegisterColumns:
@@ -153,26 +138,23 @@ class RegisterColumns:
         expected, produced: int64, e.g. 3 and 5. Codes into `values`, or NO_VALUE.
         place: int64, e.g. 1. The number of the operation's register, below `places`.
         aborted: bool, e.g. False. Whether the operation is a failed write or compare-and-set.
-        intended: int64, e.g. NO_VALUE. The value that an aborted operation tried to write. Empty for a mutex.
+        intended: int64, e.g. NO_VALUE. The value that an aborted operation tried to write.
         order: intp. The rows sorted by register, or None if there is only one. The rows of register r are
             `order[edges[r] : edges[r + 1]]`.
     """
 
-    def __init__(self, operations: Operations, header: Header, model: str) -> None:
+    def __init__(self, operations: Operations, header: Header) -> None:
         self.operations = operations
         self.codes = _ValueCodes(operations.values)
-        self.initial = self.codes.code("free" if model == "mutex" else header.initial)
+        self.initial = self.codes.code(header.initial)
         self.kind = np.full(len(operations), NO_STEP, dtype=np.int8)
         self.expected = np.full(len(operations), NO_VALUE, dtype=np.int64)
         self.produced = np.full(len(operations), NO_VALUE, dtype=np.int64)
         self.aborted: NDArray[np.bool_] = np.zeros(len(operations), dtype=np.bool_)
         self.intended: NDArray[np.int64] = np.empty(0, dtype=np.int64)  # what the aborted ones would have produced
         self._number_registers()
-        if model == "mutex":
-            self._parse_mutex()
-        else:
-            self._parse_reads_and_writes()
-            self._parse_cas(header)
+        self._parse_reads_and_writes()
+        self._parse_cas(header)
         self.values = self.codes.values
 
     def _number_registers(self) -> None:
@@ -293,13 +275,6 @@ class RegisterColumns:
             self.expected[row] = NO_VALUE if current == self.expected[row] else current
         else:
             self.kind[row] = NOT
-
-    def _parse_mutex(self) -> None:
-        for f, (old, new) in _MUTEX.items():
-            rows = self._has_function(f) & (self.operations.status != FAIL)
-            self.kind[rows] = CAS
-            self.expected[rows] = self.codes.code(old)
-            self.produced[rows] = self.codes.code(new)
 
 
 class _ValueCodes:

@@ -1,6 +1,6 @@
 """Finds models by name, and exports what the author of a model needs.
 
-A plug-in registers its model as an entry point:
+A model is one declaration (see `declaration`), and is registered as an entry point:
 
     [project.entry-points."splitbrain.models"]
     bounded-queue = "my_package.models:BOUNDED_QUEUE"
@@ -10,22 +10,23 @@ from __future__ import annotations
 
 from functools import cache
 from importlib import import_module
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import frozen
 from splitbrain.checkers.core.wording import format_value
+from splitbrain.checkers.models.decision import Decision, blame_calls
 from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, observation
-from splitbrain.harness.base.errors import PlanError, suggest_name
-
-if TYPE_CHECKING:
-    from importlib.metadata import EntryPoint
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError
 
 __all__ = [
     "IMPOSSIBLE",
     "UNKNOWN",
     "Call",
+    "Decision",
     "Model",
+    "blame_calls",
     "format_value",
     "frozen",
     "is_built_in",
@@ -35,61 +36,43 @@ __all__ = [
     "observation",
 ]
 
-_BUILT_IN_MODULES: Final = ("splitbrain.checkers.models.registers", "splitbrain.checkers.models.collections")
-"""These are imported directly, because scanning entry points takes as long as judging a small history."""
+_BUILT_IN_MODULES: Final = ("registers", "transactions", "collections", "locks", "delivery")
+"""These are tried first, one by one, because scanning entry points takes as long as judging a small history."""
 
 
 def model_names() -> list[str]:
-    """The names of all models, sorted."""
-    return sorted(_find_entry_points())
+    """The names of all models, synonyms included, sorted."""
+    return registry.names("models")
 
 
 def is_model(name: str) -> bool:
     """Whether a model with this name exists."""
-    return name in _load_built_in_models() or name in _find_entry_points()
+    return _find_built_in(name) is not None or name in model_names()
 
 
 def is_built_in(wanted: Model | str) -> bool:
     """Whether a model, or the model with this name, comes with splitbrain."""
     if isinstance(wanted, str):
-        return wanted in _load_built_in_models()
-    return _load_built_in_models().get(wanted.name) is wanted
+        return _find_built_in(wanted) is not None
+    return _find_built_in(wanted.name) is wanted
 
 
 def model(name: str) -> Model:
-    """Look up a model by name.
+    """Look up a model by its name or a synonym.
 
     Raises:
         PlanError: There is no such model (the message names the nearest one), or it cannot be loaded.
     """
-    return _load_built_in_models().get(name) or _load_plug_in(name)
+    declared = _find_built_in(name) or registry.load("models", name)
+    if not isinstance(declared, Model):
+        raise PlanError(f"What is registered as the model {name!r} is not a Model.")
+    return declared
 
 
 @cache
-def _load_built_in_models() -> dict[str, Model]:
-    models = {}
+def _find_built_in(name: str) -> Model | None:
     for module in _BUILT_IN_MODULES:
-        for member in vars(import_module(module)).values():
-            if isinstance(member, Model):
-                models[member.name] = member
-    return models
-
-
-def _load_plug_in(name: str) -> Model:
-    entry = _find_entry_points().get(name)
-    if entry is None:
-        raise PlanError(f"There is no model {name!r}.{suggest_name(name, model_names())}")
-    try:
-        loaded = entry.load()
-    except (ImportError, AttributeError) as error:
-        raise PlanError(f"The model {name!r} ({entry.value}) cannot be loaded: {error}.") from error
-    if not isinstance(loaded, Model):
-        raise PlanError(f"The model {name!r} ({entry.value}) is not a Model.")
-    return loaded
-
-
-@cache
-def _find_entry_points() -> dict[str, EntryPoint]:
-    from importlib.metadata import entry_points
-
-    return {entry.name: entry for entry in entry_points(group="splitbrain.models")}
+        for member in vars(import_module(f"{__name__}.{module}")).values():
+            if isinstance(member, Model) and name in (member.name, *member.synonyms):
+                return member
+    return None

@@ -1,18 +1,20 @@
 """Models of collections and counters.
 
-The elements of a `set` are independent, so it is judged element by element. A `grow-set` or `log` is read as a whole
-and is one object.
+The elements of a `set` are independent, so it is judged element by element. A `set-full` or a `list` is read as a whole
+and is one object. The other sets and counters allow reads to lag, so they have no sequential specification.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Decimal, parse_reported_change
+from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, Sentinel, keep_maximal, observation
+from splitbrain.checkers.models.deferred import create_checker, create_linearizability, import_checkers, import_rule
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.operations import FAIL
 
@@ -28,8 +30,11 @@ def _step_take(state: tuple[Any, ...], call: Call, end: int) -> Any:
     return state[1:] if end == 0 else state[:-1]
 
 
-def _declare_sequence(name: str, *, put: str, take: str, removes: str, summary: str, cost: str, source: str) -> Model:
-    """Declare a queue or a stack, depending on whether a take removes the oldest or the newest element."""
+def _declare_sequence(name: str, *, put: str, take: str, removes: str, summary: str, **fields: Any) -> Model:
+    """Declare a queue or a stack, depending on whether a take removes the oldest or the newest element.
+
+    `fields` are further fields of `Model`.
+    """
     end = 0 if removes == "oldest" else -1
 
     def step(state: tuple[Any, ...], call: Call) -> Any:
@@ -55,9 +60,17 @@ def _declare_sequence(name: str, *, put: str, take: str, removes: str, summary: 
         describe_state=lambda state: format_value(state) if state else "empty",
         removes=removes,
         summary=f"{summary}: {put}, {take} (null, or error empty: nothing there)",
-        cost=cost,
-        source=source,
+        has_stateless_processes=True,
+        **fields,
     )
+
+
+def _choose_queue_checkers(header: Header, _: Collection[str]) -> list[Checker]:
+    """Our workloads drain their queues, so lost elements can be found. Other histories are only checked for order."""
+    checkers = [create_linearizability(header)]
+    if header.workload:
+        checkers.append(create_checker("datatypes:TotalQueue"))
+    return checkers
 
 
 QUEUE: Final = _declare_sequence(
@@ -65,6 +78,8 @@ QUEUE: Final = _declare_sequence(
     put="enqueue",
     take="dequeue",
     removes="oldest",
+    fast_rule=import_rule("datatypes.queue:decide"),
+    checkers=_choose_queue_checkers,
     summary="first in, first out",
     cost="O(n log n) for unambiguous elements; else search",
     source="Lee, Mathur, OOPSLA 2025; Abdulla et al., PLDI 2025",
@@ -74,9 +89,18 @@ STACK: Final = _declare_sequence(
     put="push",
     take="pop",
     removes="newest",
+    fast_rule=import_rule("datatypes.stack:decide"),
     summary="last in, first out",
     cost="O(n log n) typical, O(n²) at worst; else search",
     source="Lee, Mathur, OOPSLA 2025",
+)
+TOTAL_QUEUE: Final = Model(
+    name="total-queue",
+    fs=("enqueue", "dequeue", "drain"),
+    checkers=import_checkers("datatypes:TotalQueue"),
+    summary="what was enqueued comes out, once, in any order: enqueue, dequeue, drain (a list)",
+    begins_empty=True,
+    has_stateless_processes=True,
 )
 
 
@@ -91,6 +115,13 @@ def _step_set(present: bool, call: Call) -> Any:
     return present_after
 
 
+def _choose_set_checkers(header: Header, functions: Collection[str]) -> list[Checker]:
+    """A set that only grows, and is read as a whole, is judged as a `set-full`."""
+    if set(functions) <= {"add", "read"}:
+        return [create_checker("datatypes:SetFull")]
+    return [create_linearizability(header)]
+
+
 SET: Final = Model(
     name="set",
     fs=("add", "remove", "contains"),
@@ -99,9 +130,12 @@ SET: Final = Model(
     key=lambda call: (call.key, call.argument),
     is_read_only=lambda call: call.f == "contains" or parse_reported_change(call.argument, call.result) is False,
     describe_state=lambda state: "in the set" if state else "not in the set",
-    summary="elements one by one: add, remove, contains",
+    fast_rule=import_rule("datatypes.set_members:decide"),
+    checkers=_choose_set_checkers,
+    summary="a linearizable set: add, remove, contains; or add and read, as set-full",
     cost="O(n log n) for elements added and removed once; else search",
     source="Abdulla et al., PLDI 2025",
+    has_stateless_processes=True,
 )
 
 
@@ -166,27 +200,46 @@ def _step_log(state: tuple[Any, ...], call: Call) -> Any:
     return state if state == elements else IMPOSSIBLE
 
 
-GROW_SET: Final = Model(
-    name="grow-set",
+SET_FULL: Final = Model(
+    name="set-full",
     fs=("add", "read"),
     step=_step_grow_set,
     initial=lambda value: frozenset(value or ()),
     is_read_only=lambda call: call.f == "read" or parse_reported_change(call.argument, call.result) is False,
     canonicalize=_canonicalize_sets,
-    summary="elements are added, the whole is read: add, read",
-    cost="O(size of reads + n log n)",
-    source="nested reads and a sweep by rank",
+    fast_rule=import_rule("datatypes.grow_only:decide_set"),
+    checkers=import_checkers("datatypes:SetFull"),
+    summary="a growing set whose every read shows all that is there: add, read",
+    synonyms=("grow-set",),
+    has_stateless_processes=True,
 )
-LOG: Final = Model(
-    name="log",
+SET_FINAL: Final = Model(
+    name="set-final",
+    fs=SET_FULL.fs,
+    checkers=import_checkers("datatypes.final_set:FinalSet"),
+    summary="a growing set of which only the final reads, or else the last one, are judged: add, read",
+    begins_empty=True,
+    has_stateless_processes=True,
+)
+EVENTUAL_SET: Final = Model(
+    name="eventual-set",
+    fs=SET_FULL.fs,
+    checkers=import_checkers("eventual.checker:Eventual"),
+    summary="a growing set whose reads may lag, and whose final reads are complete on every node: add, read",
+    has_stateless_processes=True,
+)
+LIST: Final = Model(
+    name="list",
     fs=("append", "read"),
     step=_step_log,
     initial=lambda value: value or (),
     is_read_only=lambda call: call.f == "read",
     canonicalize=_canonicalize_logs,
-    summary="elements are appended, the whole is read: append, read",
-    cost="O(size of reads + n log n)",
-    source="nested reads and a sweep by rank",
+    fast_rule=import_rule("datatypes.grow_only:decide_list"),
+    checkers=import_checkers("datatypes:AppendOnly"),
+    summary="elements are appended at the end, and the whole is read: append, read",
+    synonyms=("log",),
+    has_stateless_processes=True,
 )
 
 
@@ -214,6 +267,13 @@ def _explain_fractions(initial: Any, calls: Sequence[Call]) -> str:
     return ""
 
 
+def _choose_counter_checkers(header: Header, functions: Collection[str]) -> list[Checker]:
+    """The checker `counter` is made for increments, and speaks of them."""
+    if "add" in functions:
+        return [create_linearizability(header)]
+    return [create_checker("datatypes:LinearizableCounter")]
+
+
 COUNTER: Final = Model(
     name="counter",
     fs=("increment", "add", "read"),
@@ -221,7 +281,32 @@ COUNTER: Final = Model(
     initial=lambda value: value or 0,
     is_read_only=lambda call: call.f == "read",
     explain_undecidable=_explain_fractions,
+    fast_rule=import_rule("datatypes.counter:decide"),
+    checkers=_choose_counter_checkers,
     summary="a number: increment (returns it), add any amount, read",
     cost="O(n log k) for adds of one amount; else search",
     source="credits; Lee, Mathur 2025",
+    has_stateless_processes=True,
+)
+COUNTER_BOUNDS: Final = Model(
+    name="counter-bounds",
+    fs=COUNTER.fs,
+    checkers=import_checkers("datatypes.counter:CounterBounds"),
+    summary="a counter whose reads lie between the least and the most that it can be: add, read",
+    has_stateless_processes=True,
+)
+EVENTUAL_COUNTER: Final = Model(
+    name="eventual-counter",
+    fs=COUNTER.fs,
+    checkers=import_checkers("eventual.checker:Eventual"),
+    summary="a counter whose reads may lag, and whose final reads have the sum: add, read",
+    has_stateless_processes=True,
+)
+UNIQUE_IDS: Final = Model(
+    name="unique-ids",
+    fs=("generate",),
+    checkers=import_checkers("datatypes.unique_ids:UniqueIds"),
+    summary="ids are given out, each once: generate",
+    begins_empty=True,
+    has_stateless_processes=True,
 )

@@ -1,81 +1,65 @@
-"""What a fast rule answers for one object.
+"""What a rule answers for one object. A rule decides without a search, usually in nearly linear time.
 
-    decide(calls, initial) -> Order        the invocations, in an order that explains every result and obeys real time
-                           -> BrokenRule   no such order exists, and these operations show it
-                           -> None         the rule does not apply, so the caller has to search
+    Decision(order=[0, 4, 2])                            the object is linearizable, in this order
+    Decision(anomalies=[blame_calls(...)])               it is not, and these operations show it
+    Decision(inapplicable="a value was put in twice")    the search has to decide
 
-`calls` are the operations on one object in order of invocation, including failed ones.
-`checkers.certificates.objects` checks orders and broken rules against the raw events.
+Linearizability is NP-complete in general. For many objects it is easy if every value is put in only once, which tests
+usually arrange. `checkers.certificates.objects` checks orders and anomalies against the raw events.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import thawed
-from splitbrain.checkers.core.wording import APPLIED_TWICE
 from splitbrain.harness.verdicts.verdict import Anomaly
 
 Order = list[int]
+"""Invocations, in an order that explains every result and obeys real time."""
 
 
-class BrokenRule(NamedTuple):
-    """A violation on one object: operations that no order explains. It becomes an `Anomaly` once the key is known.
+class Decision(NamedTuple):
+    """The answer of a rule for one object. Anomalies count whatever the other fields say.
 
     Attributes:
-        name: The name of the anomaly, such as "fifo-inversion".
-        rule: The rule that the verifier applies, such as "queue-values".
-        ops: The invocations of the operations, ascending.
-        culprit: The invocation of the operation that reveals the violation.
-        sentence: What happened, for the user.
-        certificate: The JSON data that the verifier needs for this rule.
-        other_cause: As in `Anomaly`.
+        anomalies: The violations that the rule found.
+        order: If the other fields are empty: the invocations of the calls that happened, in a legal order.
+        inapplicable: Why the rule does not apply; a search may still decide.
+        unknowable: Why no checker can call the object valid, whatever order it finds.
     """
 
-    name: str
-    rule: str
-    ops: tuple[int, ...]
-    culprit: int
-    sentence: str
-    certificate: dict[str, Any]
-    other_cause: str = ""
-
-    def add_retry_caveat(self) -> BrokenRule:
-        """See `checkers.core.wording.add_retry_caveat`."""
-        return self._replace(sentence=f"{self.sentence} {APPLIED_TWICE}", other_cause=APPLIED_TWICE)
-
-    def to_anomaly(self, key: Any) -> Anomaly:
-        """Convert it to an anomaly of the object with this key."""
-        return Anomaly(
-            name=self.name,
-            guarantee="linearizability",
-            sentence=self.sentence,
-            key=key,
-            ops=self.ops,
-            culprit=self.culprit,
-            rule=self.rule,
-            certificate=self.certificate,
-            other_cause=self.other_cause,
-        )
+    anomalies: Sequence[Anomaly] = ()
+    order: Sequence[int] = ()
+    inapplicable: str = ""
+    unknowable: str = ""
 
 
-Decision = Order | BrokenRule | None
-Decide = Callable[[Sequence[Call], Any], Decision]
+def blame_calls(
+    name: str, calls: Iterable[Call | None], culprit: Call, sentence: str, *, rule: str = "", **certificate: Any
+) -> Anomaly:
+    """Build an anomaly from calls that no order explains.
 
-
-def build_broken_rule(
-    name: str, rule: str, ops: Iterable[Call | None], culprit: Call, sentence: str, **certificate: Any
-) -> BrokenRule:
-    """Build a `BrokenRule` from calls instead of indices. `ops` need not include the culprit, and None is skipped."""
-    invocations = {call.invoke for call in ops if call is not None}
+    Args:
+        name: The name of the anomaly, such as "fifo-inversion".
+        calls: The calls that show it. They need not include the culprit, and None is skipped.
+        culprit: The call that reveals it.
+        sentence: What happened, for the user.
+        rule: The rule that the verifier applies, such as "queue-values". Without one, the verifier searches for an
+            order of the whole object, and the witness keeps only the calls whose outcome is known.
+        **certificate: The JSON data that the verifier needs for this rule.
+    """
+    invocations = {call.invoke for call in calls if call is not None}
     invocations.add(culprit.invoke)
-    return BrokenRule(
+    return Anomaly(
         name=name,
-        rule=rule,
+        guarantee="linearizability",
+        sentence=sentence,
+        key=culprit.key,
         ops=tuple(sorted(invocations)),
         culprit=culprit.invoke,
-        sentence=sentence,
+        rule=rule,
         certificate={field: thawed(value) for field, value in certificate.items()},
     )

@@ -1,7 +1,7 @@
-"""Models: what an object does, declared once and used by every linearizability check of it.
+"""Defines a model: one kind of object, with its functions, its behaviour, its fast rule and its checkers.
 
-A model is a sequential specification. It says how the object behaves if operations take effect one at a time; the
-checker then decides whether a concurrent history can be explained that way.
+Most models are a sequential specification. They say how the object behaves if operations take effect one at a time;
+the checker `linearizability` then decides whether a concurrent history can be explained that way.
 
     def step(state: int, call: Call) -> Any:
         if call.f == "increment":
@@ -10,22 +10,26 @@ checker then decides whether a concurrent history can be explained that way.
 
     COUNTER = Model("counter", ("increment", "read"), step, initial=0, is_read_only=lambda call: call.f == "read")
 
-docs/how-to/writing-a-model.md is the tutorial. `checkers.models.registers` and `.collections` have examples.
+Other models, such as a bank, have no `step` and name their own `checkers`. docs/how-to/writing-a-model.md is the
+tutorial, and the modules beside this one have examples.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final
 
 import msgspec
 
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import frozen
+from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.wording import format_value
+from splitbrain.checkers.models.decision import Decision
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.operations import FAIL, INFO, OK
+from splitbrain.harness.verdicts.verdict import AnomalyKind
 
 
 class Sentinel:
@@ -62,13 +66,26 @@ def _drop_if_failed(call: Call, _: Header) -> Call | None:
     return None if call.status == FAIL else call
 
 
+def get_key(call: Call) -> Any:
+    """Return the key of a call's operation. By default, each key is one object."""
+    return call.key
+
+
+def _refuse_step(_: Any, call: Call) -> Any:
+    raise NotImplementedError(f"the model does not say what {call.f} does")
+
+
+FastRule = Callable[[Sequence[Call], Any], Decision]
+CheckerChoice = Callable[[Header, Collection[str]], Sequence[Checker]]
+
+
 @dataclass(frozen=True)
 class Model:
-    """A sequential specification of one kind of object.
+    """One kind of object: what its operations mean, and how its histories are judged.
 
-    `name`, `fs` and `step` define the object, together with `initial`. `key`, `is_read_only`, `removes` and
-    `canonicalize` only make checks faster, and must be right: a wrong one can hide a violation or report a false one.
-    The rest is for reports.
+    `name`, `fs` and `step` define the object, together with `initial`. `key`, `is_read_only`, `removes`, `canonicalize`
+    and `fast_rule` only make checks faster, and must be right: a wrong one can hide a violation or report a false one.
+    A model needs a `step`, or `checkers`, or both.
 
     Values of a history arrive in hashable form: lists as tuples, maps as tuples of (key, value). 1, 1.0 and true are
     three different values, as in JSON. Numbers that `step` computes itself compare as usual in Python.
@@ -82,7 +99,7 @@ class Model:
         initial: The state before the first call, or a function that computes it from the header's `initial`.
         key: The part of the object that a call is about; by default the key of the operation. Each part is checked by
             itself, so calls on one part must never affect another. A set, for example, can be checked element by
-            element, but not if it has a function that reads the whole set.
+            element, but not if it has a function that reads the whole set. It gets the call as it was recorded.
         is_read_only: Whether a call, given its result, leaves every possible state as it is. A write of the value that
             happens to be there already is not read-only.
         interpret: Given a call and the header, returns the call as `step` should see it, or None if it says nothing
@@ -97,15 +114,28 @@ class Model:
             one, as no read can ever match them. Fewer states make a smaller search.
         explain_undecidable: Given the initial state and all calls on an object, returns why no checker can judge it, or
             "". The sum of 0.1 and 0.2, for example, depends on how the system rounds.
+        fast_rule: Given all calls on an object as they were recorded, failed ones too, and the header's `initial`,
+            returns a `Decision`. The checker `linearizability` searches only where this does not apply.
+        kinds: The kinds of the anomalies that `fast_rule` reports, unless they are in `checkers.core.kinds`.
+        checkers: Given the header of a history and the functions that occur in it, creates its checkers. By default
+            that is `linearizability`.
         summary: One line for `splitbrain list models`.
-        cost, source: The running time of a check, and where its algorithm comes from; "" if it uses the search.
+        cost, source: The running time of a check, and where its algorithm comes from; "" for its first checker's.
+        synonyms: Other names for the same model, as other tools call it. Register it under each of them.
+        is_transactional: Whether its operations are transactions, which `--level` may judge at any isolation level.
+        levels: The isolation levels of a model that has only a few, the strongest first. Its checkers know them by
+            these names only.
+        begins_empty: Whether its checkers assume an empty initial state, so that `--initial` is refused.
+        has_stateless_processes: Whether no process holds anything between its operations, such as a stream or a lock.
+            Then a history with many equal times can be proven wrong without trying every order of them.
     """
 
     name: str
     fs: tuple[str, ...]
-    step: Callable[[Any, Call], Any]
+    step: Callable[[Any, Call], Any] = _refuse_step
+    _: KW_ONLY
     initial: Any = None
-    key: Callable[[Call], Hashable] = lambda call: call.key
+    key: Callable[[Call], Hashable] = get_key
     is_read_only: Callable[[Call], bool] = lambda _: False
     interpret: Callable[[Call, Header], Call | None] = _drop_if_failed
     describe_call: Callable[[Call], str] = _describe_call
@@ -113,9 +143,26 @@ class Model:
     removes: str = ""
     canonicalize: Callable[[Sequence[Call]], Callable[[Any], Any]] | None = None
     explain_undecidable: Callable[[Any, Sequence[Call]], str] = lambda _, __: ""
+    fast_rule: FastRule | None = None
+    kinds: tuple[AnomalyKind, ...] = ()
+    checkers: CheckerChoice | None = None
     summary: str = ""
     cost: str = ""
     source: str = ""
+    synonyms: tuple[str, ...] = ()
+    is_transactional: bool = False
+    levels: tuple[str, ...] = ()
+    begins_empty: bool = False
+    has_stateless_processes: bool = False
+
+    def __post_init__(self) -> None:
+        if not self.is_sequential and self.checkers is None:
+            raise ValueError(f"nothing can judge the model {self.name}: give it a step, or checkers")
+
+    @property
+    def is_sequential(self) -> bool:
+        """Whether it has a `step`, so that its histories can be checked for linearizability."""
+        return self.step is not _refuse_step
 
     def initial_state(self, header: Header) -> Any:
         """Compute the state before the first call of a history with this header."""

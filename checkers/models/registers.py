@@ -1,21 +1,21 @@
-"""Models of registers, key-value strings, and locks.
+"""Models of registers and of key-value strings.
 
-The linearizability checker decides `register`, `cas-register` and `mutex` by faster rules of its own. These models
-define the same behaviour, and tests compare the two.
+The linearizability checker judges a `register` in columns, by rules of its own. The model defines the same behaviour,
+and tests compare the two.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import replace
-from math import inf
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
 import msgspec
 
 from splitbrain.checkers.core.calls import Call
+from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, Sentinel, keep_maximal
+from splitbrain.checkers.models.deferred import create_checker, create_linearizability, import_checkers
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.operations import FAIL
 
@@ -65,6 +65,13 @@ def _describe_register_call(call: Call) -> str:
     return f"{verb} {format_value(call.argument[0])} into {format_value(call.argument[1])}"
 
 
+def _choose_register_checkers(header: Header, _: Collection[str]) -> list[Checker]:
+    """Without real time, sequential consistency is the strongest guarantee that can be checked."""
+    if header.order == "session":
+        return [create_checker("sessions:Sequential")]
+    return [create_linearizability(header)]
+
+
 REGISTER: Final = Model(
     name="register",
     fs=("read", "write", "cas"),
@@ -73,16 +80,19 @@ REGISTER: Final = Model(
     is_read_only=_is_read_only,
     interpret=_interpret_failure,
     describe_call=_describe_register_call,
-    summary="one value by key: read, write, cas",
-    cost="O(n log n) for unambiguous values; else search",
-    source="Gibbons, Korach, SIAM J. Comput. 1997",
-)
-CAS_REGISTER: Final = replace(
-    REGISTER,
-    name="cas-register",
+    checkers=_choose_register_checkers,
     summary="one value by key: read, write, cas; a failed cas can be an observation (--fail-cas)",
     cost="O(n log n) for unambiguous values; else search",
-    source="Gibbons, Korach 1997; Lowe, CCPE 2017",
+    source="Gibbons, Korach, SIAM J. Comput. 1997; Lowe, CCPE 2017",
+    synonyms=("cas-register",),
+    has_stateless_processes=True,
+)
+SESSION: Final = Model(
+    name="session",
+    fs=REGISTER.fs,
+    checkers=import_checkers("sessions:Sessions"),
+    summary="one value by key, judged for the four session guarantees (--sessions): read, write, cas",
+    has_stateless_processes=True,
 )
 
 
@@ -144,6 +154,7 @@ MULTI_REGISTER: Final = Model(
     summary="several registers, read and written together in a txn",
     cost="search",
     source="Lowe, CCPE 2017",
+    has_stateless_processes=True,
 )
 
 
@@ -200,81 +211,5 @@ KV: Final = Model(
     summary="strings by key: put, append, delete, get",
     cost="key by key; search",
     source="Horn, Kroening, FORTE 2015; Lowe, CCPE 2017",
-)
-
-
-# ── locks ────────────────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def _step_mutex(held: bool, call: Call) -> Any:
-    if call.f == "acquire":
-        return IMPOSSIBLE if held else True
-    return False if held else IMPOSSIBLE
-
-
-MUTEX: Final = Model(
-    name="mutex",
-    fs=("acquire", "release"),
-    step=_step_mutex,
-    initial=False,
-    describe_state=lambda state: "held" if state else "free",
-    summary="a lock: acquire, release",
-    cost="O(n log n)",
-    source="sections as zones: Gibbons, Korach 1997",
-)
-
-
-_UNKNOWN_HOLDER: Final = "a token that no client received"
-_REFUSALS: Final = (("acquire", "held"), ("release", "not-holder"))
-"""Failures that reveal the state of a lock."""
-
-
-def _step_fenced_lock(state: Any, call: Call) -> Any:
-    """The state is (the holder's token or None, the greatest token so far)."""
-    token, greatest = state
-    is_held = token is not None
-    if call.status == FAIL:
-        if call.f == "acquire":
-            return state if is_held else IMPOSSIBLE
-        return state if token != call.argument else IMPOSSIBLE  # the holder's own release is never refused
-    if call.f == "release":
-        if is_held and token == call.argument:
-            return (None, greatest)
-        return IMPOSSIBLE
-
-    if is_held:
-        return IMPOSSIBLE
-    if call.result is UNKNOWN:
-        return (_UNKNOWN_HOLDER, greatest)  # no client knows this token, so the lock is never released
-    if call.result > greatest:
-        return (call.result, call.result)
-    return IMPOSSIBLE
-
-
-def _interpret_lock_failure(call: Call, _: Header) -> Call | None:
-    if call.status == FAIL and (call.f, call.error) not in _REFUSALS:
-        return None
-    return call
-
-
-def _describe_lock(state: Any) -> str:
-    token, _ = state
-    if token is None:
-        return "free"
-    if token == _UNKNOWN_HOLDER:
-        return "held with an unknown token"
-    return f"held with token {format_value(token)}"
-
-
-FENCED_LOCK: Final = Model(
-    name="fenced-lock",
-    fs=("acquire", "release"),
-    step=_step_fenced_lock,
-    initial=(None, -inf),
-    is_read_only=lambda call: call.status == FAIL,
-    interpret=_interpret_lock_failure,
-    describe_state=_describe_lock,
-    summary="a lock whose acquire returns a growing token, which its release gives back",
-    cost="search; O(n log n) with the checker fenced-lock",
-    source="Lowe, CCPE 2017",
+    has_stateless_processes=True,
 )

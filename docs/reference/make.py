@@ -313,6 +313,7 @@ def describe_checkers() -> Blocks:
 
     yield "## Models"
     yield "A model says what the operations of a history mean. `splitbrain check --model NAME` names it."
+    yield "Where several have the same operations, see [which model to choose](histories.md#which-model-to-choose)."
     rows = []
     for model in listing["models"]:
         rows.append([f"`{model['name']}`", *(escape(model[fact]) for fact in ("summary", "checkers", "cost"))])

@@ -17,6 +17,7 @@ from splitbrain.harness.judging.choosing import apply_process_options
 from splitbrain.harness.judging.loading import load_history, read_within
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.run_facts import read_failure, read_run_facts
+from splitbrain.harness.judging.suites import get_current_name
 from splitbrain.harness.judging.verifying import REFUTED
 from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.publishing import keep, records, stories
@@ -95,7 +96,7 @@ def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
     if result.outcome == "valid" or result.reason == REFUTED:
         return True
     decided = {verdict.checker for verdict in result.verdicts if verdict.answer != "unknown"}
-    broken = {verdict.checker for verdict in stored.verdicts if verdict.answer == "invalid"}
+    broken = {get_current_name(verdict.checker) for verdict in stored.verdicts if verdict.answer == "invalid"}
     return result.outcome == "violation" and broken <= decided and not budget.spent()
 
 

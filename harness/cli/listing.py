@@ -34,15 +34,15 @@ def main(argv: Sequence[str]) -> int:
         return 0
     args = build_parser().parse_args(argv)
     group = args.what or "systems"
-    names = registry.names(group)
-    width = max(map(len, names), default=0)
+    summaries = _summarize_models() if group == "models" else _summarize_group(group)
+    width = max(map(len, summaries), default=0)
 
     def print_row(label: str, text: str) -> None:
         row = f"{label:<{width}}  {text}"
         sys.stdout.write(escape_line(row.rstrip()) + "\n")
 
-    for name in names:
-        print_row(name, _summarize(group, name))
+    for name, summary in summaries.items():
+        print_row(name, summary)
         if group == "checkers":
             print_row("", _describe_role_and_cost(name))
     if args.what is None:
@@ -90,6 +90,17 @@ def _describe_role_and_cost(checker: str) -> str:
 
     row = describe_checker(checker)
     return "; ".join(f"{fact}: {row[fact]}" for fact in ("role", "cost", "source") if row[fact])
+
+
+def _summarize_group(group: str) -> dict[str, str]:
+    return {name: _summarize(group, name) for name in registry.names(group)}
+
+
+def _summarize_models() -> dict[str, str]:
+    """A model with several names is listed once."""
+    from splitbrain.harness.judging.suites import describe_models
+
+    return {row["name"]: row["summary"] for row in describe_models()}
 
 
 def _summarize(group: str, name: str) -> str:

@@ -97,7 +97,7 @@ def guess_model(events: Sequence[Op], preferred: Sequence[str] = ()) -> Guess:
     if functions - {"read"} == {"add"}:
         return _guess_set_or_counter(events, types, preferred)
     if functions == {"append", "read"}:
-        return Guess(("list", "log", "transactions"), "several models have append and read")
+        return Guess(("list", "transactions"), "several models have append and read")
     model = _find_by_functions(functions)
     match model:
         case "transactions":
@@ -113,7 +113,7 @@ def guess_model(events: Sequence[Op], preferred: Sequence[str] = ()) -> Guess:
         case "queue" if "total-queue" in preferred:
             return Guess(("total-queue",))
         case "mutex" if any(value_types - {bool} for value_types in types.values()):
-            return Guess(("mutex", "lock", "fenced-lock"), "its values may be owners, tokens or the names of locks")
+            return Guess(("mutex", "lock"), "its values may be owners, tokens or the names of locks")
         case "bank" if any(_has_debt(event.value) for event in events if event.f == "read"):
             return Guess(("bank",), "a balance is negative, which some banks allow")
         case _ if model in _STORES_AND_RETURNS:

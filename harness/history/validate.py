@@ -415,6 +415,7 @@ _WATCH: Final[Functions] = {
 MODELS: Final[Mapping[str, Functions]] = {
     "bank": {"transfer": _UNCONSTRAINED, "read": FunctionRule(ok=_BALANCES)},
     "cas-register": _REGISTER,
+    "comments": {"write": _UNCONSTRAINED, "read": _UNCONSTRAINED},
     "counter": _COUNTER,
     "counter-bounds": _COUNTER,
     "eventual-counter": _COUNTER,

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from splitbrain.checkers.core.compose import ends_by_itself
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.untimed import adapt_to_event_order
+from splitbrain.checkers.models import is_model
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.infer_model import guess_model
@@ -56,10 +57,10 @@ def _create_checkers(history: History, options: CheckOptions) -> list[Checker]:
         chosen = suites.create_checkers(options.checkers)
         suites.require_fit(chosen, model, functions)
         return chosen
-    if not suites.is_model(model):
+    if not is_model(model):
         raise UsageError(f"{options.path}: which model? {_describe_missing_model(history, functions)}.")
     refuse_ignored_options(options, model)
-    return suites.suite_of(history.header, options.level, functions)
+    return suites.suite_of(history.header, functions)
 
 
 def _describe_missing_model(history: History, functions: set[str]) -> str:

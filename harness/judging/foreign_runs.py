@@ -21,7 +21,7 @@ from splitbrain.harness.history.foreign.jepsen_folder import LOG, RESULTS, Folde
 from splitbrain.harness.history.op import encode_canonical
 from splitbrain.harness.history.reader import find_run_folder
 from splitbrain.harness.history.validate import quote_value
-from splitbrain.harness.judging.suites import TRANSACTIONS
+from splitbrain.harness.judging.suites import is_transactional
 from splitbrain.harness.verdicts.result import Result
 
 Judged = tuple[History, Result]
@@ -42,7 +42,7 @@ def apply_folder(history: History, folder: Folder, path: Path) -> list[History]:
     levels = [header.level]
     if header.model == "kafka" and not header.level and folder.reads_uncommitted:
         levels = ["read-uncommitted"]
-    elif header.model in TRANSACTIONS and not header.level and folder.levels:
+    elif is_transactional(header.model) and not header.level and folder.levels:
         levels = [*folder.choose_levels()]
     if not levels:
         raise UsageError(
@@ -60,7 +60,7 @@ def with_notes(result: Result, histories: Sequence[History], folder: Folder) -> 
     notes = []
     if folder.verdict:
         notes.append(_describe_verdict(result, folder))
-    if histories[0].header.model in TRANSACTIONS:
+    if is_transactional(histories[0].header.model):
         judged_levels = " and ".join(str(history.header.level) for history in histories)
         request = f"{LOG} asks for {', '.join(folder.levels)}"
         if folder.levels == (judged_levels,):

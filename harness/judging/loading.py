@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final, ParamSpec, TypeVar
 
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.models import is_model
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import BudgetError
 from splitbrain.harness.history import Header, History
@@ -80,4 +81,6 @@ def _wants_dequeues(header: Header, options: CheckOptions) -> bool:
     from splitbrain.checkers.datatypes import TotalQueue
 
     chosen = suites.create_checkers(options.checkers or ())
-    return header.model == suites.TOTAL_QUEUE or any(isinstance(checker, TotalQueue) for checker in chosen)
+    if is_model(header.model):
+        chosen += suites.suite_of(header)
+    return any(isinstance(checker, TotalQueue) for checker in chosen)

@@ -1,53 +1,42 @@
-"""Chooses the checkers that judge a history of each model. They are called the model's suite.
+"""Creates the checkers that a user names, or else those that the model of a history declares: its suite.
 
     suite_of(Header(model="queue"))     # the checkers of a queue
 
 A model can have several checkers, each with its own verdict: a queue is checked for order and for lost elements.
-`--checkers` selects any registered checkers instead.
+`--checkers` selects any registered checkers instead. Checkers and models are imported in the functions here, so that
+the help of a command does not load NumPy.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from importlib import import_module
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.history import Header
-from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.plan import Plan
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
+    from splitbrain.checkers.models import Model
     from splitbrain.harness.promises import Promises
 
-SESSION: Final = "session"
-TOTAL_QUEUE: Final = "total-queue"
-TRANSACTIONS: Final = ("list-append", "rw-register", "transactions")
+_FORMER_CHECKERS: Final = ("linearizable-mutex", "linearizable-queue", "linearizable-set", "linearizable-stack")
+"""Stored plans and verdicts may name these. The checker `linearizability` applies their rules."""
 
 
-_MODEL_SUMMARIES: Final[Mapping[str, str]] = {
-    SESSION: "one value by key, judged for the four session guarantees (--sessions): read, write, cas",
-    "bank": "accounts whose balances keep their total: transfer, and read of all balances",
-    "comments": "elements are written one by one, a read shows all of them: write, read",
-    "counter-bounds": "a counter whose reads lie between the least and the most that it can be: add, read",
-    "eventual-counter": "a counter whose reads may lag, and whose final reads have the sum: add, read",
-    "eventual-set": "a set whose reads may lag, and whose final reads are complete on every node: add, read",
-    "kafka": "logs by key: send, poll, txn, assign, subscribe, drain, commit, committed",
-    "list": "elements are appended at the end, the whole is read, by key: append, read",
-    "list-append": 'transactions over lists by key: txn of ["append", key, element], ["r", key, list]',
-    "lock": "a lock whose fencing tokens must grow, by key: acquire, release",
-    "long-fork": 'keys written once, read in groups: txn of ["w", key, value], ["r", key, value or null]',
-    "rw-register": 'transactions over registers by key: txn of ["w", key, value], ["r", key, value]',
-    "set-final": "elements are added, the final reads, or else the last one, show them all: add, read",
-    "set-full": "elements are added, every read shows all that are there: add, read",
-    TOTAL_QUEUE: "what was enqueued comes out, once, in any order: enqueue, dequeue, drain (a list)",
-    "transactions": "transactions over lists or registers by key: txn, or a single read, write, append",
-    "unique-ids": "ids are given out, each once: generate",
-    "watch": "changes with revisions, and streams of them: put, delete, txn, compact, watch, events",
-}
-"""Summaries of the models that have their own checkers instead of linearizability."""
+def get_current_name(checker: str) -> str:
+    """Return the checker that does the job of one that a stored plan or verdict names."""
+    return "linearizability" if checker in _FORMER_CHECKERS else checker
+
+
+def create_planned_checkers(plan: Plan) -> list[Checker]:
+    """Create the checkers that a plan names, which may be an old one. Raises `PlanError` as `create_checkers` does."""
+    names = list(plan.checkers)
+    if plan.workload == "set":  # it reads whole sets, which `linearizable-set` judged by the rules of `set-full`
+        names = ["set-full" if name == "linearizable-set" else name for name in names]
+    return create_checkers(list(dict.fromkeys(map(get_current_name, names))))
 
 
 def create_checkers(names: Sequence[str]) -> list[Checker]:
@@ -87,74 +76,45 @@ def describe_checker(name: str) -> dict[str, str]:
     return {"name": name, "summary": summary, "role": info.role, "cost": info.cost, "source": info.source}
 
 
-def _describe_model(name: str) -> dict[str, str]:
-    """Return the name, summary, checkers, cost and source of a model."""
+def describe_models() -> list[dict[str, str]]:
+    """Return the name, summary, checkers, cost and source of every model. Its synonyms are in its summary."""
+    from splitbrain.checkers import models
+
+    rows = []
+    for name in list_models():
+        try:
+            declared = models.model(name)
+            if name not in declared.synonyms:
+                rows.append(_describe_model(name, declared))
+        except PlanError as error:  # a broken plug-in does not hide the others
+            rows.append({"name": name, "summary": str(error), "checkers": "", "cost": "", "source": ""})
+    return rows
+
+
+def _describe_model(name: str, declared: Model) -> dict[str, str]:
     infos = [checker.info for checker in suite_of(Header(model=name))]
-    cost = infos[0].cost
-    source = infos[0].source
-    if name in registry.names("models"):
-        model = registry.load("models", name)
-        summary = model.summary
-        cost = model.cost or cost
-        source = model.source or source
-    else:
-        summary = _MODEL_SUMMARIES[name]
-    checkers = ", ".join(info.name for info in infos)
-    return {"name": name, "summary": summary, "checkers": checkers, "cost": cost, "source": source}
+    summary = declared.summary
+    if declared.synonyms:
+        summary += f"; also called {' or '.join(declared.synonyms)}"
+    return {
+        "name": name,
+        "summary": summary,
+        "checkers": ", ".join(info.name for info in infos),
+        "cost": declared.cost or infos[0].cost,
+        "source": declared.source or infos[0].source,
+    }
 
 
 def describe_all() -> dict[str, list[dict[str, str]]]:
     """Return the rows of `check --list`, for every checker and model."""
-    declared = registry.names("models")
-    others = [name for name in list_models() if name not in declared]
-    return {
-        "checkers": [describe_checker(name) for name in registry.names("checkers")],
-        "models": [_describe_model(name) for name in [*declared, *others]],
-    }
-
-
-_SUITES: Final[Mapping[str, str]] = {
-    SESSION: "sessions:Sessions",
-    "bank": "transactions.bank:Bank",
-    "comments": "transactions.comments:Comments",
-    "counter": "datatypes:LinearizableCounter",
-    "counter-bounds": "datatypes.counter:CounterBounds",
-    "eventual-counter": "eventual.checker:Eventual",
-    "eventual-set": "eventual.checker:Eventual",
-    "kafka": "delivery.kafka:LogConsistency",
-    "list": "datatypes:AppendOnly",
-    "lock": "datatypes:FencedLock",
-    "long-fork": "transactions.long_fork:LongFork",
-    "set": "datatypes:SetFull",
-    "set-final": "datatypes.final_set:FinalSet",
-    "set-full": "datatypes:SetFull",
-    TOTAL_QUEUE: "datatypes:TotalQueue",
-    "unique-ids": "datatypes.unique_ids:UniqueIds",
-    "watch": "delivery.watch:WatchConsistency",
-    **dict.fromkeys(TRANSACTIONS, "transactions:Transactions"),
-}
-"""The usual checker of each model, as "module:class" below `checkers/`. The default is linearizability."""
-
-_REGISTERS: Final = ("cas-register", "register")
-"""The most common models. Without real-time order, they are checked for sequential consistency."""
-
-
-def _create_built_in(location: str) -> Checker:
-    """Create a built-in checker from "module:class". This skips the registry, whose scan costs as much as a check."""
-    module, _, class_name = location.partition(":")
-    checker_class: type[Checker] = getattr(import_module(f"splitbrain.checkers.{module}"), class_name)
-    return checker_class()
-
-
-def _create_linearizability(header: Header) -> Checker:
-    from splitbrain.checkers.linearizability import Linearizability
-
-    return Linearizability(header.model)
+    return {"checkers": [describe_checker(name) for name in registry.names("checkers")], "models": describe_models()}
 
 
 def can_judge(checker: Checker, model: str) -> bool:
     """Whether a checker understands a model. A plug-in's model is trusted to fit."""
-    return model not in MODELS or not checker.info.models or model in checker.info.models
+    from splitbrain.checkers import models
+
+    return not models.is_built_in(model) or not checker.info.models or model in checker.info.models
 
 
 def require_fit(checkers: Sequence[Checker], model: str, functions: Collection[str]) -> None:
@@ -177,47 +137,34 @@ def require_fit(checkers: Sequence[Checker], model: str, functions: Collection[s
 
 def list_models() -> list[str]:
     """Return every name that a history's model may have, sorted."""
-    return sorted({*_SUITES, *registry.names("models")})
+    return registry.names("models")
 
 
-def is_model(name: str) -> bool:
-    """Whether this is the name of a model. The common ones are recognized without scanning the registry."""
-    return name in _SUITES or name in (*_REGISTERS, "queue") or name in list_models()
+def is_transactional(model: str) -> bool:
+    """Whether the operations of a model are transactions; false if there is no such model."""
+    from splitbrain.checkers import models
+
+    return models.is_model(model) and models.model(model).is_transactional
 
 
-def suite_of(header: Header, level: str = "", functions: Collection[str] = ()) -> list[Checker]:
-    """Create the checkers of a history.
+def suite_of(header: Header, functions: Collection[str] = ()) -> list[Checker]:
+    """Create the checkers that the model of a history declares.
 
     Args:
-        header: Names the model, which selects the checkers.
-        level: The isolation level of transactions; "" for what the header says.
+        header: Names the model.
         functions: The functions that occur in the history.
 
     Raises:
-        PlanError: There is no such level.
+        PlanError: There is no such model.
     """
-    model = header.model
-    if model in TRANSACTIONS and level:
-        from splitbrain.checkers.transactions import Transactions
-        from splitbrain.harness.verdicts.guarantees import describe_unknown, level_of
+    from splitbrain.checkers import models
 
-        if level_of(level) is None:
-            raise PlanError(f"--level: {describe_unknown(level)}.")
-        return [Transactions(level)]
-    if model in _REGISTERS and header.order == "session":
-        return [_create_built_in("sessions:Sequential")]
-    if model == "kafka" and "committed" in functions:
-        return [_create_built_in(_SUITES["kafka"]), _create_built_in("delivery.offsets:OffsetConsistency")]
-    if model == "queue" and header.workload:
-        # Our workloads drain their queues, so lost elements can be found. Other histories are only checked for order.
-        return [_create_linearizability(header), _create_built_in(_SUITES[TOTAL_QUEUE])]
+    declared = models.model(header.model)
+    if declared.checkers is not None:
+        return list(declared.checkers(header, functions))
+    from splitbrain.checkers.linearizability import Linearizability
 
-    # The special checkers know only sets that grow and are read whole, and counters that grow by one.
-    is_general_set = model == "set" and not set(functions) <= {"add", "read"}
-    is_general_counter = model == "counter" and "add" in functions
-    if model not in _SUITES or is_general_set or is_general_counter:
-        return [_create_linearizability(header)]
-    return [_create_built_in(_SUITES[model])]
+    return [Linearizability(header.model)]
 
 
 def judged_guarantees(workload: str, promises: Promises) -> tuple[str, ...]:

@@ -174,7 +174,7 @@ def choose_level(plan: Plan, system: System, workload: Workload) -> str:
     Raises:
         PlanError: The plan has a level, but its workload has no transactions.
     """
-    if workload.header(plan).model not in suites.TRANSACTIONS:
+    if not suites.is_transactional(workload.header(plan).model):
         if plan.level:
             raise PlanError(f"--level is about transactions, and {plan.workload} is not judged by one: add -w txn.")
         return ""

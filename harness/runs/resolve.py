@@ -385,13 +385,15 @@ def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
     if not plan.checkers:
         return tuple(workload_checkers.values())
     chosen = []
-    for checker in suites.create_checkers(plan.checkers):
+    for checker in suites.create_planned_checkers(plan):
         if len(checker.info.judged) > 1:
             # A combined checker is already configured with the guarantees that the plan names.
             chosen.append(checker)
         else:
-            # The workload's instance of the same checker has the workload's settings.
-            chosen.append(workload_checkers.get(checker.info.name, checker))
+            # The workload's instance of the same checker has the workload's settings. But a checker that the plan
+            # names must decide the run, and not only advise.
+            own = workload_checkers.get(checker.info.name, checker)
+            chosen.append(checker if own.info.role == "advisory" else own)
     return tuple(chosen)
 
 
@@ -467,7 +469,7 @@ def _check_fit(test: Test) -> None:
         names = ", ".join(checker.info.name for checker in test.checkers)
         raise PlanError(f"The checkers of this run ({names}) judge only a finished run: leave out --stop-on-violation.")
     if plan.checkers:
-        suites.require_fit(suites.create_checkers(plan.checkers), workload.header(plan).model, workload.operations)
+        suites.require_fit(suites.create_planned_checkers(plan), workload.header(plan).model, workload.operations)
     test.system.check_plan(plan)
     check_programs(plan, test.system)
     validate_names(plan)

@@ -27,8 +27,6 @@ CALLS_MAX: Final = 50_000
 ROWS_MAX: Final = 200_000
 TRIED_MAX: Final = 200_000
 TEXT_MAX: Final = 60
-_MODELS: Final = {"list": "log", "lock": "fenced-lock"}
-"""The model for each header name that denotes a suite of checkers."""
 
 
 def find_orders(history: History, broken: Collection[Any], *, is_inconclusive: bool = False) -> list[ObjectOrder]:
@@ -38,13 +36,14 @@ def find_orders(history: History, broken: Collection[Any], *, is_inconclusive: b
         broken: The keys that the checkers found invalid.
         is_inconclusive: Whether a checker gave no answer. If so, skip a plug-in's model, which may never return.
     """
-    name = _MODELS.get(history.header.model, history.header.model)
+    name = history.header.model
     if not is_model(name) or history.header.order == "session" or len(history.operations) > ROWS_MAX:
         return []
     if is_inconclusive and not is_built_in(name):
         return []
     try:
-        targets = build_objects(history, model(name))
+        declared = model(name)
+        targets = build_objects(history, declared) if declared.is_sequential else []
     except SplitbrainError:
         return []
     broken_tokens = {Interner.token(key) for key in broken}

@@ -3,14 +3,18 @@
 from dataclasses import dataclass
 from typing import Any
 
+from splitbrain.checkers import models
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes import FencedLock
-from splitbrain.checkers.datatypes.checker import FastPathChecker
+from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.history import Header, History
 from tests.support.oracle import made_structures as made
 from tests.support.oracle import structures as oracle
 from tests.support.oracle.rechecked import verify
 
+FAST_RULES = {
+    name: models.model(name).fast_rule for name in ("queue", "stack", "set", "set-full", "list", "mutex", "counter")
+}
 PUT_SHARES = (0.5, 0.5, 0.65)
 
 
@@ -67,7 +71,7 @@ KINDS = {
 def judge(model, events, initial=None):
     history = History(Header(initial=initial), events)
     data_type = model.split()[0]  # "mutex with tries" is a mutex
-    checker = FencedLock() if data_type == "fenced-lock" else FastPathChecker(data_type)
+    checker = FencedLock() if data_type == "fenced-lock" else Linearizability(data_type)
     verdict = checker.check(history, Budget(60))
     assert verify(history, verdict, checker) == []
     return verdict
@@ -75,11 +79,11 @@ def judge(model, events, initial=None):
 
 def compare_fast_path(model, seeds):
     kind = KINDS[model]
-    answers = {"valid": 0, "invalid": 0, "unknown": 0}
+    answers = {"valid": 0, "invalid": 0, "unknown": 0}  # of the fast rule: what was searched counts as unknown
     for seed in seeds:
         events = made.made(seed, kind.fake(seed))
         verdict = judge(model, events, kind.initial)
-        answers[verdict.answer] += 1
+        answers["unknown" if verdict.counts.get("keys_searched") else verdict.answer] += 1
         if verdict.answer != "unknown":
             assert (verdict.answer == "valid") == oracle.holds(events, kind.step, kind.state), seed
     seeds.note(answers["invalid"])

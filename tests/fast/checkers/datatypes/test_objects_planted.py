@@ -569,7 +569,7 @@ def test_the_verdict_is_unknown_if_the_budget_is_spent(checker, story):
     ticks = iter(range(0, 100_000_000_000, 10_000_000_000))  # 10 s pass between two readings of the clock
     verdict = checker.check(history_of(story), Budget(1, now_ns=lambda: next(ticks)))
     assert verdict.answer == "unknown"
-    assert "time ran out" in verdict.reason
+    assert ("time ran out" if isinstance(checker, TotalQueue) else "budget of 1 s was spent") in verdict.reason
 
 
 def test_a_counter_may_start_anywhere():

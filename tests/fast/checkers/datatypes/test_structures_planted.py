@@ -9,12 +9,14 @@ from random import Random
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.calls import iterate_calls
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.wording import APPLIED_TWICE
-from splitbrain.checkers.datatypes.checker import FastPathChecker
-from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
+from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.models import Decision
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
+from tests.support.comparisons.structures import FAST_RULES
 from tests.support.oracle.rechecked import verify
 
 
@@ -48,8 +50,9 @@ def history_of(story, initial=None):
 
 def judge(model, story, initial=None):
     history = history_of(story, initial)
-    verdict = FastPathChecker(model).check(history, Budget(10))
-    assert verify(history, verdict, FastPathChecker(model)) == []
+    verdict = Linearizability(model).check(history, Budget(10))
+    assert verify(history, verdict, Linearizability(model)) == []
+    assert verdict.counts["keys_searched"] == 0
     return verdict
 
 
@@ -306,15 +309,15 @@ NEEDS_SEARCH = {
 
 
 @pytest.mark.parametrize(("model", "story"), NEEDS_SEARCH.values(), ids=NEEDS_SEARCH)
-def test_the_fast_path_answers_unknown_if_a_search_is_needed(model, story):
-    verdict = judge(model, story)
-    assert verdict.answer == "unknown"
-    assert verdict.reason
+def test_a_fast_rule_says_why_a_search_is_needed(model, story):
+    decision = FAST_RULES[model](list(iterate_calls(history_of(story))), None)
+    assert decision.inapplicable
+    assert not decision.anomalies
 
 
-@pytest.mark.parametrize("model", FAST_PATHS)
+@pytest.mark.parametrize("model", FAST_RULES)
 def test_an_empty_history_has_an_empty_order(model):
-    assert FAST_PATHS[model]([], None) == []
+    assert FAST_RULES[model]([], None) in (Decision(), Decision(order=[]))
 
 
 def test_a_lock_that_is_held_at_first_must_be_released_first():
@@ -324,7 +327,7 @@ def test_a_lock_that_is_held_at_first_must_be_released_first():
 
 def test_the_verifier_refuses_an_incomplete_or_wrong_order():
     history = history_of([enqueue(0, 1), dequeue(1, 1)])
-    verdict = FastPathChecker("queue").check(history, Budget(10))
+    verdict = Linearizability("queue").check(history, Budget(10))
     for order in ([0], [2, 0], [0, 0, 2], [0, 2, 4], [0, 1]):
         forged = msgspec.structs.replace(
             verdict, certificate={"model": "queue", "keys": [{"key": "k", "order": order}]}

@@ -255,7 +255,7 @@ def test_a_mutex_is_held_by_one_at_a_time() -> None:
     right = operation(0, "acquire", None) + operation(0, "release", None) + operation(1, "acquire", None)
     assert judge(right, model="mutex").answer == "valid"
     anomaly = only_anomaly(operation(0, "acquire", None) + operation(1, "acquire", None), model="mutex")
-    assert anomaly.sentence.startswith("p1 acquired the mutex after p0 had acquired the mutex")
+    assert anomaly.sentence.startswith("p0 and p1 both acquired the lock")
 
 
 def test_an_operation_that_the_model_lacks_is_refused() -> None:

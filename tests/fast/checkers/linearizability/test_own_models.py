@@ -15,7 +15,7 @@ def test_a_model_with_the_name_of_a_built_in_one_does_not_get_its_fast_rule():
     def step(state, call):
         return IMPOSSIBLE if state and call.f == "enqueue" else queue.step(state, call)
 
-    holds_one = replace(queue, step=step, removes="")
+    holds_one = replace(queue, step=step, removes="", fast_rule=None)
     events = [
         Op(index=0, time=0, process=0, type="invoke", f="enqueue", key="k", value=0),
         Op(index=1, time=1, process=0, type="ok", f="enqueue", key="k", value=0),

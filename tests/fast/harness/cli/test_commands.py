@@ -139,7 +139,8 @@ def test_list_describes_everything_registered_in_a_line_of_words(group, capsys):
             assert "source: " in line
         lines = lines[::2]
     rows = [line.split(maxsplit=1) for line in lines]
-    assert [name for name, _ in rows] == registry.names(group)
+    names = list_models_without_synonyms() if group == "models" else registry.names(group)
+    assert [name for name, _ in rows] == names
     for name, summary in rows:
         assert len(summary.split()) > 1, name
         assert "`" not in summary, name
@@ -198,9 +199,13 @@ def test_a_long_history_of_transactions_is_judged_like_a_short_one(read_value, t
     assert as_short[0] == expected_code
 
 
+def list_models_without_synonyms():
+    return [name for name in registry.names("models") if registry.load("models", name).name == name]
+
+
 def test_every_checker_and_model_has_a_bound_and_a_source():
     rows = suites.describe_all()
-    assert {row["name"] for row in rows["models"]} >= {*registry.names("models")}
+    assert {row["name"] for row in rows["models"]} == {*list_models_without_synonyms()}
     for row in [*rows["checkers"], *rows["models"]]:
         assert row["cost"], row["name"]
         assert row["source"], row["name"]

@@ -15,7 +15,6 @@ import pytest
 
 from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
 from splitbrain.checkers.staleness import Staleness
@@ -85,10 +84,10 @@ SESSIONS = (Sessions(), ReadYourWrites(), Pram(), Causal(), CausalConvergent(), 
 def build_cases():
     cases = {
         "register": MisreadCase(Linearizability("cas-register"), register_events),
-        "set": MisreadCase(FastPathChecker("set"), structure_events(made_structures.FakeMembers)),
-        "mutex": MisreadCase(FastPathChecker("mutex"), structure_events(made_structures.FakeMutex)),
-        "queue": MisreadCase(FastPathChecker("queue"), structure_events(fake_queue)),
-        "stack": MisreadCase(FastPathChecker("stack"), structure_events(fake_stack)),
+        "set": MisreadCase(Linearizability("set"), structure_events(made_structures.FakeMembers)),
+        "mutex": MisreadCase(Linearizability("mutex"), structure_events(made_structures.FakeMutex)),
+        "queue": MisreadCase(Linearizability("queue"), structure_events(fake_queue)),
+        "stack": MisreadCase(Linearizability("stack"), structure_events(fake_stack)),
     }
     for name, (checker, make, _, length, _) in CASES.items():
         cases[name] = MisreadCase(checker, object_events(make, length))

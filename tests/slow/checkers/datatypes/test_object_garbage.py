@@ -5,21 +5,21 @@ from random import Random
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.core.recheck import recheck
 from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull, TotalQueue
-from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.datatypes.counter import CounterBounds
-from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
 from splitbrain.checkers.eventual.checker import Eventual
 from splitbrain.checkers.health.availability import Availability
 from splitbrain.checkers.health.log_pattern import LogPattern
+from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.models import model
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments
 from splitbrain.checkers.transactions.long_fork import LongFork
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
+from tests.support.comparisons.structures import FAST_RULES
 from tests.support.oracle.rechecked import verify
 
 VALUES = (None, 1, 2, "a", [1], [1, 1], {"a": 1}, {"a": None}, True, False, -1, 1.5, "", [None], [[1]])
@@ -43,7 +43,6 @@ FUNCTIONS = [
     "txn",
 ]
 CHECKERS = [
-    *(FastPathChecker(model) for model in FAST_PATHS),
     Eventual(),
     FinalSet(),
     UniqueIds(),
@@ -61,8 +60,8 @@ CHECKERS = [
 ]
 
 
-def make_garbage(random):
-    functions = random.sample(FUNCTIONS, random.choice((1, 2, 2, 3)))
+def make_garbage(random, functions=None):
+    functions = functions or random.sample(FUNCTIONS, random.choice((1, 2, 2, 3)))
     running = {}
     events = []
     for index in range(random.randint(1, 16)):
@@ -88,15 +87,10 @@ def test_garbage_is_judged_without_a_crash(checker):
         assert verify(history, checker.check(history, Budget(60)), checker) == [], history.events
 
 
-def test_sets_of_which_only_some_are_read_are_not_rechecked():
-    calls = [("x", "add", 1, 1), ("x", "read", None, [1]), ("y", "add", 1, 1), ("y", "contains", 1, True)]
-    events = []
-    for key, f, argument, result in calls:
-        events.append(Op(index=len(events), process=0, type="invoke", f=f, key=key, value=argument))
-        events.append(Op(index=len(events), process=0, type="ok", f=f, key=key, value=result))
-    history = History(Header(), events)
-    checker = FastPathChecker("set")
-    verdict = checker.check(history, Budget(60))
-    assert verdict.answer == "valid"
-    reason = "not re-checked: some sets are read as a whole, and others element by element"
-    assert recheck(history, verdict, checker, 60.0) == ("", reason)
+@pytest.mark.parametrize("name", FAST_RULES)
+def test_garbage_is_judged_by_a_fast_rule_without_a_crash(name):
+    random = Random(11)
+    checker = Linearizability(name)
+    for _ in range(800):
+        history = make_garbage(random, model(name).fs)
+        assert verify(history, checker.check(history, Budget(60)), checker) == [], history.events

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes.checker import FastPathChecker
-from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
+from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.verdicts.verdict import Verdict
+from tests.support.comparisons.structures import FAST_RULES
 from tests.support.oracle.rechecked import verify
 
 pytestmark = pytest.mark.corpus
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.corpus
 
 def known_verdicts(corpus: Path) -> list[tuple[Path, str, bool]]:
     with (corpus / "manifest.csv").open(encoding="utf-8") as lines:
-        rows = [row for row in csv.DictReader(lines) if row["model"] in FAST_PATHS and row["expected"]]
+        rows = [row for row in csv.DictReader(lines) if row["model"] in FAST_RULES and row["expected"]]
     return [(corpus / row["file"], row["model"], row["expected"] == "True") for row in rows]
 
 
@@ -29,7 +29,7 @@ def check_all(corpus: Path) -> list[tuple[Path, str, bool, Verdict]]:
     results = []
     for path, model, expected in known_verdicts(corpus):
         history = read_history(path)
-        verdict = FastPathChecker(model).check(history, Budget(60))
+        verdict = Linearizability(model).check(history, Budget(5))
         assert verify(history, verdict) == [], path.name
         results.append((path, model, expected, verdict))
     return results
@@ -46,15 +46,15 @@ def test_every_queue_stack_and_mutex_gets_its_known_verdict(corpus: Path) -> Non
 
 def test_only_stacks_of_nulls_are_handed_over(corpus: Path) -> None:
     """In three files every value is null, which when popped cannot be told from "empty"."""
-    undecided = [path for path, _, _, verdict in check_all(corpus) if verdict.answer == "unknown"]
-    assert len(undecided) == 3
-    assert all(op.value is None for path in undecided for op in read_history(path).events)
+    searched = [path for path, _, _, verdict in check_all(corpus) if verdict.counts["keys_searched"]]
+    assert len(searched) == 3
+    assert all(op.value is None for path in searched for op in read_history(path).events)
 
 
 def test_violations_are_shown_by_few_operations(corpus: Path) -> None:
     sizes = {}
     for path, _, _, verdict in check_all(corpus):
-        if verdict.anomalies:
+        if verdict.anomalies and not verdict.counts["keys_searched"]:
             sizes[path.name] = len(verdict.anomalies[0].ops)
     assert max(sizes.values()) <= 12, sizes
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import msgspec
 import pytest
 
-import splitbrain.checkers.linearizability.checker as checker
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import recheck
 from splitbrain.checkers.linearizability import Linearizability
@@ -26,10 +27,9 @@ FEW = (4, 9)
 MANY = (10, 20)
 
 
-@pytest.fixture
-def no_fast_path(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make the checker search every history."""
-    monkeypatch.setattr(checker, "find_fast_path", lambda name: None)
+def without_fast_rule(name: str) -> Linearizability:
+    """Return a checker that searches every history."""
+    return Linearizability(replace(model(name), fast_rule=None))
 
 
 def make_crowd(name: str, seed: int, calls: tuple[int, int]) -> History:
@@ -38,7 +38,6 @@ def make_crowd(name: str, seed: int, calls: tuple[int, int]) -> History:
     return History(spec.header(name), [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)])
 
 
-@pytest.mark.usefixtures("no_fast_path")
 @some_and_many(300)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_a_small_crowd_matches_brute_force(name: str, seeds: Seeds) -> None:
@@ -46,7 +45,7 @@ def test_a_small_crowd_matches_brute_force(name: str, seeds: Seeds) -> None:
     for seed in seeds:
         history = make_crowd(name, seed, FEW)
         expected = is_linearizable(list(history.events), OBJECTS[name])
-        verdict = Linearizability(model(name)).check(history, Budget())
+        verdict = without_fast_rule(name).check(history, Budget())
         assert verdict.answer == ("valid" if expected else "invalid"), seed
         assert verify(history, verdict, Linearizability(model(name))) == [], seed
         violations += not expected

@@ -18,7 +18,7 @@ BUDGET_S = 20.0
 
 def known_verdicts(corpus: Path) -> list[tuple[Path, bool]]:
     with (corpus / "manifest.csv").open(encoding="utf-8") as lines:
-        rows = [row for row in csv.DictReader(lines) if row["model"] in MODELS and row["expected"]]
+        rows = [row for row in csv.DictReader(lines) if row["model"] in (*MODELS, "mutex") and row["expected"]]
     return [(corpus / row["file"], row["expected"] == "True") for row in rows]
 
 

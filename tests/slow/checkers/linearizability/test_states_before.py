@@ -10,7 +10,6 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull
-from splitbrain.checkers.datatypes.checker import FastPathChecker
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.objects import STATES_NAMED, build_objects
 from splitbrain.checkers.linearizability.prior_states import CALLS, PriorStateFinder
@@ -163,8 +162,8 @@ def format_mutex(is_held: bool) -> str:
 
 def format_membership(element: Any, state: Any) -> str:
     if element in state:
-        return f"{format_value(element)} in the set"
-    return f"{format_value(element)} not in the set"
+        return "in the set"
+    return "not in the set"
 
 
 def parse_states(text: str) -> tuple[list[str], int]:
@@ -194,28 +193,28 @@ def fake_log() -> Any:
 
 
 CASES = {
-    "queue": WitnessCase(FastPathChecker("queue"), fake_queue, oracle.queue, format_state=format_sequence),
-    "stack": WitnessCase(FastPathChecker("stack"), fake_stack, oracle.stack, format_state=format_sequence),
-    "set": WitnessCase(FastPathChecker("set"), made.FakeMembers, oracle.members, state=frozenset()),
-    "grow-set": WitnessCase(FastPathChecker("grow-set"), fake_grow_set, oracle.grown, format_state=format_set),
-    "log": WitnessCase(FastPathChecker("log"), fake_log, oracle.grown),
+    "queue": WitnessCase(Linearizability("queue"), fake_queue, oracle.queue, format_state=format_sequence),
+    "stack": WitnessCase(Linearizability("stack"), fake_stack, oracle.stack, format_state=format_sequence),
+    "set": WitnessCase(Linearizability("set"), made.FakeMembers, oracle.members, state=frozenset()),
+    "grow-set": WitnessCase(Linearizability("grow-set"), fake_grow_set, oracle.grown, format_state=format_set),
+    "log": WitnessCase(Linearizability("log"), fake_log, oracle.grown),
     "mutex": WitnessCase(
-        FastPathChecker("mutex"), made.FakeMutex, oracle.mutex, state=False, format_state=format_mutex
+        Linearizability("mutex"), made.FakeMutex, oracle.mutex, state=False, format_state=format_mutex
     ),
     "mutex held at first": WitnessCase(
-        FastPathChecker("mutex"),
+        Linearizability("mutex"),
         lambda: made.FakeMutex(held=True),
         oracle.mutex,
         state=True,
         format_state=format_mutex,
         initial=True,
     ),
-    "counter": WitnessCase(FastPathChecker("counter"), made.FakeCounter, oracle.counter, state=0, format_state=str),
+    "counter": WitnessCase(Linearizability("counter"), made.FakeCounter, oracle.counter, state=0, format_state=str),
     "counter from seven": WitnessCase(
-        FastPathChecker("counter"), lambda: made.FakeCounter(1, 7), oracle.counter, state=7, format_state=str, initial=7
+        Linearizability("counter"), lambda: made.FakeCounter(1, 7), oracle.counter, state=7, format_state=str, initial=7
     ),
     "counter that returns its value": WitnessCase(
-        FastPathChecker("counter"), made.FakeReturningCounter, oracle.numbered, state=0, format_state=str
+        Linearizability("counter"), made.FakeReturningCounter, oracle.numbered, state=0, format_state=str
     ),
     "the counter": WitnessCase(
         LinearizableCounter(), made.FakeReturningCounter, oracle.numbered, state=0, format_state=str
@@ -225,7 +224,6 @@ CASES = {
     ),
     "the log": WitnessCase(AppendOnly(), fake_log, oracle.grown),
     "the set": WitnessCase(SetFull(), fake_grow_set, oracle.grown, format_state=format_set),
-    "a queue as a model": WitnessCase(Linearizability("queue"), fake_queue, oracle.queue, format_state=format_sequence),
 }
 
 

@@ -18,7 +18,8 @@ STARTS = 9
 UNRELATED = (
     "splitbrain.checkers.sessions.",
     "splitbrain.checkers.transactions",
-    "splitbrain.checkers.datatypes.fast_paths",
+    "splitbrain.checkers.datatypes.",
+    "splitbrain.checkers.models.collections",
     "importlib.metadata",
     "asyncio",
     "docker",
