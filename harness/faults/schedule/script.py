@@ -26,7 +26,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from itertools import groupby
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -82,6 +82,13 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
     served_ns: int | None = None
 
 
+class Due(NamedTuple):
+    """When a fault is to start or stop, and its index in the list. The earliest sorts first."""
+
+    at_ns: int
+    fault: int
+
+
 class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     """Emits the starts and stops of listed faults, by the rules in the module docstring. Build it with `of`.
 
@@ -90,6 +97,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         refusals_max: How many retries fit into the time that an election may take.
         end_ns: When the main phase ends.
         states: By index in `faults`, the progress of the current episode's faults, and of those outside episodes.
+        next_start, next_stop: The earliest of each, as of the last event; None if no fault has a time.
         episode: The indexes of the current episode's faults; empty after the last episode.
         later_episodes: Likewise, for each episode that has not begun.
         follows_system: Whether some faults wait for elections and writes. The script then needs `LEADER_SEEN` events.
@@ -107,6 +115,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     refusals_max: int
     end_ns: int
     states: Mapping[int, FaultState]
+    next_start: Due | None = None
+    next_stop: Due | None = None
     episode: tuple[int, ...] = ()
     later_episodes: tuple[tuple[int, ...], ...]
     follows_system: bool
@@ -146,7 +156,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             follows_system=bool(in_episodes),
             pace=Pace.of(patience, time_limit_s),
         )
-        return script._begin_next_episode(0)
+        return script._begin_next_episode(0)._plan_next()
 
     # ── what happens next ────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -161,10 +171,11 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             if self.follows_system or any(state.stage == "waiting" for state in self.states.values()):
                 return AWAITING_EVENT, self
             return None
-        at_ns, index = chosen
+        at_ns = max(chosen.at_ns, ctx.time_ns)
         if self.follows_system and at_ns > ctx.time_ns:
             return Pending(at_ns), self  # an election or a write may still change the time
 
+        index = chosen.fault
         state = self.states[index]
         kind = self.faults[index].kind
         if state.stage == "waiting":
@@ -176,27 +187,30 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             state = replace(state, stage="stopping")
         return op, self._with_state(index, state)
 
-    def _choose_next(self, now_ns: int) -> tuple[int, int] | None:
-        """Return the time of the next start or stop, and its fault's index; None if no fault has a time."""
+    def _choose_next(self, now_ns: int) -> Due | None:
+        """Return the earlier of the next start and the next stop."""
+        start = self.next_start
+        stop = self.next_stop
+        if start is None or stop is None:
+            return start or stop
+        # Everything overdue counts as due now. Then the stop comes first, because the start may need what it releases.
+        return stop if stop.at_ns <= max(start.at_ns, now_ns) else start
+
+    def _plan_next(self) -> FaultScript:
+        """Find the next start and the next stop. Only an event changes them, and `op` is asked far more often."""
         active_kinds = self._find_kinds(("starting", "in force", "stopping"))
-        candidates = []
+        starts = []
+        stops = []
         for index, state in self.states.items():
-            if state.stage == "in force":
-                due_ns = self._find_stop_ns(index)
-            elif state.stage == "waiting" and not self._is_blocked(index, active_kinds):
-                due_ns = self._find_start_ns(index)
-            else:
-                continue
-            if due_ns is None:
-                continue
-            due_ns = max(due_ns, state.not_before_ns)
-            # Everything overdue counts as due now. Then stops come first, because a start may need what they release.
-            is_start = state.stage == "waiting"
-            candidates.append((max(due_ns, now_ns), is_start, due_ns, index))
-        if not candidates:
-            return None
-        at_ns, _, _, index = min(candidates)
-        return at_ns, index
+            if state.stage == "waiting" and not self._is_blocked(index, active_kinds):
+                start_ns = self._find_start_ns(index)
+                if start_ns is not None:
+                    starts.append(Due(max(start_ns, state.not_before_ns), index))
+            elif state.stage == "in force":
+                stop_ns = self._find_stop_ns(index)
+                if stop_ns is not None:
+                    stops.append(Due(max(stop_ns, state.not_before_ns), index))
+        return replace(self, next_start=min(starts, default=None), next_stop=min(stops, default=None))
 
     def _find_kinds(self, stages: Sequence[Stage]) -> set[str]:
         """Return the kinds of the faults outside episodes that are in one of these stages."""
@@ -302,8 +316,13 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     # ── what has happened to a fault ─────────────────────────────────────────────────────────────────────────────────
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        if event.process != NEMESIS:
-            return self._follow_write(event) if self.episode and may_write(event) else self
+        if event.process == NEMESIS:
+            return self._follow_nemesis(event)._plan_next()
+        if self.episode and may_write(event):
+            return self._follow_write(event)
+        return self
+
+    def _follow_nemesis(self, event: Op) -> FaultScript:
         if event.type == "invoke" or not isinstance(event.value, dict):
             return self
         now_ns = event.time or 0
@@ -441,14 +460,14 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             return replace(self, pace=pace)
         is_between_episodes = self.states[self.episode[0]].stage == "waiting"
         if is_between_episodes and self.recovered_ns is None:
-            return replace(self, pace=pace.with_recovery(), recovered_ns=now_ns)
+            return replace(self, pace=pace.with_recovery(), recovered_ns=now_ns)._plan_next()
         states = dict(self.states)
         for index in self.episode:
             state = states[index]
             has_successor = state.elected_ns is not None or self.is_leader_hidden
             if state.stage == "in force" and has_successor and state.served_ns is None:
                 states[index] = replace(state, served_ns=now_ns)
-        return replace(self, pace=pace, states=states)
+        return replace(self, pace=pace, states=states)._plan_next()
 
     def _follow_leader(self, leader: str | None, now_ns: int) -> FaultScript:
         pace = self.pace
