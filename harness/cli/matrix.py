@@ -8,7 +8,6 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.campaigns.night.matrix import build_configuration, build_row_plan, list_rows
@@ -17,10 +16,8 @@ from splitbrain.harness.cli.many_runs import ManyRuns
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import all_environments
-from splitbrain.harness.interfaces.protocols import Simulated
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.promises.cells import Cell
-from splitbrain.harness.runs.resolve import require_available, resolve
+from splitbrain.harness.runs.resolve import require_available, resolve, select
 
 
 def build_parser() -> Parser:
@@ -53,9 +50,7 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Run the table; returns 1 if a promise was broken, else 255 if a run failed, 2 if a row is undecided, else 0."""
     args = build_parser().parse_args(argv)
-    system = registry.load("systems", args.system)
-    default_environment = Plan().on if isinstance(system, Simulated) else system.on
-    on = args.on or default_environment
+    on = args.on or select({"system": args.system}).plan.on
     cells = [cell for cell in list_rows(args.system, on) if args.only in cell.describe()]
     if not cells:
         raise UsageError(f"No row of the table contains {args.only!r}; --dry without --only lists them.")

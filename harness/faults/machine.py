@@ -15,7 +15,7 @@ from splitbrain.harness.faults.fault import (
     draw_log_uniform,
     on_each_node,
 )
-from splitbrain.harness.interfaces.protocols import FreezesMachines, LimitsProcesses, Processes, TellsLimits
+from splitbrain.harness.interfaces.protocols import FreezesMachines, LimitsProcesses
 from splitbrain.harness.verdicts.fault_facts import RESUMES, Verbs
 
 CPU_SHARES: Final = (0.02, 0.3)
@@ -26,9 +26,8 @@ SPARE_MIB: Final = 4
 """Memory that is left to a machine beyond what it uses."""
 MEMORY_MIB: Final = 64
 """The limit if the environment cannot measure how much memory is used."""
-NO_EVIDENCE: Final = "this environment cannot measure which limits are in force"
 Limits = Mapping[str, Mapping[str, float]]
-"""By node, what `TellsLimits.limits` returns."""
+"""By node, what `LimitsProcesses.limits` returns."""
 
 
 class SlowCpu:
@@ -47,7 +46,7 @@ class SlowCpu:
         shares = _select_limit(limits, "cpu_share")
         text = ", ".join(f"{node} has {actual:.0%} of a core" for node, actual in shares.items())
         proven = bool(shares) and all(abs(actual - share) <= TOLERANCE * share for actual in shares.values())
-        return Evidence(text or NO_EVIDENCE, proven=proven, detail=f"{' '.join(nodes)} {share:.0%} of a core")
+        return Evidence(text, proven=proven, detail=f"{' '.join(nodes)} {share:.0%} of a core")
 
     async def lift(self, nodes: Nodes) -> Evidence:
         limits_before = await read_limits(self._processes, nodes)
@@ -70,7 +69,7 @@ class LittleMemory:
         limits_before = await read_limits(self._processes, nodes)
         wanted_mib = {}
         for node in nodes:
-            used_mib = limits_before.get(node, {}).get("memory_used_mib")
+            used_mib = limits_before[node].get("memory_used_mib")
             wanted_mib[node] = MEMORY_MIB if used_mib is None else math.ceil(used_mib) + SPARE_MIB
         await on_each_node(nodes, lambda node: self._processes.limit_memory(node, wanted_mib[node]))
 
@@ -79,7 +78,7 @@ class LittleMemory:
         text = ", ".join(f"{node} has {limit:.0f} MiB" for node, limit in actual_mib.items())
         proven = bool(actual_mib) and all(abs(limit - wanted_mib[node]) <= 1 for node, limit in actual_mib.items())
         detail = ", ".join(f"{node} {wanted_mib[node]} MiB" for node in nodes)
-        return Evidence(text or NO_EVIDENCE, proven=proven, detail=detail)
+        return Evidence(text, proven=proven, detail=detail)
 
     async def lift(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, lambda node: self._processes.limit_memory(node, 0))
@@ -109,17 +108,13 @@ class Freeze:
 
     async def _prove(self, nodes: Nodes, *, frozen: bool) -> Evidence:
         limits = await read_limits(self._processes, nodes)
-        if not limits:
-            return Evidence(NO_EVIDENCE, proven=False)
         are_frozen = [bool(flag) for flag in _select_limit(limits, "frozen").values()]
         states = ["stands still" if is_frozen else "runs" for is_frozen in are_frozen]
         return Evidence(describe_nodes(nodes, states), proven=set(are_frozen) == {frozen})
 
 
-async def read_limits(processes: Processes, nodes: Nodes) -> Limits:
-    """Read the limits in force on each node; {} if the environment cannot measure them."""
-    if not isinstance(processes, TellsLimits):
-        return {}
+async def read_limits(processes: LimitsProcesses, nodes: Nodes) -> Limits:
+    """Read the limits in force on each node."""
     limits = await on_each_node(nodes, processes.limits)
     return dict(zip(nodes, limits, strict=True))
 
@@ -130,8 +125,6 @@ def _select_limit(limits: Limits, name: str) -> dict[str, float]:
 
 def _prove_lifted(text: str, limits: Limits, name: str) -> Evidence:
     """Return `text` as evidence, which is proven if no node has the limit `name` any more."""
-    if not limits:
-        return Evidence(NO_EVIDENCE, proven=False)
     limited = [node for node, limit in _select_limit(limits, name).items() if limit]
     state = f"the limit is still in force on {' '.join(limited)}" if limited else "no limit now"
     return Evidence(f"{text}; {state}", proven=not limited)

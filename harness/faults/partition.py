@@ -20,7 +20,7 @@ from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_lifted
 from splitbrain.harness.faults.shapes import Shape, draw_shape, shape_from_cuts
 from splitbrain.harness.faults.targets import ClusterView, resolve, resolve_cuts
-from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ProbesPorts, ReadsFilters
+from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ReadsFilters
 from splitbrain.harness.verdicts.fault_facts import Verbs
 
 HEAL_RETRIES: Final = 5
@@ -215,9 +215,7 @@ class PortNet:
         await self._net.cut_port((), self._port)
 
     async def reaches(self, source: str, destination: str) -> bool:
-        """Probe with a connection to the port. If the environment cannot do that, any traffic counts."""
-        if not isinstance(self._net, ProbesPorts):
-            return await self._net.reaches(source, destination)
+        """Probe with a connection to the port."""
         return await self._net.connects(source, destination, self._port) == "open"
 
 

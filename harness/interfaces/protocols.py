@@ -194,13 +194,8 @@ class CutsPorts(Net, Protocol):
     async def resets(self, cuts: Iterable[Cut]) -> None:
         """As `Net.cut`, but each connection is answered with a reset; () lifts all."""
 
-
-@runtime_checkable
-class ProbesPorts(Protocol):
-    """On `net`: evidence for faults of single ports."""
-
     async def connects(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
-        """Try a TCP connection from the node `source` to a `port` of the node `destination`."""
+        """Try a TCP connection from the node `source` to a `port` of `destination` (evidence for a fault)."""
 
 
 class Traffic(msgspec.Struct, frozen=True):
@@ -250,9 +245,17 @@ class LimitsProcesses(Processes, Protocol):
     async def limit_memory(self, node: str, mebibytes: int) -> None:
         """Limit the node's memory, killing a process that exceeds it; 0 removes the limit."""
 
+    async def limits(self, node: str) -> Mapping[str, float]:
+        """Ask the operating system for the limits in force (evidence for a fault).
+
+        Returns:
+            "cpu_share" and "memory_mib" (0 for no limit), "memory_used_mib" if it is known, "throttled_ms" so far, and
+            "frozen" (0 or 1).
+        """
+
 
 @runtime_checkable
-class FreezesMachines(Processes, Protocol):
+class FreezesMachines(LimitsProcesses, Protocol):
     """On `processes`: freezing a whole machine."""
 
     async def freeze(self, node: str) -> None:
@@ -260,14 +263,6 @@ class FreezesMachines(Processes, Protocol):
 
     async def thaw(self, node: str) -> None:
         """Resume the machine."""
-
-
-@runtime_checkable
-class TellsLimits(Protocol):
-    """On `processes`: the limits as the operating system reports them (evidence for a fault)."""
-
-    async def limits(self, node: str) -> Mapping[str, float]:
-        """Return "cpu_share" and "memory_mib" (0 for no limit), "throttled_ms" so far, and "frozen" (0 or 1)."""
 
 
 @runtime_checkable
@@ -424,9 +419,6 @@ class ObservesNodes(Protocol):
     def sever(self, cuts: Iterable[Cut]) -> None:
         """Add these cuts immediately. They last until the next `Net.cut` replaces them."""
 
-    def observe(self, node: str) -> Mapping[str, Any]:
-        """Return the state that the running server exposes; empty if it exposes none."""
-
 
 @runtime_checkable
 class EntersNamespace(Protocol):
@@ -464,7 +456,7 @@ class Counted(Protocol):
 
 @runtime_checkable
 class Traced(Protocol):
-    """An environment whose runs have a digest: with equal seeds, the digests are equal."""
+    """A simulation. Its runs have a digest: with equal seeds and worlds, the digests are equal."""
 
     def digest(self) -> str:
         """Return a hash of everything that has happened so far, in order."""
@@ -474,11 +466,6 @@ class Traced(Protocol):
 
     def note(self, op: Op) -> None:
         """Add this event of the history to the digest."""
-
-
-@runtime_checkable
-class ConfiguresWorld(Protocol):
-    """An environment with simulation settings, such as network delays and scheduling."""
 
     def configure(self, fields: Mapping[str, Any]) -> None:
         """Apply a plan's `world` to all later event loops. Raises PlanError for an unknown field."""

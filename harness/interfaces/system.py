@@ -121,9 +121,9 @@ class System:
             stale, so may that answer.
         reads_ranges: Whether its transactions can read ranges of keys.
         promises: What it promises in which configuration; None if it does not say.
-        nodes: The default number of nodes.
-        on: The default environment, unless the system can be simulated.
+        nodes: The default number of nodes. A hunt may try others, unless `defaults` names a number.
         defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
+            The usual environment is the simulation if the system has `program`, and else docker.
         requested_version: What the user wrote after "@"; "" if nothing.
     """
 
@@ -157,7 +157,6 @@ class System:
     reads_ranges: bool = False
     promises: Promises | None = None
     nodes: int = 3
-    on: str = "docker"
     defaults: Mapping[str, Any] = EMPTY
     requested_version: str = ""
 

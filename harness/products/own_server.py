@@ -89,7 +89,7 @@ class OwnServer(System):
 
     name = "own"
     summary = "your own server: any program (--server), or a cluster that runs already"
-    on = "local"
+    defaults = MappingProxyType({"on": "local"})
     ports: Mapping[str, int] = MappingProxyType({"client": DEFAULT_PORT})
     patience = Patience(start_s=60, elect_s=5, recover_s=15)
     data = "/var/lib/splitbrain"

@@ -35,11 +35,11 @@ from splitbrain.harness.interfaces.environment_kind import (
 )
 from splitbrain.harness.interfaces.options import prefix_clashing
 from splitbrain.harness.interfaces.protocols import (
-    ConfiguresWorld,
     Counted,
     EntersNamespace,
     Option,
     Simulated,
+    Traced,
     Tunable,
 )
 from splitbrain.harness.interfaces.system import System
@@ -107,7 +107,7 @@ class Test:
         environment = self.environment(self.plan.seed, self.base_image)
         environment.system = self.system
         environment.needs = find_needs(self.plan)
-        if isinstance(environment, ConfiguresWorld):
+        if isinstance(environment, Traced):
             environment.configure(self.plan.world)
         return environment
 
@@ -275,7 +275,7 @@ def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, 
     """Build a plan from the user's fields. The system's defaults fill in the others."""
     defaults = {"nodes": system.nodes, **system.defaults}
     if not isinstance(system, Simulated):
-        defaults["on"] = system.on
+        defaults.setdefault("on", "docker")
         defaults.setdefault("time_limit_s", system.patience.run_s)
     workload_for_promises = promises.choose_workload(fields)
     if workload_for_promises:
@@ -482,7 +482,7 @@ def _check_environment(test: Test) -> None:
     if unsuitable := test.environment.why_unsuitable(test.system):
         raise PlanError(f"{plan.system} {unsuitable}.")
     environment = test.build_environment()
-    if plan.world and not isinstance(environment, ConfiguresWorld):
+    if plan.world and not isinstance(environment, Traced):
         raise PlanError(f"A world can be chosen on sim only, and the plan is for {plan.on}: leave out --world.")
     lacking: Mapping[str, str] = {}
     if isinstance(environment, Tunable):

@@ -55,7 +55,7 @@ UNSHAPED: Final = LinkShape()
 
 
 class IptablesNet(CountsPackets):
-    """Implements `Net` and its capabilities: `ShapesLinks`, `ClogsLinks`, `CutsPorts`, `ProbesPorts`, `ReadsFilters`.
+    """Implements `Net` and its capabilities: `ShapesLinks`, `ClogsLinks`, `CutsPorts`, `ReadsFilters`.
 
     Args:
         control: Runs commands on the nodes.

@@ -21,7 +21,7 @@ NO_LIMIT_BYTES: Final = 1 << 62
 
 
 class DockerProcesses(NodeProcesses):
-    """Also implements `LimitsProcesses` and `TellsLimits` of `interfaces.protocols`.
+    """Also implements `LimitsProcesses` of `interfaces.protocols`.
 
     The limit of a node is divided among its programs, because their containers have no common control group.
     """
@@ -74,7 +74,7 @@ class DockerProcesses(NodeProcesses):
 
 
 def read_limits(limits: Mapping[str, int], usage: Mapping[str, Any]) -> dict[str, float]:
-    """Convert the configured limits and the engine's statistics for `TellsLimits`; 0 means no limit.
+    """Convert the configured limits and the engine's statistics for `LimitsProcesses.limits`; 0 means no limit.
 
     >>> memory = {"limit": 67108864, "usage": 33554432}
     >>> cpu = {"throttling_data": {"throttled_time": 5000000}}

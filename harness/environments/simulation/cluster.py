@@ -62,9 +62,6 @@ class SimCluster(Cluster):
     def sever(self, cuts: Iterable[Cut]) -> None:
         self._loop.network.add_cuts(cuts)
 
-    def observe(self, node: str) -> Mapping[str, Any]:
-        return self._hosts[node].observe()
-
     def list_exits(self) -> list[ServerExit]:
         return [server_exit for host in self._hosts.values() for server_exit in host.exits]
 

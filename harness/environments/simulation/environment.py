@@ -34,7 +34,7 @@ from splitbrain.harness.randomness.streams import Streams
 
 
 class SimEnvironment(Environment):
-    """Implements `harness.interfaces.protocols.Environment`, `Traced` and `ConfiguresWorld`.
+    """Implements `harness.interfaces.protocols.Environment` and `Traced`.
 
     Attributes (may be changed until the loop is created):
         seed: Determines all random choices.

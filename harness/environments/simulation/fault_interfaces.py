@@ -23,7 +23,7 @@ DAMAGES: Final = ("truncate", "bitflip")
 
 
 class SimNet:
-    """Implements `Net`, `ShapesLinks`, `ClogsLinks`, `CutsPorts` and `ProbesPorts`."""
+    """Implements `Net`, `ShapesLinks`, `ClogsLinks` and `CutsPorts`."""
 
     encounter = "messages from server to server that met it: {}"
     no_encounter = "no message from server to server met it (they may use other ports)"
@@ -84,7 +84,7 @@ class SimNet:
 
 
 class SimProcesses:
-    """Implements `Processes`, `StopsProcesses`, `LimitsProcesses`, `FreezesMachines` and `TellsLimits`."""
+    """Implements `Processes`, `StopsProcesses`, `LimitsProcesses` and `FreezesMachines`."""
 
     def __init__(self, nodes: Mapping[str, SimNode]) -> None:
         self._nodes = nodes

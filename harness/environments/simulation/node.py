@@ -116,11 +116,6 @@ class SimNode:
         self._listeners.append(listener)
         self._update_effect_hook()
 
-    def observe(self) -> Mapping[str, Any]:
-        """The state that the running server exposes."""
-        state = self.loop.exposed.get(self.name)
-        return {} if state is None else state()
-
     def _notify(self, event: str, text: str) -> None:
         for listener in self._listeners:
             listener(self.name, event, text)

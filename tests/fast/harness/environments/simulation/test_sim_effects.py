@@ -190,20 +190,16 @@ def test_a_server_may_expose_its_state_and_the_digest_covers_it():
             await asyncio.sleep(100)
 
         async def test(cluster, loop):
-            seen = cluster.observe("n1")
             for _ in range(3000):
                 await asyncio.sleep(0.001)
+            digest = loop.trace.digest()
             await cluster.processes.kill("n1")
-            return seen, cluster.observe("n1"), loop.trace.digest()
+            assert not loop.exposed  # a dead server has no state
+            return digest
 
         return simulate(program, test, nodes=("n1",))
 
-    state_alive, state_dead, digest = run(hidden=1)
-    assert state_alive == {"role": "leader", "hidden": 1}
-    assert state_dead == {}
-    assert run(hidden=1) == (state_alive, state_dead, digest)
-    _, _, other_digest = run(hidden=2)
-    assert other_digest != digest
+    assert run(hidden=1) == run(hidden=1) != run(hidden=2)
 
 
 # ── in recovery ──────────────────────────────────────────────────────────────────────────────────────────────────────

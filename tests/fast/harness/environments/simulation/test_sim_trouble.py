@@ -15,7 +15,6 @@ from splitbrain.harness.interfaces.protocols import (
     DriftsClocks,
     LimitsProcesses,
     StopsProcesses,
-    TellsLimits,
 )
 from tests.support.little import NO_DRIFT, ProgramSystem, ask, echo, simulate
 
@@ -77,7 +76,7 @@ def test_the_fault_interfaces_have_these_capabilities():
     async def test(cluster, loop):
         assert isinstance(cluster.disks, BreaksDisks)
         assert isinstance(cluster.clocks, DriftsClocks)
-        assert all(isinstance(cluster.processes, kind) for kind in (LimitsProcesses, TellsLimits, StopsProcesses))
+        assert all(isinstance(cluster.processes, kind) for kind in (LimitsProcesses, StopsProcesses))
         return cluster.disks.breakages()
 
     assert simulate(echo, test) == {"full", "read-only", "slow", "hung", "error", "lying-fsync"}
