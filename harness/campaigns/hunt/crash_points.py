@@ -34,7 +34,7 @@ CRASH_WEIGHTS: Final[dict[tuple[bool, str, Literal["before", "after"]], float]] 
     (POWER, ALL, "before"): 0.3,
     (POWER, THERE, "after"): 0.2,
 }
-"""The weight of each sort of crash, target and moment. If only one node dies, the others usually repair what it lost."""
+"""The weight of each crash, target and moment. If only one node dies, the others usually repair what it lost."""
 CALL_WEIGHTS: Final = {"rename": 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
 """The weight of each call. A sync changes nothing that a restarted server could see, unless the power fails."""
 TEMPORARY: Final = re.compile(r"\b(tmp|temp)\b")
