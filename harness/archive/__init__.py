@@ -8,7 +8,7 @@
 | `triage.py` | which findings are new, open, flaky, known, resolved or untested |
 | `pruning.py` | which runs are removed to keep a store small |
 | `merging.py` | how the stores of several CI jobs become one night |
-| `receipts.py` | what a campaign plans, written before it starts |
+| `manifests.py` | what a campaign plans, written before it starts |
 | `jobs.py` | what the store of one job holds, and which jobs earlier summaries counted |
 | `evidence.py` | the evidence that a clean night needs, and the gaps in it |
 | `marks.py` | `known.toml`: findings that somebody marked as known |

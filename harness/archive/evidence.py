@@ -18,7 +18,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 from splitbrain.harness.archive.index import RECORD
 from splitbrain.harness.archive.jobs import CountedJob, Job
-from splitbrain.harness.archive.receipts import FAMILY, Receipt
+from splitbrain.harness.archive.manifests import Manifest, is_manifest_folder
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import UsageError
@@ -81,26 +81,26 @@ class _ShardAttempt(NamedTuple):
     """One execution of a shard."""
 
     job: Job
-    receipt: Receipt
+    manifest: Manifest
 
     @property
     def name(self) -> str:
-        if self.receipt.count > 1:
-            return f"job {self.job.name} (shard {self.receipt.number}/{self.receipt.count})"
+        if self.manifest.count > 1:
+            return f"job {self.job.name} (shard {self.manifest.number}/{self.manifest.count})"
         return f"job {self.job.name}"
 
 
 def _find_campaigns(evidence: NightEvidence) -> list[list[_ShardAttempt]]:
     """For each campaign that no later one replaces, list the last attempt at each of its shards."""
-    attempts = [_ShardAttempt(job, receipt) for job in evidence.jobs for receipt in job.receipts.values()]
+    attempts = [_ShardAttempt(job, manifest) for job in evidence.jobs for manifest in job.manifests.values()]
     last: dict[tuple[str, int], dict[int, _ShardAttempt]] = {}
-    for attempt in sorted(attempts, key=lambda attempt: attempt.receipt.began):
-        last.setdefault(attempt.receipt.whole, {})[attempt.receipt.number] = attempt
+    for attempt in sorted(attempts, key=lambda attempt: attempt.manifest.began):
+        last.setdefault(attempt.manifest.whole, {})[attempt.manifest.number] = attempt
 
     campaigns = []
     for by_number in last.values():
         campaigns.append([by_number[number] for number in sorted(by_number)])
-    campaigns.sort(key=lambda shards: max(shard.receipt.began for shard in shards))
+    campaigns.sort(key=lambda shards: max(shard.manifest.began for shard in shards))
     current = []
     for position, shards in enumerate(campaigns):
         if not any(_replaces(later, shards) for later in campaigns[position + 1 :]):
@@ -109,9 +109,9 @@ def _find_campaigns(evidence: NightEvidence) -> list[list[_ShardAttempt]]:
 
 
 def _replaces(later: Sequence[_ShardAttempt], earlier: Sequence[_ShardAttempt]) -> bool:
-    new = later[0].receipt
-    old = earlier[0].receipt
-    if sum(shard.receipt.is_complete for shard in later) < new.count:
+    new = later[0].manifest
+    old = earlier[0].manifest
+    if sum(shard.manifest.is_complete for shard in later) < new.count:
         return False
     # Other seeds in another store are another job, and no repetition.
     has_same_stores = {shard.job.name for shard in earlier} <= {shard.job.name for shard in later}
@@ -141,8 +141,8 @@ def _need_every_shard(evidence: NightEvidence) -> Iterator[NightGap]:
     if evidence.is_one_shard:
         return
     for shards in _find_campaigns(evidence):
-        count = shards[0].receipt.count
-        numbers = {shard.receipt.number for shard in shards}
+        count = shards[0].manifest.count
+        numbers = {shard.manifest.number for shard in shards}
         missing = (number for number in range(1, count + 1) if number not in numbers)
         for number in islice(missing, NAMED_MAX):
             detail = f"It did not run, or with other plans or seeds. {len(numbers)} of {count} shards are here."
@@ -151,39 +151,39 @@ def _need_every_shard(evidence: NightEvidence) -> Iterator[NightGap]:
 
 def _need_every_plan(evidence: NightEvidence) -> Iterator[NightGap]:
     for job in evidence.jobs:
-        planned = {receipt.night for receipt in job.receipts.values()}
+        planned = {manifest.night for manifest in job.manifests.values()}
         if any(record.night and record.night not in planned for record in job.records):
-            detail = "Without its receipt, nothing says that all its runs are here."
+            detail = "Without its manifest, nothing says that all its runs are here."
             yield NightGap("missing", f"the plan of job {job.name}", detail, job=job.name)
 
 
 def _need_every_shard_to_pass(evidence: NightEvidence) -> Iterator[NightGap]:
     for shards in _find_campaigns(evidence):
         for shard in shards:
-            job, receipt = shard
-            if not receipt.is_complete:
+            job, manifest = shard
+            if not manifest.is_complete:
                 detail = "It was interrupted or killed, it failed, or it is still running."
-                yield NightGap("unfinished", shard.name, detail + _describe_unmade(job, receipt), job=job.name)
-            code = _count_code(receipt, excuses_findings=evidence.excuses_findings)
+                yield NightGap("unfinished", shard.name, detail + _describe_unmade(job, manifest), job=job.name)
+            code = _count_code(manifest, excuses_findings=evidence.excuses_findings)
             # What an unfinished shard left undecided needs no second gap.
-            if code != 0 and (receipt.is_complete or code != 2):
-                detail = f"It {MEANINGS[code]}, and exited with {receipt.exit_code}."
+            if code != 0 and (manifest.is_complete or code != 2):
+                detail = f"It {MEANINGS[code]}, and exited with {manifest.exit_code}."
                 yield NightGap("failed", shard.name, detail, job=job.name, exit_code=code)
 
 
-def _count_code(receipt: Receipt, *, excuses_findings: bool) -> Literal[0, 1, 2, 255]:
+def _count_code(manifest: Manifest, *, excuses_findings: bool) -> Literal[0, 1, 2, 255]:
     """Return what the exit code of a shard counts as in the summary. A provisional code counts as 0."""
-    is_final = receipt.exit_code not in receipt.provisional_codes
-    if receipt.exit_code == 0:
+    is_final = manifest.exit_code not in manifest.provisional_codes
+    if manifest.exit_code == 0:
         return 0
-    if receipt.exit_code == 2:
+    if manifest.exit_code == 2:
         return 2 if is_final else 0
-    if receipt.exit_code != 1:
+    if manifest.exit_code != 1:
         return 255 if is_final else 0
     # The findings of a campaign that is not divided are in its records.
-    if is_final and receipt.count > 1 and not excuses_findings:
+    if is_final and manifest.count > 1 and not excuses_findings:
         return 1
-    if receipt.failed_runs and 255 not in receipt.provisional_codes:
+    if manifest.failed_runs and 255 not in manifest.provisional_codes:
         return 255  # the exit code 1 has hidden these runs
     return 0
 
@@ -191,32 +191,32 @@ def _count_code(receipt: Receipt, *, excuses_findings: bool) -> Literal[0, 1, 2,
 def _need_every_run_that_was_made(evidence: NightEvidence) -> Iterator[NightGap]:
     for job in evidence.jobs:
         folders = job.folders
-        for receipt in job.receipts.values():
-            if not receipt.is_complete:
+        for manifest in job.manifests.values():
+            if not manifest.is_complete:
                 continue
-            for run in receipt.made:
+            for run in manifest.made:
                 if run not in folders:
-                    detail = f"The job made it, but it is gone.{_describe_unmade(job, receipt)}"
+                    detail = f"The job made it, but it is gone.{_describe_unmade(job, manifest)}"
                     yield NightGap("missing", f"run {job.store / run}", detail, job=job.name)
 
 
-def _describe_unmade(job: Job, receipt: Receipt) -> str:
+def _describe_unmade(job: Job, manifest: Manifest) -> str:
     """Name the planned runs that have no result, in a sentence that begins with a blank; "" if there are none."""
-    records = [record for record in job.records if record.night == receipt.night]
+    records = [record for record in job.records if record.night == manifest.night]
     made = Counter((", ".join(record.combination), record.seed) for record in records)
-    unmade = Counter[tuple[str, int | None]](receipt.planned) - made
+    unmade = Counter[tuple[str, int | None]](manifest.planned) - made
     if not unmade:
         return ""
     names = name_some([f"{combination}, seed {seed}" for combination, seed in unmade], NAMED_MAX)
-    return f" No result for {unmade.total()} of {len(receipt.planned)} planned runs: {names}."
+    return f" No result for {unmade.total()} of {len(manifest.planned)} planned runs: {names}."
 
 
 def _need_a_record_of_every_run(evidence: NightEvidence) -> Iterator[NightGap]:
     for job in evidence.jobs:
         for folder in job.unreadable:
             run = Run(job.store / folder)
-            if folder.startswith(f"{FAMILY}/"):
-                detail = f"{run.path} holds no readable receipt."
+            if is_manifest_folder(folder):
+                detail = f"{run.path} holds no readable manifest."
                 yield NightGap("damaged", f"the plan of job {job.name}", detail, job=job.name)
             elif _needs_no_record(job, folder):
                 continue
@@ -233,8 +233,8 @@ def _needs_no_record(job: Job, folder: str) -> bool:
     run = Run(job.store / folder)
     if run.read_optional("shrunk.json"):  # it repeats a run that has a record
         return True
-    for receipt in job.receipts.values():
-        if receipt.folder == folder and receipt.is_complete and not receipt.made:  # a shard without cases
+    for manifest in job.manifests.values():
+        if manifest.folder == folder and manifest.is_complete and not manifest.made:  # a shard without cases
             return True
     if run.read_optional("verdict.json"):
         return False

@@ -14,7 +14,7 @@ from typing import Annotated, Final
 import msgspec
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.receipts import FAMILY, Receipt, read_receipt
+from splitbrain.harness.archive.manifests import Manifest, is_manifest_folder, read_manifest
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run
 
@@ -31,13 +31,13 @@ class Job:
     Attributes:
         store: The job's store.
         records: The records of its judged runs.
-        receipts: The receipts of its campaigns, by directory.
+        manifests: The manifests of its campaigns, by directory.
         unreadable: The directories that have neither.
     """
 
     store: Path
     records: list[Record] = field(default_factory=list)
-    receipts: dict[str, Receipt] = field(default_factory=dict)
+    manifests: dict[str, Manifest] = field(default_factory=dict)
     unreadable: list[str] = field(default_factory=list)
 
     @property
@@ -46,7 +46,7 @@ class Job:
 
     @property
     def folders(self) -> set[str]:
-        return {*(record.run for record in self.records), *self.receipts, *self.unreadable}
+        return {*(record.run for record in self.records), *self.manifests, *self.unreadable}
 
     @property
     def combinations(self) -> set[str]:
@@ -55,7 +55,7 @@ class Job:
     @property
     def shards(self) -> set[str]:
         """The shares of divided campaigns that it ran, such as "3/20"."""
-        return {f"{receipt.number}/{receipt.count}" for receipt in self.receipts.values() if receipt.count > 1}
+        return {f"{manifest.number}/{manifest.count}" for manifest in self.manifests.values() if manifest.count > 1}
 
     def find_times(self) -> list[datetime]:
         """List the moments at which it is known to have been at work, in order."""
@@ -65,7 +65,7 @@ class Job:
             times.append(began)
             with suppress(OverflowError):
                 times.append(began + timedelta(seconds=min(record.duration_s, _LONGEST_S)))
-        for folder in (*self.receipts, *self.unreadable):
+        for folder in (*self.manifests, *self.unreadable):
             timestamp = Path(folder).name[: len("20261221T180554")]
             with suppress(ValueError):
                 times.append(datetime.strptime(timestamp, "%Y%m%dT%H%M%S").replace(tzinfo=UTC))
@@ -73,7 +73,7 @@ class Job:
 
 
 def list_folders(store: Path) -> list[str]:
-    """List the directories of runs, campaigns and receipts in a store."""
+    """List the directories of runs, campaigns and manifests in a store."""
     if not store.is_dir():
         return []
     folders = []
@@ -88,10 +88,10 @@ def read_job(store: Path, folders: Iterable[str]) -> Job:
     """Read these directories of a job's store."""
     job = Job(store)
     for folder in folders:
-        if folder.startswith(f"{FAMILY}/"):
-            receipt = read_receipt(Run(store / folder))
-            if receipt is not None:
-                job.receipts[folder] = receipt
+        if is_manifest_folder(folder):
+            manifest = read_manifest(Run(store / folder))
+            if manifest is not None:
+                job.manifests[folder] = manifest
                 continue
         records = index.read_run(store / folder)
         if records:

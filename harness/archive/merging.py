@@ -25,8 +25,8 @@ from splitbrain.harness.archive.jobs import (
     read_summaries,
     write_summaries,
 )
+from splitbrain.harness.archive.manifests import is_manifest_folder
 from splitbrain.harness.archive.marks import KnownFinding
-from splitbrain.harness.archive.receipts import FAMILY
 from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Record, day_of, name_night
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import StoreError, UsageError
@@ -135,29 +135,29 @@ def _read_newest(source: Path, store: Path, counted: Mapping[str, str]) -> Job:
 
 
 def _add_unfinished_campaigns(job: Job, counted: Sequence[str]) -> None:
-    """Add the receipts and earlier runs of campaigns that were still running at the last summary."""
-    nights_with_receipt = {receipt.night for receipt in job.receipts.values()}
-    nights = {record.night for record in job.records if record.night} - nights_with_receipt
+    """Add the manifests and earlier runs of campaigns that were still running at the last summary."""
+    nights_with_manifest = {manifest.night for manifest in job.manifests.values()}
+    nights = {record.night for record in job.records if record.night} - nights_with_manifest
     if nights:
         before = read_job(job.store, counted)
-        job.receipts |= {name: receipt for name, receipt in before.receipts.items() if receipt.night in nights}
+        job.manifests |= {name: manifest for name, manifest in before.manifests.items() if manifest.night in nights}
         job.records += [record for record in before.records if record.night in nights]
 
 
 def _add_earlier_shards(job: Job, counted: Sequence[str]) -> None:
     """Add the shards that a summary has counted, if other shards of their campaign have since used the same store."""
-    late = [receipt for receipt in job.receipts.values() if receipt.count > 1]
+    late = [manifest for manifest in job.manifests.values() if manifest.count > 1]
     if not late:
         return
-    receipts = read_job(job.store, [folder for folder in counted if folder.startswith(f"{FAMILY}/")]).receipts
-    for name, receipt in receipts.items():
-        siblings = [late_receipt for late_receipt in late if late_receipt.whole == receipt.whole]
-        is_repeated = any(sibling.number == receipt.number for sibling in siblings)
-        is_recent = any(sibling.began - receipt.began <= BETWEEN_NIGHTS for sibling in siblings)
+    manifests = read_job(job.store, [folder for folder in counted if is_manifest_folder(folder)]).manifests
+    for name, manifest in manifests.items():
+        siblings = [late_manifest for late_manifest in late if late_manifest.whole == manifest.whole]
+        is_repeated = any(sibling.number == manifest.number for sibling in siblings)
+        is_recent = any(sibling.began - manifest.began <= BETWEEN_NIGHTS for sibling in siblings)
         if is_recent and not is_repeated:
-            lacking = (set(receipt.made) & set(counted)) - job.folders
+            lacking = (set(manifest.made) & set(counted)) - job.folders
             job.records += read_job(job.store, sorted(lacking)).records
-            job.receipts[name] = receipt
+            job.manifests[name] = manifest
 
 
 def _find_stale(
@@ -249,13 +249,13 @@ def _find_absent(jobs: Sequence[Job], summaries: Sequence[Summary]) -> list[Coun
     untested = [job for job in gone if job.combinations - tested]
     if untested:
         return untested
-    # Other jobs may test the same with other seeds. Missing shards are left out here, since the receipts show them.
+    # Other jobs may test the same with other seeds. Missing shards are left out here, since the manifests show them.
     unsharded = [job for job in gone if not job.shards]
     return unsharded[: len(before) - len(jobs)]
 
 
 def _make_counted_job(job: Job, gaps: Sequence[NightGap], *, is_stale: bool) -> CountedJob:
-    unindexed = () if is_stale else (*job.receipts, *job.unreadable)
+    unindexed = () if is_stale else (*job.manifests, *job.unreadable)
     own_gaps = [gap for gap in gaps if gap.job == job.name]
     return CountedJob(
         name=job.name,

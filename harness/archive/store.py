@@ -67,7 +67,7 @@ class Run:
 
     @property
     def name_in_store(self) -> str:
-        """`<family>/<run>`, as records and receipts name it."""
+        """`<family>/<run>`, as records and manifests name it."""
         return f"{self.path.parent.name}/{self.run_id}"
 
     @property

@@ -89,10 +89,10 @@ class Case(Generic[Facts]):
     def is_simulated(self) -> bool:
         return environment_traits(self.plan.on).is_simulated
 
-    def make(self, bench: Workbench) -> CaseResult[Facts]:
+    def make(self, context: WorkerContext) -> CaseResult[Facts]:
         """Make the run. This is called in a worker."""
-        finished = bench.execute(resolve(self.plan, base_image=self.base_image))
-        return bench.conclude(finished, is_worth_keeping=True)
+        finished = context.execute(resolve(self.plan, base_image=self.base_image))
+        return context.conclude(finished, is_worth_keeping=True)
 
     def complete_record(self, record: Record) -> Record:
         """Add what only the case knows to the record of its run."""
@@ -100,7 +100,7 @@ class Case(Generic[Facts]):
 
 
 @dataclass(frozen=True)
-class Workbench:
+class WorkerContext:
     """What a worker gives a case.
 
     Attributes:

@@ -30,7 +30,7 @@ class Shard:
         return f"{self.number}/{self.count}"
 
     def select(self, items: Sequence[T]) -> Sequence[T]:
-        """Return this shard's items. They are dealt out like cards, so neighbours go to different shards."""
+        """Return this shard's items. The shards take turns, so neighbours go to different shards."""
         return items[self.number - 1 :: self.count]
 
 

@@ -23,7 +23,7 @@ from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import SplitbrainError, StoreError
 from splitbrain.harness.base.words import format_count
-from splitbrain.harness.campaigns.cases import Case, CaseResult, Workbench
+from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import Campaign, run_campaign
 from splitbrain.harness.campaigns.tally import RunTally
@@ -169,10 +169,10 @@ class _TrialCase(Case[TrialOutcome]):
     excerpt: Excerpt
     wanted: WantedAnomalies
 
-    def make(self, bench: Workbench) -> CaseResult[TrialOutcome]:
-        finished = bench.execute(resolve(self.plan, base_image=self.base_image))
+    def make(self, context: WorkerContext) -> CaseResult[TrialOutcome]:
+        finished = context.execute(resolve(self.plan, base_image=self.base_image))
         trial = _classify(finished, self.wanted)
-        return bench.conclude(finished, trial, is_worth_keeping=trial == "same")
+        return context.conclude(finished, trial, is_worth_keeping=trial == "same")
 
 
 def _classify(finished: FinishedRun, wanted: WantedAnomalies) -> TrialOutcome:
@@ -194,7 +194,7 @@ class _TrialCampaign(Campaign):
         trouble: Why the latest run could not be made or judged.
     """
 
-    leaves_receipt = False
+    leaves_manifest = False
 
     def __init__(
         self, finding: Run, plan: Plan, wanted: WantedAnomalies, base_image: str | None, report: ReportLine

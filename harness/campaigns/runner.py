@@ -24,7 +24,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.archive import receipts
+from splitbrain.harness.archive import manifests as manifests
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run, create_folder
 from splitbrain.harness.base import clock
@@ -59,13 +59,13 @@ class Campaign:
         series: Set it if a later campaign replaces this one although its identity differs, as the next night does.
         provisional_codes: The exit codes of a shard that say nothing about the whole campaign. For example, a shard
             with too few decided runs exits with 2, but other shards may have enough.
-        planned: For a night: the name and the seed of each case, which its receipt records before the first begins.
-        leaves_receipt: False if no summary should count it.
+        planned: For a night: the name and the seed of each case, which its manifest records before the first begins.
+        leaves_manifest: False if no summary should count it.
         summary_folder: Set it if the index sums the campaign up in a few records. The campaign then gets a directory
             in this folder of the store, with its kept runs in `runs/`. Without it, each run has its own record.
         is_in_order: Whether `add` gets results in the order of the cases, and not as they arrive.
         is_over: Set it to drop the cases that are under way.
-        receipt_folder: The directory of its receipt, once `announce` has written that.
+        manifest_folder: The directory of its manifest, once `announce` has written that.
     """
 
     size: int | None = None
@@ -75,11 +75,11 @@ class Campaign:
     series: str = ""
     provisional_codes: tuple[int, ...] = ()
     planned: tuple[tuple[str, int], ...] = ()
-    leaves_receipt: bool = True
+    leaves_manifest: bool = True
     summary_folder: str = ""
     is_in_order: bool = False
     is_over: bool = False
-    receipt_folder: Run | None = None
+    manifest_folder: Run | None = None
 
     def next_case(self) -> Case[Any] | None:
         """Return the next case, or None if there is none for now. If none is under way either, the campaign ends."""
@@ -112,16 +112,16 @@ def identify(*parts: object) -> str:
     return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()[:12]
 
 
-def announce(campaign: Campaign, store: Path, folder: Run | None = None) -> receipts.Receipt:
-    """Write the receipt of a campaign, so that a summary notices if it never ends. `run_campaign` calls this.
+def announce(campaign: Campaign, store: Path, folder: Run | None = None) -> manifests.Manifest:
+    """Write the manifest of a campaign, so that a summary notices if it never ends. `run_campaign` calls this.
 
     Args:
         folder: The campaign's own directory, once it has one.
 
     Raises:
-        StoreError: The receipt cannot be written.
+        StoreError: The manifest cannot be written.
     """
-    receipt = receipts.Receipt(
+    manifest = manifests.Manifest(
         campaign=campaign.identity,
         series=campaign.series or campaign.identity,
         began=clock.utc_now(),
@@ -132,10 +132,10 @@ def announce(campaign: Campaign, store: Path, folder: Run | None = None) -> rece
         folder="" if folder is None else folder.name_in_store,
         provisional_codes=campaign.provisional_codes,
     )
-    if campaign.leaves_receipt:
-        campaign.receipt_folder = campaign.receipt_folder or create_folder(store, receipts.FAMILY)
-        receipts.write_receipt(campaign.receipt_folder, receipt)
-    return receipt
+    if campaign.leaves_manifest:
+        campaign.manifest_folder = campaign.manifest_folder or create_folder(store, manifests.FAMILY)
+        manifests.write_manifest(campaign.manifest_folder, manifest)
+    return manifest
 
 
 def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignResult:
@@ -148,23 +148,23 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
     """
     folder = create_folder(store, campaign.summary_folder) if campaign.summary_folder else None
     try:
-        receipt = announce(campaign, store, folder)
+        manifest = announce(campaign, store, folder)
     except StoreError as error:
         return CampaignResult(folder=folder, error=error)
-    receipt_folder = campaign.receipt_folder
+    manifest_folder = campaign.manifest_folder
     if campaign.size == 0:
         sys.stderr.write(f"The shard {campaign.shard} has nothing to run: there are more shards than cases.\n")
     runs_folder = store if folder is None else folder.path / "runs"
     runner = _Runner(campaign, workers, runs_folder)
     result = runner.result
     result.folder = folder
-    result.receipt = receipt_folder
+    result.manifest = manifest_folder
     with runner.catch_interrupts():
         runner.run()
         if folder is not None:
             _index_summary(campaign, folder, result)
-        if receipt_folder is not None:
-            receipts.write_receipt(receipt_folder, _complete_receipt(receipt, result))
+        if manifest_folder is not None:
+            manifests.write_manifest(manifest_folder, _complete_manifest(manifest, result))
     if result.total.runs and not campaign.night:  # a night's summary writes this page, with its own marks
         overview.refresh(store, after_batch=True)
     return result
@@ -180,9 +180,9 @@ def _index_summary(campaign: Campaign, folder: Run, result: CampaignResult) -> N
     result.made.append(folder.name_in_store)
 
 
-def _complete_receipt(receipt: receipts.Receipt, result: CampaignResult) -> receipts.Receipt:
+def _complete_manifest(manifest: manifests.Manifest, result: CampaignResult) -> manifests.Manifest:
     return msgspec.structs.replace(
-        receipt,
+        manifest,
         made=tuple(result.made),
         failed_runs=result.total.failed,
         is_complete=result.is_complete and not result.unindexed,

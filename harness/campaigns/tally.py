@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from splitbrain.harness.archive.receipts import write_exit_code
+from splitbrain.harness.archive.manifests import write_exit_code
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import SplitbrainError, StoreError
@@ -86,7 +86,7 @@ class CampaignResult:
         total: All runs.
         folder: Its own directory in the store, if it has one.
         workers: The most cases that could run at once.
-        receipt: The directory of its receipt.
+        manifest: The directory of its manifest.
         made: The directories that should have a record, relative to the store.
         unindexed: How many kept runs the index lacks, because it could not be written.
         is_interrupted: Whether Ctrl-C or SIGTERM ended it early.
@@ -96,7 +96,7 @@ class CampaignResult:
     total: RunTally = field(default_factory=RunTally)
     folder: Run | None = None
     workers: int = 0
-    receipt: Run | None = None
+    manifest: Run | None = None
     made: list[str] = field(default_factory=list)
     unindexed: int = 0
     is_interrupted: bool = False
@@ -122,7 +122,7 @@ class CampaignResult:
         return self.error.exit_code
 
     def finish(self, exit_code: int | None = None) -> int:
-        """End a command that has printed its results, and put its exit code on the receipt.
+        """End a command that has printed its results, and put its exit code on the manifest.
 
         Args:
             exit_code: Replaces `self.exit_code`, where the command knows more: findings that are known, for example.
@@ -133,8 +133,8 @@ class CampaignResult:
         code = self.exit_code if exit_code is None else exit_code
         if code == SURPRISE_CODE:
             shutdown.exit_code = SURPRISE_CODE  # no later error may hide it
-        if self.receipt is not None and self.error is None:
-            write_exit_code(self.receipt, code)
+        if self.manifest is not None and self.error is None:
+            write_exit_code(self.manifest, code)
         if self.is_interrupted:
             raise KeyboardInterrupt
         if self.error is not None:

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from splitbrain.harness.base import clock, shutdown, system_files
 from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, Workbench
+from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.runs.controller import DEADLINES_S
 from splitbrain.harness.runs.observer import Observer
@@ -93,16 +93,16 @@ def serve(connection: Connection, on: str) -> None:
     with connection, suppress(EOFError, KeyboardInterrupt):
         while connection.poll(IDLE_S):
             case, run, cut_off_by = connection.recv()
-            bench = Workbench(run=run, watchdog=_Watchdog(case, connection), cut_off_by=cut_off_by)
-            connection.send(_make_case(case, bench))
+            context = WorkerContext(run=run, watchdog=_Watchdog(case, connection), cut_off_by=cut_off_by)
+            connection.send(_make_case(case, context))
 
 
-def _make_case(case: Case[Any], bench: Workbench) -> CaseResult[Any] | MistakeInPlanError:
+def _make_case(case: Case[Any], context: WorkerContext) -> CaseResult[Any] | MistakeInPlanError:
     """Make a case. Errors become results, because the campaign's other cases must go on."""
     if system_files.is_file(case.plan.system):  # the user allowed it on the client, which may be another machine
         os.environ[system_files.VARIABLE] = case.plan.system
     try:
-        return case.make(bench)
+        return case.make(context)
     except MistakeInPlanError as mistake:
         return mistake
     except SplitbrainError as error:
@@ -112,7 +112,7 @@ def _make_case(case: Case[Any], bench: Workbench) -> CaseResult[Any] | MistakeIn
         if mistake_in_file:
             return CaseResult(outcome="infrastructure", reason=mistake_in_file, is_worth_keeping=True)
         if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
-            reason = f"The run cannot be written to {error.filename or bench.run.path}: {error.strerror}."
+            reason = f"The run cannot be written to {error.filename or context.run.path}: {error.strerror}."
             return CaseResult(outcome="infrastructure", reason=reason, is_worth_keeping=True)
         reason = f"The harness itself failed: {type(error).__name__}: {error}"
         return CaseResult(outcome="harness", reason=reason, is_worth_keeping=True)

@@ -98,7 +98,7 @@ def main(argv: Sequence[str]) -> int:
 
     with open_workers(args.jobs or hunt.choose_jobs(args.executor), args.executor, [hunt.swarm.plan]) as workers:
         result = run_campaign(hunt, workers, args.store or default_store())
-    if result.receipt is None:  # the store cannot be written
+    if result.manifest is None:  # the store cannot be written
         return result.finish()
     if hunt.findings and result.is_complete and not args.no_shrink:
         _reduce_findings(hunt, result, args)

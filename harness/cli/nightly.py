@@ -101,8 +101,8 @@ def main(argv: Sequence[str]) -> int:
         return last.finish()
 
     made = [folder for result in results for folder in result.made]
-    receipts = [part.campaign.receipt_folder.name_in_store for part in parts if part.campaign.receipt_folder]
-    gaps = find_gaps(NightEvidence([read_job(args.store, [*receipts, *made])], is_one_shard=True))
+    manifests = [part.campaign.manifest_folder.name_in_store for part in parts if part.campaign.manifest_folder]
+    gaps = find_gaps(NightEvidence([read_job(args.store, [*manifests, *made])], is_one_shard=True))
     kept = [Run(args.store / folder) for folder in made]
     return last.finish(summary.finish_night(runs.night, kept, gaps, args))
 
@@ -130,7 +130,7 @@ def _run_parts(parts: Sequence[_NightPart], args: argparse.Namespace) -> list[Ca
     for part in parts:
         with open_workers(part.jobs, args.executor, part.plans) as workers:
             if not results:
-                # Write the receipts of the later parts now. If the night is killed, they then count as missing.
+                # Write the manifests of the later parts now. If the night is killed, they then count as missing.
                 for later in parts[1:]:
                     announce(later.campaign, args.store)
             results.append(run_campaign(part.campaign, workers, args.store))

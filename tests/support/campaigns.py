@@ -16,7 +16,7 @@ import pytest
 
 from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.campaigns import executors
-from splitbrain.harness.campaigns.cases import Case, CaseResult, Workbench
+from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.runner import Campaign
 from splitbrain.harness.campaigns.worker import HardLimit
@@ -31,9 +31,9 @@ def make_here(case: Case[Any], store: Path | None = None) -> CaseResult[Any]:
     """Make a case in this process, where a test can patch the code. With a store, a run that is always kept stays."""
     if store is not None and case.is_always_kept:
         run = create_run(store, case.plan)
-        return replace(case.make(Workbench(run, Observer())), run=run)
+        return replace(case.make(WorkerContext(run, Observer())), run=run)
     with scratch_folder() as scratch:
-        return case.make(Workbench(create_run(scratch, case.plan), Observer()))
+        return case.make(WorkerContext(create_run(scratch, case.plan), Observer()))
 
 
 class AtOnce(Executor):
@@ -89,7 +89,7 @@ class Probe(Case[int]):
 
     is_always_kept: ClassVar[bool] = True
 
-    def make(self, bench: Workbench) -> CaseResult[int]:
+    def make(self, context: WorkerContext) -> CaseResult[int]:
         with self.log.open("a") as log:
             log.write(f"{os.getpid()}\n")
         is_first = len(self.attempts()) == 1
@@ -99,7 +99,7 @@ class Probe(Case[int]):
             os.kill(os.getppid(), signal.SIGKILL)
             time.sleep(600)
         if self.act == "hang":
-            bench.watchdog._connection.send(HardLimit("judge", 0.2))  # type: ignore[attr-defined]  # reaches inside
+            context.watchdog._connection.send(HardLimit("judge", 0.2))  # type: ignore[attr-defined]  # reaches inside
         if self.act in ("hang", "sleep"):
             time.sleep(600)
         if self.act == "raise":

@@ -46,7 +46,7 @@ runs:
       uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
       with:
         name: splitbrain-job-${{ inputs.name }}
-        # Run directories and a shard's receipt begin with their date. The links named "latest" would be uploaded as copies.
+        # Run directories and a shard's manifest begin with their date. The links named "latest" would be uploaded as copies.
         path: splitbrain-jobs/${{ inputs.name }}/*/2*/
         if-no-files-found: error
         overwrite: true

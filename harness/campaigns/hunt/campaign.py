@@ -27,7 +27,7 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import count_cores
-from splitbrain.harness.campaigns.hunt import boundaries
+from splitbrain.harness.campaigns.hunt import single_faults
 from splitbrain.harness.campaigns.hunt.record import make_hunt_record
 from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts, is_new_problem, name_problem
 from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
@@ -137,7 +137,7 @@ class Hunt(Campaign):
         self._last_number = options.rounds or math.inf
         self._single_faults = None
         if options.single_faults:
-            rounds = boundaries.list_rounds(self.swarm.test, options.rounds)
+            rounds = single_faults.list_rounds(self.swarm.test, options.rounds)
             sys.stderr.write(f"{rounds.summary}\n")
             self._single_faults = rounds.faults
             self._last_number = len(self._single_faults)
@@ -244,8 +244,8 @@ class Hunt(Campaign):
     def _draw(self, number: int, length_s: float) -> tuple[Plan, Draw]:
         if self._single_faults is not None:
             faults = self._single_faults[number - 1]
-            plan = boundaries.with_overlapping_faults(boundaries.with_warm_up(self.swarm.plan), *faults)
-            return plan, Draw(faults=(boundaries.describe_faults(faults),))
+            plan = single_faults.with_overlapping_faults(single_faults.with_warm_up(self.swarm.plan), *faults)
+            return plan, Draw(faults=(single_faults.describe_faults(faults),))
         # Each shard also draws the rounds of the others, so that together they try different things.
         while True:
             self._last_drawn += 1

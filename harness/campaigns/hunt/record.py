@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
-
 import msgspec
 
 from splitbrain.harness.archive.record import Record, RecordedAnomaly, RunConfiguration
@@ -13,10 +10,8 @@ from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing.records import configuration_of, variant_of
+from splitbrain.harness.verdicts.hunt import HuntReport
 from splitbrain.harness.verdicts.verdict import FAILED, Outcome, are_enough_decided
-
-if TYPE_CHECKING:
-    from splitbrain.harness.verdicts.hunt import HuntReport
 
 
 def make_hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "") -> Record:
@@ -44,14 +39,27 @@ def make_hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str 
     has_untried_faults = bool(report.faults_noun) and report.tried < len(report.fault_rows)
     if has_untried_faults and not findings:
         caveat = report.describe_reach()
-    record = _make_record(
-        folder,
-        plan.system,
+    outcome: Outcome
+    if findings:
+        outcome = "violation"
+        headline = findings[0].headline
+    elif report.decided:
+        outcome = "valid"
+        headline = "Nothing found"
+    else:
+        outcome = "untested"
+        headline = "No run proves anything"
+    record = Record(
+        run=folder.name_in_store,
+        at=clock.utc_now().isoformat(timespec="seconds"),
+        outcome=outcome,
+        headline=headline,
+        versions=find_versions(plan.system),
         kind="hunt",
         configuration=describe_hunt_configuration(plan),
         faults=tuple(sorted(plan.nemesis)),
         variant=variant_of(plan),
-        findings=findings,
+        findings=tuple(findings),
         reason=reason,
         caveat=caveat,
         seed=plan.seed,
@@ -82,29 +90,3 @@ def describe_hunt_configuration(plan: Plan) -> RunConfiguration:
     configuration = configuration_of(plan)
     settings = dict(sorted({**configuration.settings, "search": "hunt"}.items()))
     return msgspec.structs.replace(configuration, settings=settings)
-
-
-def _make_record(
-    folder: Run, system: str, *, findings: Sequence[RecordedAnomaly], decided: int, **fields: Any
-) -> Record:
-    """Make a record whose outcome and headline follow from its findings and its number of decided runs."""
-    outcome: Outcome
-    if findings:
-        outcome = "violation"
-        headline = findings[0].headline
-    elif decided:
-        outcome = "valid"
-        headline = "Nothing found"
-    else:
-        outcome = "untested"
-        headline = "No run proves anything"
-    return Record(
-        run=f"{folder.path.parent.name}/{folder.run_id}",
-        at=clock.utc_now().isoformat(timespec="seconds"),
-        outcome=outcome,
-        headline=headline,
-        findings=tuple(findings),
-        decided=decided,
-        versions=find_versions(system),
-        **fields,
-    )

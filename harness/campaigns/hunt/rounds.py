@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import ClassVar, Final
 
 from splitbrain.harness.archive.record import DECIDED
-from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError, Workbench
+from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.op import INTERRUPTED, Op
@@ -110,10 +110,10 @@ class Round(Case[RoundFacts]):
 
     is_always_kept: ClassVar[bool] = False
 
-    def make(self, bench: Workbench) -> CaseResult[RoundFacts]:
+    def make(self, context: WorkerContext) -> CaseResult[RoundFacts]:
         test = resolve(self.plan, base_image=self.base_image)
         try:
-            finished = bench.execute(test, is_search=True)
+            finished = context.execute(test, is_search=True)
         except MistakeInPlanError as mistake:
             if not self.may_be_unsupported:
                 raise
@@ -126,7 +126,7 @@ class Round(Case[RoundFacts]):
         was_stopped = any(op.f == INTERRUPTED for op in events)
         difference = ""
         if self.twice and outcome not in FAILED:
-            difference = _describe_difference(finished, bench)
+            difference = _describe_difference(finished, context)
         facts = RoundFacts(
             broken=_find_broken_promises(finished),
             happened=frozenset(effective_faults),
@@ -144,7 +144,7 @@ class Round(Case[RoundFacts]):
         proves_nothing = outcome not in DECIDED and not finished.result.interrupted
         has_new_problem = proves_nothing and is_new_problem(outcome, finished.result.reason, self.problems)
         is_worth_keeping = has_new_anomaly or has_new_problem or outcome in FAILED
-        result = bench.conclude(finished, facts, is_worth_keeping=is_worth_keeping)
+        result = context.conclude(finished, facts, is_worth_keeping=is_worth_keeping)
         if facts.broken:
             return result
         if facts.difference:  # no verdict of such a simulation can be trusted
@@ -225,9 +225,9 @@ def _find_broken_promises(finished: FinishedRun) -> tuple[BrokenPromise, ...]:
     return tuple(broken)
 
 
-def _describe_difference(first: FinishedRun, bench: Workbench) -> str:
+def _describe_difference(first: FinishedRun, context: WorkerContext) -> str:
     """Repeat a run. Returns a sentence about the first difference; "" if the two are equal."""
-    second = bench.repeat(first)
+    second = context.repeat(first)
     if (first.digest, first.history_digest) == (second.digest, second.history_digest):
         return ""
     if first.history is not None and second.history is not None:
@@ -238,8 +238,8 @@ def _describe_difference(first: FinishedRun, bench: Workbench) -> str:
                     f" {_describe_event(other)} in the second"
                 )
     # The histories are equal, but not what happened on the loop. Two more runs, recorded this time, show where.
-    third = bench.repeat(first, "everything").recording
-    fourth = bench.repeat(first, "everything").recording
+    third = context.repeat(first, "everything").recording
+    fourth = context.repeat(first, "everything").recording
     if third is not None and fourth is not None:
         difference = compare(third, fourth)
         if difference is not None:

@@ -19,8 +19,8 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import join_words
+from splitbrain.harness.campaigns.hunt.balancer import Balancer
 from splitbrain.harness.campaigns.hunt.crash_points import Crash, CrashPointCatalog
-from splitbrain.harness.campaigns.hunt.dealer import Dealer
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
 from splitbrain.harness.faults.blind_spots import BUGS, describe_blind_spots
 from splitbrain.harness.faults.catalogue import available_faults, find_fault, general_faults
@@ -158,7 +158,7 @@ class Swarm:
         self._more_faults = MORE_ON_REAL_NODES if has_long_rounds else 0
 
         # What they have drawn.
-        self._dealer = Dealer()
+        self._balancer = Balancer()
         self._rounds = 0
 
         # What their results have shown.
@@ -324,25 +324,25 @@ class Swarm:
         """
         self._rounds += 1
         random = Streams(seed).stream("swarm")
-        hand: list[Hashable] = []
-        workload = self._deal_workload(hand)
+        picks: list[Hashable] = []
+        workload = self._choose_workload(picks)
         test = self._workloads[workload.value]
-        crashes = self._deal_crashes(test, hand)
+        crashes = self._choose_crashes(test, picks)
         if crashes:
             # The first episode replaces the leader. What a crash did to a follower often shows only once it leads.
             fault_names = self.fault_names[:1]
         else:
-            fault_names = self._deal_faults(test, self._count_faults(length_s), hand)
+            fault_names = self._choose_faults(test, self._count_faults(length_s), picks)
 
         plan = reopen(test.plan, self._typed_options)
         avoided = self._crash_points.find_settings_without(crashes)
-        plan, settings = self._deal_settings(plan, avoided, hand)
+        plan, settings = self._choose_settings(plan, avoided, picks)
         columns = [workload, *settings]
 
         changes: dict[str, Any] = {"seed": seed, "time_limit_s": length_s}
         loads = self._weigh_loads()
         if loads:
-            load = self._dealer.deal(loads, hand)
+            load = self._balancer.choose(loads, picks)
             columns.append(load)
             changes["rate"] = float(load.value)
         if self._uses_episodes:
@@ -357,7 +357,7 @@ class Swarm:
         if self._crash_kinds:
             changes["watch_files"] = bool(crashes) or self._crash_points.wants_to_watch(settings)
         if test.environment.is_simulated:
-            changes["world"] = self._deal_world(plan.world, hand, random)
+            changes["world"] = self._choose_world(plan.world, picks, random)
         else:
             changes["op_timeout_s"] = self._choose_op_timeout_s(plan)
             changes["stop_on_violation"] = plan.stop_on_violation or self._may_stop(test, plan, fault_names, crashes)
@@ -391,8 +391,8 @@ class Swarm:
             kinds |= self._find_kinds(name)
         return find_promised(test, kinds) == find_judged(test)
 
-    def _deal_faults(self, test: Test, count: int, hand: list[Hashable]) -> list[str]:
-        """Deal up to `count` episodes or kinds of faults, under which together something is still promised."""
+    def _choose_faults(self, test: Test, count: int, picks: list[Hashable]) -> list[str]:
+        """Choose up to `count` episodes or kinds of faults, under which together something is still promised."""
         if self.plan.faults is not None:
             return self.fault_names
         names: list[str] = []
@@ -404,20 +404,20 @@ class Swarm:
                     weights[name] = find_episode(name).weight if self._uses_episodes else 1.0
             if not weights:
                 break
-            dealt = self._dealer.deal(weights, hand)
-            names.append(dealt)
-            kinds |= self._find_kinds(dealt)
+            next_name = self._balancer.choose(weights, picks)
+            names.append(next_name)
+            kinds |= self._find_kinds(next_name)
         return names
 
-    def _deal_crashes(self, test: Test, hand: list[Hashable]) -> list[Crash]:
+    def _choose_crashes(self, test: Test, picks: list[Hashable]) -> list[Crash]:
         if self._rounds % CRASH_EVERY != 0:
             return []
         kinds = [kind for kind in self._crash_kinds if self._is_promised(test, {kind})]
         weights = self._crash_points.weigh(kinds)
         if not weights:
             return []
-        hand.append(CRASH_POINTS)
-        return [self._dealer.deal(weights, []) for _ in range(CRASHES_PER_ROUND)]
+        picks.append(CRASH_POINTS)
+        return [self._balancer.choose(weights, []) for _ in range(CRASHES_PER_ROUND)]
 
     def _plan_crashes(self, crashes: Sequence[Crash], length_s: float, random: Random) -> list[PlannedFault]:
         """Arm the crashes one after another, so that the cluster can take new writes between them."""
@@ -428,7 +428,7 @@ class Swarm:
             faults.append(crash.plan(at_s=round(at_s, 3), duration_s=round(gap_s / 10, 3)))
         return faults
 
-    def _deal_workload(self, hand: list[Hashable]) -> Column:
+    def _choose_workload(self, picks: list[Hashable]) -> Column:
         weights = self._weigh_workloads()
         if not weights:
             offered = ", ".join(sorted(self._supported or ())) or "nothing"
@@ -437,18 +437,18 @@ class Swarm:
             has_never_worked = self._decided_workloads and column.value not in self._decided_workloads
             if has_never_worked and self._undecided[column.value] >= UNDECIDED_MAX:
                 del weights[column]
-        return self._dealer.deal(weights, hand)
+        return self._balancer.choose(weights, picks)
 
-    def _deal_settings(
-        self, plan: Plan, avoided: Collection[Column], hand: list[Hashable]
+    def _choose_settings(
+        self, plan: Plan, avoided: Collection[Column], picks: list[Hashable]
     ) -> tuple[Plan, list[Column]]:
-        """Give each server setting a value. An `avoided` one is dealt only if the setting has no other."""
+        """Give each server setting a value. An `avoided` one is chosen only if the setting has no other."""
         options = dict(plan.options)
         chosen: dict[ChoicePlaceholder, str] = {}
         columns = []
         for setting in self._settings:
             candidates = [column for column in setting.values if column not in avoided] or list(setting.values)
-            column = self._dealer.deal(dict.fromkeys(candidates, 1.0), hand)
+            column = self._balancer.choose(dict.fromkeys(candidates, 1.0), picks)
             columns.append(column)
             if isinstance(setting.source, ChoicePlaceholder):
                 chosen[setting.source] = str(setting.values[column])
@@ -456,11 +456,11 @@ class Swarm:
                 options[setting.source] = setting.values[column]
         return with_values(msgspec.structs.replace(plan, options=options), chosen), columns
 
-    def _deal_world(self, world: dict[str, Setting], hand: list[Hashable], random: Random) -> dict[str, Setting]:
+    def _choose_world(self, world: dict[str, Setting], picks: list[Hashable], random: Random) -> dict[str, Setting]:
         """Choose the order in which the simulation runs callbacks, unless the user has."""
         if "scheduler" in world:
             return world
-        scheduler = self._dealer.deal(SCHEDULERS, hand)
+        scheduler = self._balancer.choose(SCHEDULERS, picks)
         if scheduler == "pct":
             return {**world, "scheduler": scheduler, "pct_depth": random.choice(PCT_DEPTHS)}
         return {**world, "scheduler": scheduler}

@@ -17,7 +17,7 @@ import msgspec
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import Expect, Record, name_faults, name_night
 from splitbrain.harness.base import clock
-from splitbrain.harness.campaigns.cases import Case, CaseResult, Workbench
+from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import (
@@ -51,9 +51,9 @@ class NightCase(Case[None]):
     finds: tuple[str, ...] = ()
     configuration: int = 0
 
-    def make(self, bench: Workbench) -> CaseResult[None]:
-        finished = bench.execute(resolve(self.plan, base_image=self.base_image))
-        return self.compare(finished.result, bench.conclude(finished, is_worth_keeping=True))
+    def make(self, context: WorkerContext) -> CaseResult[None]:
+        finished = context.execute(resolve(self.plan, base_image=self.base_image))
+        return self.compare(finished.result, context.conclude(finished, is_worth_keeping=True))
 
     def compare(self, judged: Result, result: CaseResult[None]) -> CaseResult[None]:
         """Say in the case's result whether the run is evidence, and whether it is a surprise."""

@@ -16,6 +16,8 @@ INSTEAD = {
     r"in doubt": "indeterminate",
     r"tangles?|knots?": "cycle, or strongly connected component",
     r"strands?": "process timeline",
+    r"dealers?": "balancer",
+    r"workbench": "worker context",
     r"how-manieth": "nth",
     r"cannot be had": "is not available",
     r"admits? (?:an|no) order": "linearizable, or not linearizable",

@@ -14,7 +14,7 @@ from msgspec import structs
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.evidence import NightEvidence, find_gaps
 from splitbrain.harness.archive.jobs import Job
-from splitbrain.harness.archive.receipts import Receipt
+from splitbrain.harness.archive.manifests import Manifest
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.campaigns.night import matrix
@@ -148,40 +148,40 @@ def test_shards_without_a_seed_take_it_from_the_environment_if_they_can(monkeypa
     assert plan_arguments.parse_fields(["--runs", "2", "--shard", "1/2"])[1]["seed"] == 41
 
 
-def make_receipt(number, day, campaign="a", **fields):
+def make_manifest(number, day, campaign="a", **fields):
     began = datetime(2026, 12, day, tzinfo=UTC)
     fields = {"series": campaign, "count": 2, "is_complete": True, **fields}
-    return Receipt(campaign=campaign, began=began, number=number, **fields)
+    return Manifest(campaign=campaign, began=began, number=number, **fields)
 
 
-def make_job(name, *receipts):
-    by_path = {f"receipts/{position}": shard_receipt for position, shard_receipt in enumerate(receipts)}
-    return Job(Path(name), receipts=by_path)
+def make_job(name, *manifests):
+    by_path = {f"manifests/{position}": shard_manifest for position, shard_manifest in enumerate(manifests)}
+    return Job(Path(name), manifests=by_path)
 
 
 @pytest.mark.parametrize(
-    ("receipts", "excuses_findings", "codes"),
+    ("manifests", "excuses_findings", "codes"),
     [
-        ([make_receipt(2, 1, exit_code=1)], False, [1]),
-        ([make_receipt(2, 1, exit_code=1)], True, []),
-        ([make_receipt(2, 1, exit_code=1, failed_runs=1)], True, [255]),
-        ([make_receipt(2, 1, exit_code=2)], False, [2]),
-        ([make_receipt(2, 1, exit_code=2, provisional_codes=(2,))], False, []),
-        ([make_receipt(2, 1, exit_code=255), make_receipt(2, 2)], False, []),
-        ([make_receipt(2, 1), make_receipt(2, 2, is_complete=False)], False, [2]),
-        ([make_receipt(1, 2, "b"), make_receipt(2, 2, "b")], False, [2]),
+        ([make_manifest(2, 1, exit_code=1)], False, [1]),
+        ([make_manifest(2, 1, exit_code=1)], True, []),
+        ([make_manifest(2, 1, exit_code=1, failed_runs=1)], True, [255]),
+        ([make_manifest(2, 1, exit_code=2)], False, [2]),
+        ([make_manifest(2, 1, exit_code=2, provisional_codes=(2,))], False, []),
+        ([make_manifest(2, 1, exit_code=255), make_manifest(2, 2)], False, []),
+        ([make_manifest(2, 1), make_manifest(2, 2, is_complete=False)], False, [2]),
+        ([make_manifest(1, 2, "b"), make_manifest(2, 2, "b")], False, [2]),
     ],
 )
-def test_the_receipts_beside_a_good_first_shard_decide_the_exit_codes(receipts, excuses_findings, codes):
+def test_the_manifests_beside_a_good_first_shard_decide_the_exit_codes(manifests, excuses_findings, codes):
     gaps = find_gaps(
-        NightEvidence([make_job("jobs", make_receipt(1, 1), *receipts)], excuses_findings=excuses_findings)
+        NightEvidence([make_job("jobs", make_manifest(1, 1), *manifests)], excuses_findings=excuses_findings)
     )
     assert [gap.exit_code for gap in gaps] == codes
 
 
 def test_a_night_with_other_seeds_replaces_a_killed_one_only_in_its_store():
-    killed = make_receipt(1, 1, "a", series="night", count=1, is_complete=False)
-    later = make_receipt(1, 2, "b", series="night", count=1)
+    killed = make_manifest(1, 1, "a", series="night", count=1, is_complete=False)
+    later = make_manifest(1, 2, "b", series="night", count=1)
     assert not find_gaps(NightEvidence([make_job("one", killed, later)]))
     gaps = find_gaps(NightEvidence([make_job("one", killed), make_job("two", later)]))
     assert [gap.clause for gap in gaps] == ["job one is unfinished"]
@@ -193,6 +193,15 @@ def test_a_campaign_of_an_earlier_summary_is_not_judged_again():
     for number in (1, 2):
         assert run_command(f"run {SHORT} --runs 1 --seed 5 --shard {number}/2 --store jobs") == 0
     assert run_command("runs summary jobs") == 0
+
+
+def test_the_manifests_that_an_earlier_version_wrote_still_count(capsys):
+    assert run_command(f"run {SHORT} --runs 2 --seed 1 --shard 1/2 --store jobs") == 0
+    (manifest,) = Path("jobs").glob("manifests/2*/manifest.json")
+    manifest.rename(manifest.with_name("receipt.json"))
+    Path("jobs/manifests").rename("jobs/receipts")
+    assert run_command("runs summary jobs") == 2
+    assert "Incomplete night: shard 2/2 is missing\n" in capsys.readouterr().out
 
 
 def test_a_late_shard_completes_the_campaign_in_its_store():
@@ -242,7 +251,7 @@ TINY = "nodes = 3, seed = 1, time_limit_s = 0.3, quiet_s = 0.2, concurrency = 3,
 
 
 def test_a_night_names_the_hunt_whose_round_failed(monkeypatch, capsys):
-    def make(self, _bench):
+    def make(self, _context):
         if self.number == 2:
             return CaseResult(outcome="infrastructure", reason="The server did not start.")
         return CaseResult(outcome="valid", is_decided=True)

@@ -26,7 +26,7 @@ options = { replication = "sync" }
 """
 SINGLE = ["run", "--nodes", "3", "--time-limit", "1", "--quiet-period", "0.2", "--nemesis", "none", "--seed", "1"]
 JOBS = ["jobs/1", "jobs/2", "jobs/seeds", "jobs/single"]
-EVIDENCE = {"receipt.json", "record.jsonl", "plan.json", "verdict.json", "history.jsonl.gz"}
+EVIDENCE = {"manifest.json", "record.jsonl", "plan.json", "verdict.json", "history.jsonl.gz"}
 
 
 def cut(path):
@@ -81,17 +81,17 @@ def test_no_piece_of_evidence_can_be_removed_or_damaged_unnoticed(capsys):
         return " ".join(gap.subject for gap in gaps)
 
     folders = sorted(Path("jobs").glob("*/*/2*/"))
-    assert len(folders) == 7 + 3, "seven runs and three receipts"
+    assert len(folders) == 7 + 3, "seven runs and three manifests"
     for folder in folders:
-        is_receipt = folder.parent.name == "receipts"
-        named = str(folder.parent.parent) if is_receipt else str(folder)
+        is_manifest = folder.parent.name == "manifests"
+        named = str(folder.parent.parent) if is_manifest else str(folder)
         for path in sorted(folder.iterdir()):
             if path.name in EVIDENCE:
                 for name, damage in DAMAGES.items():
                     assert named in find_gaps(path, damage), f"{path} was {name}"
             elif path.is_file() and "single" in path.parts:
                 assert not find_gaps(path, Path.unlink), f"{path} is no evidence"
-        if folder.parts[1:3] != ("seeds", "receipts"):  # without a receipt, they are two single runs
+        if folder.parts[1:3] != ("seeds", "manifests"):  # without a manifest, they are two single runs
             assert str(folder.parent.parent) in find_gaps(folder, shutil.rmtree), f"{folder} was removed"
     for job in JOBS:
         assert f"job {job}" in find_gaps(Path(job), shutil.rmtree)

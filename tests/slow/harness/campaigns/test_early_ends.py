@@ -52,12 +52,12 @@ class DiesOnce(Case[None]):
     def is_simulated(self):
         return False
 
-    def make(self, bench):
+    def make(self, context):
         if not self.has_died.exists():
             self.has_died.touch()
-            execute(resolve(self.plan), bench.run.path)
+            execute(resolve(self.plan), context.run.path)
             os.kill(os.getpid(), signal.SIGKILL)
-        return super().make(bench)
+        return super().make(context)
 
 
 def run_dying(tmp_path, *words):

@@ -5,8 +5,8 @@ from collections import namedtuple
 import msgspec
 import pytest
 
-from splitbrain.harness.campaigns.hunt.boundaries import (
-    find_boundaries,
+from splitbrain.harness.campaigns.hunt.single_faults import (
+    find_injection_points,
     list_single_faults,
     pick_evenly,
     with_overlapping_faults,
@@ -105,7 +105,7 @@ def logs_before(logs, time_s):
 
 def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
-    faults = list_single_faults(find_boundaries(plan), ("kill", "power", "partition"), 0.2)
+    faults = list_single_faults(find_injection_points(plan), ("kill", "power", "partition"), 0.2)
     reference_logs = run_plan(with_reference_fault(plan)).logs
     for fault in pick_evenly(faults, 12):
         judged = run_plan(with_overlapping_faults(plan, fault))
@@ -118,7 +118,7 @@ def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
 
 def test_a_fault_at_the_end_of_the_main_phase_is_recorded_and_lifted():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
-    last = list_single_faults(find_boundaries(plan), ("kill",), 0.2)[-1]
+    last = list_single_faults(find_injection_points(plan), ("kill",), 0.2)[-1]
     judged = run_plan(with_overlapping_faults(plan, last))
     (window,) = judged.result.faults
     assert window.proven

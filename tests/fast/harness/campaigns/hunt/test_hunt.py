@@ -333,16 +333,16 @@ def test_a_night_reports_what_its_hunts_find(tmp_path, monkeypatch, capsys):
 def test_a_night_that_is_killed_before_a_hunt_has_recorded_that_it_planned_one(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("night.toml").write_text(NIGHT)
-    receipts = []
+    manifests = []
 
-    def read_receipts_once(case, _store):
-        if not receipts:
-            receipts.extend(json.loads(path.read_text()) for path in Path().glob("store/receipts/2*/*.json"))
+    def read_manifests_once(case, _store):
+        if not manifests:
+            manifests.extend(json.loads(path.read_text()) for path in Path().glob("store/manifests/2*/*.json"))
         return valid_result(case)
 
-    make_cases_here(monkeypatch, read_receipts_once)
+    make_cases_here(monkeypatch, read_manifests_once)
     assert main(["nightly", "night.toml", "--store", "store"]) == 0
-    assert [receipt["is_complete"] for receipt in receipts] == [False, False]
+    assert [manifest["is_complete"] for manifest in manifests] == [False, False]
 
 
 # ── what it says ─────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.archive.store import open_run
-from splitbrain.harness.campaigns.hunt.boundaries import (
+from splitbrain.harness.campaigns.hunt.rounds import Round
+from splitbrain.harness.campaigns.hunt.single_faults import (
     describe_faults,
-    find_boundaries,
+    find_injection_points,
     list_single_faults,
     with_overlapping_faults,
 )
-from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.testing import run_plan
@@ -62,7 +62,7 @@ def test_a_finding_is_reduced_to_a_plan_that_run_takes(tmp_path, capsys):
 def test_single_faults_hit_every_use_of_every_disk(tmp_path, capsys):
     words = SHORT.replace("--round-time 0.8", "--round-time 0.5")
     plan = resolve({"nodes": 3, "time_limit_s": 0.5, "rate": 80.0, "concurrency": 3}).plan
-    assert {boundary.event for boundary in find_boundaries(plan)} >= {"append", "sync", "send", "sent"}
+    assert {point.event for point in find_injection_points(plan)} >= {"append", "sync", "send", "sent"}
     command = f"hunt {words} --nemesis power --single-faults --seed 3 --json --store {tmp_path}"
     code = main([*command.split(), "--rounds", "6"])
     captured = capsys.readouterr()
@@ -115,7 +115,7 @@ def test_a_bug_that_no_crash_at_a_disk_shows_is_found_by_one_at_a_message():
         }
     ).plan
     kills = {"kill at the disk": [], "kill at a message": []}
-    for fault in list_single_faults(find_boundaries(plan), ("kill",), 0.2):
+    for fault in list_single_faults(find_injection_points(plan), ("kill",), 0.2):
         kills[describe_faults((fault,))].append(fault)
 
     def breaks(fault):

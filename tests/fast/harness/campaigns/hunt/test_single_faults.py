@@ -1,11 +1,11 @@
-"""The boundaries at which single faults are injected, without duplicates."""
+"""The injection points at which single faults are injected, without duplicates."""
 
 from itertools import combinations
 
 import pytest
 
-from splitbrain.harness.campaigns.hunt.boundaries import (
-    BoundaryCollector,
+from splitbrain.harness.campaigns.hunt.single_faults import (
+    PointCollector,
     describe_faults,
     list_single_faults,
     pick_evenly,
@@ -33,12 +33,12 @@ class FakeCluster:
 
 
 @pytest.fixture
-def boundaries(monkeypatch):
+def points(monkeypatch):
     """n1 writes, syncs, and sends a message to n2 and to a client. Then n2 answers."""
     now_ns = [0]
     cluster = FakeCluster()
-    monkeypatch.setattr("splitbrain.harness.campaigns.hunt.boundaries.now_ns", lambda: now_ns[0])
-    collector = BoundaryCollector()
+    monkeypatch.setattr("splitbrain.harness.campaigns.hunt.single_faults.now_ns", lambda: now_ns[0])
+    collector = PointCollector()
     collector.on_cluster(cluster)
     cluster.emit("n1", "append", "wal")
     collector.on_phase("main")
@@ -58,11 +58,11 @@ def boundaries(monkeypatch):
         cluster.emit(node, event, text)
     collector.on_phase("heal")
     cluster.emit("n2", "append", "wal")
-    return collector.list_boundaries()
+    return collector.list_points()
 
 
-def test_disk_calls_and_messages_of_the_main_phase_are_boundaries(boundaries):
-    rows = [(boundary.event, boundary.node, boundary.count, boundary.link) for boundary in boundaries]
+def test_disk_calls_and_messages_of_the_main_phase_are_injection_points(points):
+    rows = [(point.event, point.node, point.count, point.link) for point in points]
     assert rows == [
         ("append", "n1", 1, None),
         ("sync", "n1", 1, None),
@@ -73,11 +73,11 @@ def test_disk_calls_and_messages_of_the_main_phase_are_boundaries(boundaries):
         ("send", "n2", 1, ("n2", "n1")),
         ("sent", "n2", 1, ("n2", "n1")),
     ]
-    assert [boundary.is_last for boundary in boundaries] == [False] * 5 + [True, False, True]
+    assert [point.is_last for point in points] == [False] * 5 + [True, False, True]
 
 
-def test_a_kill_after_a_message_is_skipped_if_the_next_effect_follows_at_once(boundaries):
-    kills = [fault.after for fault in list_single_faults(boundaries, ("kill",), 0.1)]
+def test_a_kill_after_a_message_is_skipped_if_the_next_effect_follows_at_once(points):
+    kills = [fault.after for fault in list_single_faults(points, ("kill",), 0.1)]
     assert [(after.event, after.node, after.count) for after in kills] == [
         ("append", "n1", 1),
         ("sync", "n1", 1),
@@ -89,20 +89,20 @@ def test_a_kill_after_a_message_is_skipped_if_the_next_effect_follows_at_once(bo
     ]
 
 
-def test_links_between_nodes_are_cut_both_ways_before_and_after_each_message(boundaries):
-    cuts = [(fault.after.event, fault.cuts) for fault in list_single_faults(boundaries, ("partition",), 0.1)]
+def test_links_between_nodes_are_cut_both_ways_before_and_after_each_message(points):
+    cuts = [(fault.after.event, fault.cuts) for fault in list_single_faults(points, ("partition",), 0.1)]
     forward = (("n1", "n2"), ("n2", "n1"))
     backward = (("n2", "n1"), ("n1", "n2"))
     assert cuts == [("send", forward), ("sent", forward), ("send", backward), ("sent", backward)]
-    assert {describe_faults((fault,)) for fault in list_single_faults(boundaries, KINDS, 0.1)} == {
+    assert {describe_faults((fault,)) for fault in list_single_faults(points, KINDS, 0.1)} == {
         "kill at the disk",
         "kill at a message",
         "partition at a message",
     }
 
 
-def test_pairs_are_drawn_each_once_and_in_order(boundaries):
-    faults = list_single_faults(boundaries, KINDS, 0.1)
+def test_pairs_are_drawn_each_once_and_in_order(points):
+    faults = list_single_faults(points, KINDS, 0.1)
     all_pairs = list(combinations(range(len(faults)), 2))
     drawn = sample_pairs(faults, 1000, Streams(1).stream("p"))
     everything = [(faults.index(first), faults.index(second)) for first, second in drawn]
@@ -116,8 +116,8 @@ def test_pairs_are_drawn_each_once_and_in_order(boundaries):
     assert sample_pairs(faults, 0, Streams(1).stream("p")) == []
 
 
-def test_a_subset_of_the_faults_is_spread_evenly(boundaries):
-    faults = list_single_faults(boundaries, KINDS, 0.1)
+def test_a_subset_of_the_faults_is_spread_evenly(points):
+    faults = list_single_faults(points, KINDS, 0.1)
     assert pick_evenly(faults, 100) == faults
     assert pick_evenly([], 3) == []
     assert pick_evenly(faults, 2) == [faults[0], faults[len(faults) // 2]]

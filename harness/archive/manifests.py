@@ -1,6 +1,6 @@
 """What a campaign plans, written before it starts, and what it made and exited with, added when it ends.
 
-Each campaign, and each shard of one, leaves `receipts/<utc time>-<id>/receipt.json` in its store. The receipt lies
+Each campaign, and each shard of one, leaves `manifests/<utc time>-<id>/manifest.json` in its store. The manifest lies
 where a run would, since CI templates upload only run directories. `evidence.py` compares it with what is there.
 """
 
@@ -13,11 +13,13 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run
 
-FAMILY: Final = "receipts"
-RECEIPT: Final = "receipt.json"
+FAMILY: Final = "manifests"
+MANIFEST: Final = "manifest.json"
+FILE_NAMES: Final = {FAMILY: MANIFEST, "receipts": "receipt.json"}
+"""The name of the file, by the family of its folder. The second is what earlier versions wrote."""
 
 
-class Receipt(msgspec.Struct, frozen=True, kw_only=True):
+class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """The plan and the progress of one shard. A campaign that is not divided is shard 1 of 1.
 
     Attributes:
@@ -55,21 +57,28 @@ class Receipt(msgspec.Struct, frozen=True, kw_only=True):
         return self.campaign, self.count
 
 
-def write_receipt(folder: Run, receipt: Receipt) -> None:
-    """Write or replace the receipt of a folder of the family `FAMILY`."""
-    folder.write(RECEIPT, msgspec.json.encode(receipt) + b"\n")
+def is_manifest_folder(folder: str) -> bool:
+    """Whether a directory `<family>/<run>` of a store should hold a manifest."""
+    family, _, _name = folder.partition("/")
+    return family in FILE_NAMES
+
+
+def write_manifest(folder: Run, manifest: Manifest) -> None:
+    """Write or replace the manifest of a folder of the family `FAMILY`."""
+    folder.write(MANIFEST, msgspec.json.encode(manifest) + b"\n")
 
 
 def write_exit_code(folder: Run, exit_code: int) -> None:
-    """Correct the exit code on a receipt: a command may know more than its campaign did."""
-    receipt = read_receipt(folder)
-    if receipt is not None and receipt.exit_code != exit_code:
-        write_receipt(folder, msgspec.structs.replace(receipt, exit_code=exit_code))
+    """Correct the exit code on a manifest: a command may know more than its campaign did."""
+    manifest = read_manifest(folder)
+    if manifest is not None and manifest.exit_code != exit_code:
+        write_manifest(folder, msgspec.structs.replace(manifest, exit_code=exit_code))
 
 
-def read_receipt(folder: Run) -> Receipt | None:
-    """Read the receipt in a folder; None if it is missing or damaged."""
+def read_manifest(folder: Run) -> Manifest | None:
+    """Read the manifest in a folder; None if it is missing or damaged."""
+    name = FILE_NAMES.get(folder.path.parent.name, MANIFEST)
     try:
-        return msgspec.json.decode(folder.read_optional(RECEIPT), type=Receipt)
+        return msgspec.json.decode(folder.read_optional(name), type=Manifest)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         return None

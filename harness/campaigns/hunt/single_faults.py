@@ -1,14 +1,14 @@
-"""Lists the boundaries of a run: the moments at which a single fault can make a difference.
+"""Lists the injection points of a run: the moments at which a single fault can make a difference.
 
 A node affects the world only through its disk and its messages. Killing it anywhere between two such effects is the
 same as killing it just before the second. So it is enough to kill it before each disk access, before each message, and
 after a message if nothing else follows in the same instant. A link is cut before a message, which is then lost, and
 after it, so that the message arrives and its answer doesn't.
 
-    faults = list_single_faults(find_boundaries(plan), ("kill", "partition"), duration_s=0.2)
+    faults = list_single_faults(find_injection_points(plan), ("kill", "partition"), duration_s=0.2)
 
-A boundary is identified by counting events in the main phase, such as "the 7th sync of n2". The counted run has a fault
-that never triggers, so a run with a real fault matches it step by step up to the boundary.
+A point is identified by counting events in the main phase, such as "the 7th sync of n2". The counted run has a fault
+that never triggers, so a run with a real fault matches it step by step up to the point.
 
 A round begins with a warm-up, which gives it the successes that a valid run needs. These cannot come after the faults,
 because later writes would overwrite the damage before the final reads see it.
@@ -41,13 +41,13 @@ from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.edits import unit_s, with_faults
 from splitbrain.harness.verdicts.verdict import FAILED
 
-"""The kinds of faults that can be placed at a boundary."""
+"""The kinds of faults that can be placed at an injection point."""
 UNREACHABLE_COUNT: Final = 1_000_000_000
 """A count of events that no run reaches."""
 
 
 @dataclass(frozen=True, slots=True)
-class Boundary:
+class InjectionPoint:
     """A moment at which a fault can be triggered.
 
     Attributes:
@@ -70,18 +70,18 @@ def now_ns() -> int:
     return round(asyncio.get_running_loop().time() * 1e9)
 
 
-class BoundaryCollector(Observer):
-    """Collects the boundaries of a run, after the first `warm_up_s` of its main phase."""
+class PointCollector(Observer):
+    """Collects the injection points of a run, after the first `warm_up_s` of its main phase."""
 
     def __init__(self, warm_up_s: float = 0.0) -> None:
         self._warm_up_ns = round(warm_up_s * 1e9)
         self._warm_up_end_ns = 0
         self._counting = False
-        self._seen: list[tuple[int, Boundary]] = []  # with its virtual time; `is_last` is not known yet
+        self._seen: list[tuple[int, InjectionPoint]] = []  # with its virtual time; `is_last` is not known yet
         self._counts: Counter[tuple[str, str]] = Counter()  # by (event, node)
 
     def on_cluster(self, cluster: Cluster) -> None:
-        """Start listening to the nodes. A cluster that cannot be observed has no boundaries."""
+        """Start listening to the nodes. A cluster that cannot be observed has no points."""
         if not isinstance(cluster, ObservesNodes):
             return
         nodes = cluster.nodes
@@ -96,8 +96,8 @@ class BoundaryCollector(Observer):
                 return
             # The detail of a message is its receiver, which may be a client.
             link = (node, detail) if is_message and detail in nodes else None
-            boundary = Boundary(event=event, node=node, count=self._counts[event, node], link=link, is_last=False)
-            self._seen.append((now_ns(), boundary))
+            point = InjectionPoint(event=event, node=node, count=self._counts[event, node], link=link, is_last=False)
+            self._seen.append((now_ns(), point))
 
         cluster.listen(count_event)
 
@@ -107,48 +107,48 @@ class BoundaryCollector(Observer):
         if self._counting:
             self._warm_up_end_ns = now_ns() + self._warm_up_ns
 
-    def list_boundaries(self) -> list[Boundary]:
-        """Return the boundaries in order of time."""
-        boundaries = []
+    def list_points(self) -> list[InjectionPoint]:
+        """Return the points in order of time."""
+        points = []
         next_event_ns: dict[str, int] = {}  # by node
-        for at_ns, boundary in reversed(self._seen):
-            is_last = next_event_ns.get(boundary.node) != at_ns
-            boundaries.append(dataclasses.replace(boundary, is_last=is_last))
-            next_event_ns[boundary.node] = at_ns
-        boundaries.reverse()
-        return boundaries
+        for at_ns, point in reversed(self._seen):
+            is_last = next_event_ns.get(point.node) != at_ns
+            points.append(dataclasses.replace(point, is_last=is_last))
+            next_event_ns[point.node] = at_ns
+        points.reverse()
+        return points
 
 
 @dataclass(frozen=True)
 class SingleFaultRounds:
-    """The faults of each round, and a line for the user that counts the boundaries and the faults."""
+    """The faults of each round, and a line for the user that counts the points and the faults."""
 
     faults: list[tuple[PlannedFault, ...]]
     summary: str
 
 
 def list_rounds(test: Test, round_count: int | None) -> SingleFaultRounds:
-    """List the faults of each round: one fault at every boundary of a run without faults.
+    """List the faults of each round: one fault at every injection point of a run without faults.
 
     Args:
-        round_count: None for one round at each boundary. With fewer rounds than that, the faults are thinned
+        round_count: None for one round at each point. With fewer rounds than that, the faults are thinned
             out evenly. With more, random pairs follow.
 
     Raises:
-        UsageError: The test is not simulated, it has a kind of fault that is not instant, or it has no boundary.
+        UsageError: The test is not simulated, it has a kind of fault that is not instant, or it has no point.
     """
     plan = test.plan
     kinds = _choose_kinds(test)
-    boundaries = find_boundaries(with_warm_up(plan), _warm_up_s(plan))
-    all_faults = list_single_faults(boundaries, kinds, duration_s=2 * unit_s(plan))
+    points = find_injection_points(with_warm_up(plan), _warm_up_s(plan))
+    all_faults = list_single_faults(points, kinds, duration_s=2 * unit_s(plan))
     if not all_faults:
         raise UsageError(f"--single-faults found no place for a fault of the kinds {', '.join(kinds)} in this run.")
     round_count = round_count or len(all_faults)
     singles = [(fault,) for fault in pick_evenly(all_faults, round_count)]
     pairs = sample_pairs(all_faults, round_count - len(singles), Streams(plan.seed).stream("pairs"))
 
-    disk_accesses = sum(boundary.event in DISK_EVENTS for boundary in boundaries)
-    messages = sum(boundary.event == SEND for boundary in boundaries)
+    disk_accesses = sum(point.event in DISK_EVENTS for point in points)
+    messages = sum(point.event == SEND for point in points)
     summary = (
         f"{disk_accesses} disk accesses, {messages} messages, {' and '.join(kinds)}: "
         f"{len(singles)} of {len(all_faults)} single faults, {len(pairs)} pairs"
@@ -182,17 +182,17 @@ def _warm_up_s(plan: Plan) -> float:
     return round(2 * SUCCESSES_MIN / plan.rate, 3)  # twice as long as needed, since some operations fail
 
 
-def find_boundaries(plan: Plan, warm_up_s: float = 0.0) -> list[Boundary]:
-    """Run the plan without faults, and return its boundaries after the first `warm_up_s`, in order.
+def find_injection_points(plan: Plan, warm_up_s: float = 0.0) -> list[InjectionPoint]:
+    """Run the plan without faults, and return its injection points after the first `warm_up_s`, in order.
 
     Raises:
         InfrastructureError: That run failed.
     """
-    collector = BoundaryCollector(warm_up_s)
+    collector = PointCollector(warm_up_s)
     result = execute_in_scratch(resolve(with_reference_fault(plan)), [collector]).result
     if result.outcome in FAILED:
         raise InfrastructureError(f"The run without faults failed: {result.reason}")
-    return collector.list_boundaries()
+    return collector.list_points()
 
 
 def with_reference_fault(plan: Plan) -> Plan:
@@ -201,25 +201,25 @@ def with_reference_fault(plan: Plan) -> Plan:
     return with_faults(plan, (never,))
 
 
-def list_single_faults(boundaries: Sequence[Boundary], kinds: Sequence[str], duration_s: float) -> list[PlannedFault]:
+def list_single_faults(points: Sequence[InjectionPoint], kinds: Sequence[str], duration_s: float) -> list[PlannedFault]:
     """List every possible single fault, in the order in which they would trigger.
 
     Args:
-        boundaries: The boundaries of the run without faults.
+        points: The injection points of the run without faults.
         kinds: Instant kinds of faults (`FaultKind.is_instant`).
     """
-    return [fault for boundary in boundaries for fault in _faults_at(boundary, kinds, duration_s)]
+    return [fault for point in points for fault in _faults_at(point, kinds, duration_s)]
 
 
-def _faults_at(boundary: Boundary, kinds: Sequence[str], duration_s: float) -> Iterator[PlannedFault]:
-    after = Trigger(event=boundary.event, node=boundary.node, count=boundary.count)
+def _faults_at(point: InjectionPoint, kinds: Sequence[str], duration_s: float) -> Iterator[PlannedFault]:
+    after = Trigger(event=point.event, node=point.node, count=point.count)
     # A crash just after a message equals a crash just before the node's next event, if there is one in that instant.
-    is_distinct_crash = boundary.event != SENT or boundary.is_last
+    is_distinct_crash = point.event != SENT or point.is_last
     for kind in kinds:
         if find_fault(kind).is_plain_crash and is_distinct_crash:
             yield PlannedFault(kind=kind, after=after, duration_s=duration_s, target=THERE)
-        elif find_fault(kind).is_partition and boundary.link is not None:
-            sender, receiver = boundary.link
+        elif find_fault(kind).is_partition and point.link is not None:
+            sender, receiver = point.link
             cuts = ((sender, receiver), (receiver, sender))
             yield PlannedFault(kind=kind, after=after, duration_s=duration_s, target=THERE, cuts=cuts)
 
