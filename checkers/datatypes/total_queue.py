@@ -52,6 +52,7 @@ class TotalQueue:
     info = CheckerInfo(
         name="total-queue",
         polls_budget=True,
+        needs_dequeues=True,
         cost="O(n log n)",
         source="the total-queue test of Jepsen",
     )

@@ -119,6 +119,7 @@ class Transactions:
             "multi-register",
         ),
         unsupported=("cas",),
+        accepts_columns=True,
         cost="O(n) for lists; registers without reads before writes: search",
         source="Adya 1999; Elle, VLDB 2020; Biswas, Enea, OOPSLA 2019; AWDIT, PLDI 2025",
     )

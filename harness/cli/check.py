@@ -34,12 +34,16 @@ def build_parser() -> Parser:
     parser.add_argument(
         "path", type=Path, nargs="?", help="a history file, or a run directory (docs/reference/histories.md)"
     )
-    parser.add_argument("--list", action="store_true", help="list all checkers and models with cost and source")
 
     add = parser.add_argument_group("what the operations mean, if the file doesn't say, or is wrong").add_argument
     add("--model", choices=arguments.Choices(suites.list_models), metavar="MODEL", help="kind of object: %(choices)s")
     add("--initial", help="state before the first operation, as JSON")
-    add("--fail-cas", choices=("drop", "mismatch", "returned"), help="what a failed cas means")
+    add(
+        "--fail-cas",
+        choices=("drop", "mismatch", "returned"),
+        help="what a failed cas shows: nothing (drop), that the register had another value (mismatch), or which one"
+        " (returned)",
+    )
     add(
         "--nil-reads",
         choices=("null", "unknown"),
@@ -56,7 +60,11 @@ def build_parser() -> Parser:
     )
 
     add = parser.add_argument_group("how to judge").add_argument
-    add("--checkers", type=arguments.names, help="comma-separated checkers to use; --list names them")
+    add(
+        "--checkers",
+        type=arguments.names,
+        help="comma-separated checkers; `splitbrain list checkers` names them",
+    )
     add(
         "--budget",
         type=arguments.positive,
@@ -75,7 +83,6 @@ def build_parser() -> Parser:
 
     add = parser.add_argument_group("convert instead of judging").add_argument
     add("--convert-to", type=Path, metavar="FILE", help="write the history to FILE.jsonl, or to Jepsen's FILE.edn")
-    add("--format", choices=convert.FORMATS, help="format of that file (default: from its extension)")
 
     parser.add_argument("--html", type=Path, metavar="PAGE", help="also write a page with findings and timeline")
     parser.add_argument("--details", action="store_true", help="also print what every checker says")
@@ -87,15 +94,11 @@ def main(argv: Sequence[str]) -> int:
     """Judge a history, and return the exit code of the outcome."""
     parser = build_parser()
     args = parser.parse_args(argv)
-    if args.list:
-        return _print_list(as_json=args.json)
     if args.path is None:
-        parser.error("which history? Name a file or a run directory, or add --list")
+        parser.error("which history? Name a file or a run directory")
     args.path = _find_path(args.path)
     if args.convert_to is not None:
         return _convert(parser, args)
-    if args.format is not None:
-        parser.error("--format needs --convert-to FILE")
     options = CheckOptions.of(args)
     if args.html is not None:
         validate_page(args.html, args.path)
@@ -156,24 +159,13 @@ def _find_path(path: Path) -> Path:
 def _convert(parser: Parser, args: argparse.Namespace) -> int:
     """Convert the history instead of judging it. Options for judging are refused."""
     for name, value in vars(args).items():
-        if name not in ("path", "convert_to", "format", "json") and value != parser.get_default(name):
+        if name not in ("path", "convert_to", "json") and value != parser.get_default(name):
             parser.error(f"--convert-to judges nothing: leave out {format_flag(name)}")
-    events = convert.convert(args.path, args.convert_to, args.format)
+    events = convert.convert(args.path, args.convert_to)
     if args.json:
         arguments.print_json({"file": str(args.convert_to), "events": events})
     else:
         sys.stdout.write(f"{args.convert_to}: {events:,} events\n")
-    return 0
-
-
-def _print_list(*, as_json: bool) -> int:
-    rows = suites.describe_all()
-    if as_json:
-        arguments.print_json(rows)
-    else:
-        from splitbrain.reports.terminal.report import print_checkers
-
-        print_checkers(rows)
     return 0
 
 
@@ -183,5 +175,4 @@ _EXAMPLES: Final = """examples:
   splitbrain check history.jsonl --html page.html
   splitbrain check store/latest
   splitbrain check store/latest --convert-to history.edn
-  splitbrain check --list
 """

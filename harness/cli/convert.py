@@ -15,13 +15,12 @@ if TYPE_CHECKING:
 FORMATS: Final = ("jsonl", "edn")
 
 
-def convert(source: Path, target: Path, file_format: str | None) -> int:
+def convert(source: Path, target: Path) -> int:
     """Write the target atomically, and return the number of events.
 
     Args:
         source: A history file, or a run directory.
-        target: The file to write.
-        file_format: One of `FORMATS`; None to take it from the target's extension.
+        target: The file to write. Its extension is one of `FORMATS`.
 
     Raises:
         UsageError: The format is unknown, or the target is not a regular file.
@@ -30,11 +29,9 @@ def convert(source: Path, target: Path, file_format: str | None) -> int:
     """
     from splitbrain.harness.history.writer import write_edn, write_jsonl
 
-    file_format = file_format or target.suffix.removeprefix(".")
+    file_format = target.suffix.removeprefix(".")
     if file_format not in FORMATS:
-        raise UsageError(
-            f"{target}: which form? Its ending is {file_format!r}; give --format, one of {', '.join(FORMATS)}."
-        )
+        raise UsageError(f"{target}: the name does not say which format to write. End it with .jsonl or .edn.")
     file = Path(os.path.realpath(target))  # write through a link instead of replacing it
     if os.path.lexists(file) and not file.is_file():
         raise UsageError(f"{target}: is not a regular file, so it cannot be replaced; name another target.")

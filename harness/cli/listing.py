@@ -11,7 +11,9 @@ from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.fail_over import find_fail_over
+from splitbrain.harness.judging import suites
 
+FACTS: Final = ("role", "checkers", "cost", "source")
 GROUPS: Final = ("systems", "workloads", "faults", "checkers", "models", "environments")
 
 
@@ -34,17 +36,18 @@ def main(argv: Sequence[str]) -> int:
         return 0
     args = build_parser().parse_args(argv)
     group = args.what or "systems"
-    summaries = _summarize_models() if group == "models" else _summarize_group(group)
-    width = max(map(len, summaries), default=0)
+    rows = _describe_group(group)
+    width = max((len(row["name"]) for row in rows), default=0)
 
-    def print_row(label: str, text: str) -> None:
-        row = f"{label:<{width}}  {text}"
-        sys.stdout.write(escape_line(row.rstrip()) + "\n")
+    def print_line(label: str, text: str) -> None:
+        line = f"{label:<{width}}  {text}"
+        sys.stdout.write(escape_line(line.rstrip()) + "\n")
 
-    for name, summary in summaries.items():
-        print_row(name, summary)
-        if group == "checkers":
-            print_row("", _describe_role_and_cost(name))
+    for row in rows:
+        print_line(row["name"], row["summary"])
+        facts = [f"{fact}: {row[fact]}" for fact in FACTS if row.get(fact)]
+        if facts:
+            print_line("", "; ".join(facts))
     if args.what is None:
         sys.stdout.write(f"\nAlso: splitbrain list {'|'.join(GROUPS[1:])}\n")
     return 0
@@ -85,22 +88,13 @@ def _supports(system: str, workload: str) -> bool:
     return not find_misfit(plan, selection.system, selection.workload)
 
 
-def _describe_role_and_cost(checker: str) -> str:
-    from splitbrain.harness.judging.suites import describe_checker
-
-    row = describe_checker(checker)
-    return "; ".join(f"{fact}: {row[fact]}" for fact in ("role", "cost", "source") if row[fact])
-
-
-def _summarize_group(group: str) -> dict[str, str]:
-    return {name: _summarize(group, name) for name in registry.names(group)}
-
-
-def _summarize_models() -> dict[str, str]:
-    """A model with several names is listed once."""
-    from splitbrain.harness.judging.suites import describe_models
-
-    return {row["name"]: row["summary"] for row in describe_models()}
+def _describe_group(group: str) -> list[dict[str, str]]:
+    """Return the name and the summary of each member of a group. Checkers and models also have some of FACTS."""
+    if group == "models":
+        return suites.describe_models()
+    if group == "checkers":
+        return [suites.describe_checker(name) for name in registry.names(group)]
+    return [{"name": name, "summary": _summarize(group, name)} for name in registry.names(group)]
 
 
 def _summarize(group: str, name: str) -> str:

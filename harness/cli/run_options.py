@@ -157,7 +157,7 @@ def _add_guarantees(parser: Parser, defaults: Plan) -> None:
         "--checkers",
         type=arguments.names,
         metavar="NAMES",
-        help="comma-separated checkers to use instead of the workload's; `splitbrain check --list` names them",
+        help="comma-separated checkers to use instead of the workload's; `splitbrain list checkers` names them",
     )
     for name, (option, meaning) in THRESHOLDS.items():
         parse = arguments.seconds

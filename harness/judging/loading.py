@@ -59,11 +59,9 @@ def _load_long_transactions(path: Path, options: CheckOptions) -> History | None
     """Read a long file of transactions into columns. Returns None for other files, or if other checkers are chosen."""
     if not path.is_file() or size_of(path) < LONG or not _begins_with_transactions(path):
         return None
-    if options.checkers:
-        from splitbrain.checkers.transactions import Transactions
-
-        if not all(isinstance(checker, Transactions) for checker in suites.create_checkers(options.checkers)):
-            return None
+    named_checkers = suites.create_checkers(options.checkers or ())
+    if not all(checker.info.accepts_columns for checker in named_checkers):
+        return None
     from splitbrain.checkers.transactions.column_reader import read_transactions
 
     return read_transactions(path, options.header_fields())
@@ -78,9 +76,7 @@ def _begins_with_transactions(path: Path) -> bool:
 
 def _wants_dequeues(header: Header, options: CheckOptions) -> bool:
     """Whether a checker needs each drain of a queue as a series of dequeues."""
-    from splitbrain.checkers.datatypes import TotalQueue
-
     chosen = suites.create_checkers(options.checkers or ())
     if is_model(header.model):
         chosen += suites.suite_of(header)
-    return any(isinstance(checker, TotalQueue) for checker in chosen)
+    return any(checker.info.needs_dequeues for checker in chosen)

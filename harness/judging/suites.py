@@ -106,7 +106,7 @@ def _describe_model(name: str, declared: Model) -> dict[str, str]:
 
 
 def describe_all() -> dict[str, list[dict[str, str]]]:
-    """Return the rows of `check --list`, for every checker and model."""
+    """Return a row for every checker and every model."""
     return {"checkers": [describe_checker(name) for name in registry.names("checkers")], "models": describe_models()}
 
 

@@ -51,7 +51,6 @@ from splitbrain.reports.terminal.coverage import list_coverage_lines, summarize_
 from splitbrain.reports.terminal.staleness import format_staleness_table
 from splitbrain.reports.text import (
     LABEL_LIMIT,
-    NOTE_LIMIT,
     PARAGRAPH_LIMIT,
     SENTENCE_LIMIT,
     TITLE_LIMIT,
@@ -115,29 +114,6 @@ def print_verdict(
             console.print(line, soft_wrap=True, no_wrap=True, overflow="ignore", crop=False)
         else:
             console.print(line, soft_wrap=False, no_wrap=True, overflow="crop", crop=True)
-
-
-def print_checkers(rows: Mapping[str, Sequence[Mapping[str, str]]], console: Console | None = None) -> None:
-    """Print every checker with its cost and source, and every model with its checkers."""
-    console = console or make_console()
-    width = min(console.width, WIDEST)
-
-    def print_wrapped(lead: str, text: str, style: str = "") -> None:
-        for line in textwrap.wrap(sanitize(text, NOTE_LIMIT), width - len(lead)):
-            console.print(Text(lead + line, style), no_wrap=True, overflow="crop")
-            lead = " " * len(lead)
-
-    for checker in rows["checkers"]:
-        console.print(Text(sanitize(checker["name"], LABEL_LIMIT), style="bold"))
-        print_wrapped("    ", checker["summary"])
-        facts = filter(None, (checker["role"], checker["cost"], checker["source"]))
-        print_wrapped("    ", " · ".join(facts), "dim")
-    console.print()
-    name_width = max(len(model["name"]) for model in rows["models"])
-    for model in rows["models"]:
-        name = f"  {model['name'].ljust(name_width)}  "
-        print_wrapped(name, model["summary"] or model["checkers"])
-        print_wrapped(" " * len(name), f"{model['cost']} · {model['source']}", "dim")
 
 
 def format_run_path(path: Path) -> str:

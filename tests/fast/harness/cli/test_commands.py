@@ -132,9 +132,10 @@ def test_a_dry_run_prints_the_plan_and_starts_nothing(tmp_path, capsys):
 def test_list_describes_everything_registered_in_a_line_of_words(group, capsys):
     assert main(["list", group]) == 0
     lines = capsys.readouterr().out.splitlines()
-    if group == "checkers":  # each has a second line
+    first_fact = {"checkers": "role: ", "models": "checkers: "}
+    if group in first_fact:  # each has a second line
         for line in lines[1::2]:
-            assert "role: " in line
+            assert first_fact[group] in line
             assert "cost: " in line
             assert "source: " in line
         lines = lines[::2]

@@ -51,7 +51,7 @@ def test_every_command_has_a_help_under_its_own_name_that_fits_80_columns(
         ("demo anomaly", "Did you mean 'anomalies'?"),
         ("list runs", "`splitbrain runs list`"),
         ("--completion tcsh", "SHELL cannot be 'tcsh'"),
-        ("check x.jsonl --format edn", "--format needs --convert-to FILE"),
+        ("check x.jsonl --convert-to x.txt", "End it with .jsonl or .edn"),
         ("check x.jsonl --convert-to x.edn --html x.html", "judges nothing: leave out --html"),
     ],
 )
