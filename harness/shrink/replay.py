@@ -18,6 +18,7 @@ from splitbrain.harness.publishing.stories import list_finished
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.harness.verdicts.result import Result
 
 DIGEST_CHARACTERS = 32
 
@@ -63,10 +64,9 @@ def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], byt
         again = execute(test, folder, record="everything" if trace_form else "nothing")
         if not again.history_digest or (trace_form and again.history is None):
             raise SplitbrainError(f"{run.path}: the replay failed: {again.result.reason}")
-        verdict = without_certificates(again.result).to_json()
         digests = {
             "history": {"stored": _hash_history(run), "again": _hash_history(again.run)},
-            "verdict": {"stored": _hash_file(run.file("verdict.json")), "again": _hash_bytes(verdict)},
+            "verdict": _hash_verdicts(run, again.result),
             "loop": {"stored": _read_loop_digest(run), "again": again.digest},
         }
         # A digest that the stored run lacks cannot differ.
@@ -86,8 +86,23 @@ def _hash_history(run: Run) -> str:
     return digest_of(run.history_path)[:DIGEST_CHARACTERS] if run.history_path.is_file() else ""
 
 
-def _hash_file(path: Path) -> str:
-    return _hash_bytes(path.read_bytes()) if path.is_file() else ""
+def _hash_verdicts(run: Run, again: Result) -> dict[str, str]:
+    """Return the digests of the stored verdict and of the new one.
+
+    A verdict without findings comes from an earlier splitbrain, which wrote other fields and sentences. Then only the
+    conclusions are compared.
+    """
+    stored = run.read_optional("verdict.json")
+    new = without_certificates(again).to_json()
+    if stored and b'"findings":' not in stored:
+        stored = _encode_conclusions(run.result())
+        new = _encode_conclusions(again)
+    return {"stored": _hash_bytes(stored) if stored else "", "again": _hash_bytes(new)}
+
+
+def _encode_conclusions(result: Result) -> bytes:
+    answers = [(verdict.checker, verdict.answer) for verdict in result.verdicts]
+    return msgspec.json.encode([result.outcome, result.counts, answers])
 
 
 def _hash_bytes(content: bytes) -> str:

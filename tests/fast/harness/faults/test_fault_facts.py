@@ -13,6 +13,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.faults.process import KILL
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.runs.promises import promises_of
+from splitbrain.harness.shrink.replay import replay
 from splitbrain.harness.verdicts.fault_facts import FAULTS_FILE, encode_facts, find_facts, read_facts
 from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
 from tests.support import ROOT
@@ -68,8 +69,12 @@ def test_an_older_run_gets_its_facts_from_the_registry(tmp_path):
     run.file(FAULTS_FILE).unlink()
     verdict = json.loads(run.file("verdict.json").read_text())
     del verdict["faults"][0]["facts"]
+    del verdict["findings"]
     run.write("verdict.json", json.dumps(verdict).encode())
     assert run.result().faults[0].facts.damage == "permanent"
+    assert replay(run)[0]["same"]
+    run.write("verdict.json", json.dumps({**verdict, "outcome": "untested"}).encode())
+    assert not replay(run)[0]["same"]
     assert main(["check", str(run.path)]) == 0
     assert excuses_an_exit(run.result(), "corrupt-1")
 
