@@ -44,7 +44,7 @@ from splitbrain.harness.interfaces.upgrades import Upgrades, is_version, parse_v
 from splitbrain.harness.plan import Plan, Setting
 
 if TYPE_CHECKING:
-    from splitbrain.harness.promises import Promises
+    from splitbrain.harness.promises.table import PromiseTable
 
 STATUS_S: Final = 1.0
 """How long a node may take to report its status."""
@@ -155,7 +155,7 @@ class System:
     follows_node: bool = False
     compares_by_reading: bool = False
     reads_ranges: bool = False
-    promises: Promises | None = None
+    promises: PromiseTable | None = None
     nodes: int = 3
     defaults: Mapping[str, Any] = EMPTY
     requested_version: str = ""

@@ -20,7 +20,7 @@ from splitbrain.harness.plan import Plan
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
     from splitbrain.checkers.models import Model
-    from splitbrain.harness.promises import Promises
+    from splitbrain.harness.promises.table import PromiseTable
 
 _FORMER_CHECKERS: Final = ("linearizable-mutex", "linearizable-queue", "linearizable-set", "linearizable-stack")
 """Stored plans and verdicts may name these. The checker `linearizability` applies their rules."""
@@ -167,7 +167,7 @@ def suite_of(header: Header, functions: Collection[str] = ()) -> list[Checker]:
     return [Linearizability(header.model)]
 
 
-def judged_guarantees(workload: str, promises: Promises) -> tuple[str, ...]:
+def judged_guarantees(workload: str, promises: PromiseTable) -> tuple[str, ...]:
     """Return the promised guarantees that the checkers of the named workload judge."""
     plugin = registry.load("workloads", workload)
     options = {option.name: option.default for option in plugin.options}

@@ -10,10 +10,10 @@ from splitbrain.harness.products.faults import fail_over_fault, product_fault
 from splitbrain.harness.products.http import JsonStream, open_http, request_json
 from splitbrain.harness.products.key_value import KeyValue, Refused
 from splitbrain.harness.products.membership import Elastic
-from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
 from splitbrain.harness.products.recipes import apt, conda, go_module, maven, wheel
 from splitbrain.harness.products.sql import Sql
 from splitbrain.harness.products.tls import make_certificate, make_tls_context
+from splitbrain.harness.promises.table import Break, PromiseTable, stale_reads
 
 __all__ = [
     "Break",

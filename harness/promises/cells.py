@@ -5,7 +5,7 @@ There are thousands of combinations, but most bugs need at most two particular c
 
 - every possible pair of values of two dimensions;
 - each such pair again in a row where all promises hold, if there is one, since an expected violation can hide a bug;
-- every reason that the system gives for or against a guarantee.
+- every reason for which the system gives a guarantee up.
 
 Rows are chosen greedily, with ties going to the first, so the same promises always give the same table.
 
@@ -14,20 +14,15 @@ Rows are chosen greedily, with ties going to the first, so the same promises alw
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import combinations, product
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
 from splitbrain.harness.plan import Setting
 from splitbrain.harness.plan.flags import format_setting
-from splitbrain.harness.promises.promise import Configuration, Faults, Promise, Promises
-from splitbrain.harness.verdicts.verdict import AnomalyKind
-
-if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.promises.table import Promise, PromiseTable
 
 
 class Cell(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,51 +47,7 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
         return " | ".join(part for part in (settings, faults, self.workload) if part)
 
 
-@dataclass(frozen=True)
-class NarrowedPromises:
-    """The part of a system's `Promises` (`whole`) that the current environment can test."""
-
-    whole: Promises
-    dimensions: Mapping[str, Sequence[Setting]]
-    faults: Sequence[Faults]
-    workloads: Sequence[str]
-    guarantees: Sequence[str]
-
-    @classmethod
-    def to(cls, whole: Promises, options: Sequence[Option], kinds: Collection[str]) -> NarrowedPromises:
-        """Drop the option values and faults that aren't available.
-
-        Args:
-            whole: The system's promises.
-            options: The system's options, with their allowed values.
-            kinds: The fault kinds that can be injected.
-        """
-        choices = {option.name: option.choices or (True, False) for option in options}
-        dimensions = {}
-        for name, values in whole.dimensions.items():
-            if name in choices:
-                dimensions[name] = tuple(value for value in values if value in choices[name])
-        return cls(
-            whole=whole,
-            dimensions=dimensions,
-            faults=tuple(faults for faults in whole.faults if faults.issubset(kinds)),
-            workloads=whole.workloads,
-            guarantees=whole.guarantees,
-        )
-
-    def possible(self, configuration: Configuration) -> bool:
-        return self.whole.possible(configuration)
-
-    def level(self, configuration: Configuration) -> str:
-        return self.whole.level(configuration)
-
-    def promise(
-        self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None = None
-    ) -> Promise:
-        return self.whole.promise(configuration, faults, guarantee, kind)
-
-
-def choose_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
+def choose_cells(promises: PromiseTable, judged: Mapping[str, Sequence[str]]) -> list[Cell]:
     """Choose rows that cover every pair and reason. `judged` lists the guarantees that each workload checks."""
     cells = list(_list_all_cells(promises, judged))
     # This is greedy set cover. Each pair or reason is one bit, and a cell's mask has the bits that it covers.
@@ -113,7 +64,7 @@ def choose_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> lis
 
 
 def build_cell(
-    promises: Promises,
+    promises: PromiseTable,
     guarantees: Sequence[str],
     workload: str,
     configuration: Mapping[str, Setting],
@@ -129,7 +80,7 @@ def build_cell(
     )
 
 
-def _list_all_cells(promises: Promises, judged: Mapping[str, Sequence[str]]) -> Iterator[Cell]:
+def _list_all_cells(promises: PromiseTable, judged: Mapping[str, Sequence[str]]) -> Iterator[Cell]:
     names = list(promises.dimensions)
     for values in product(*promises.dimensions.values()):
         configuration = dict(zip(names, values, strict=True))

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.plan import Setting
 from splitbrain.harness.plan.flags import format_flag, format_setting
-from splitbrain.harness.promises.promise import Configuration, Faults, Promise, Promises
+from splitbrain.harness.promises.table import Configuration, Faults, Promise, PromiseTable
 from splitbrain.harness.verdicts.fault_facts import FaultFacts, find_facts
 from splitbrain.harness.verdicts.guarantees import (
     TRANSACTIONS,
@@ -55,7 +55,7 @@ class RunPromises:
     """
 
     system: str
-    table: Promises
+    table: PromiseTable
     settings: Mapping[str, Setting]
     judged: Collection[str] = ()
 

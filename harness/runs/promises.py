@@ -17,6 +17,7 @@ from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.judging import suites
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.promises.explain import RunPromises
+from splitbrain.harness.promises.table import PromiseTable
 from splitbrain.harness.verdicts.fault_facts import find_facts
 from splitbrain.harness.verdicts.guarantees import (
     EVENTUAL,
@@ -36,7 +37,6 @@ from splitbrain.harness.verdicts.guarantees import (
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
     from splitbrain.harness.interfaces.system import System
-    from splitbrain.harness.products.promises import PromiseTable
     from splitbrain.workloads.protocol import Workload
 
 
@@ -130,7 +130,6 @@ def may_kill_all(test: ResolvedTest) -> bool:
 
 def _build_table(names: Sequence[str]) -> PromiseTable:
     """Build the table of a system that promises exactly these guarantees, under all faults."""
-    from splitbrain.harness.products.promises import PromiseTable  # `check` must not wait for the products to load
 
     guarantees = [TRANSACTIONS if is_isolation_level(name) else name for name in names]
     levels = [name for name in names if is_isolation_level(name)]

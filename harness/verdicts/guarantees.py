@@ -243,7 +243,7 @@ def find_covering(names: Sequence[str], promised: Collection[str]) -> str | None
 
 
 def _follows_from_linearizability(name: str) -> bool:
-    return name in OF_LINEARIZABLE_OBJECTS or name.startswith("linearizable-")
+    return name in OF_LINEARIZABLE_OBJECTS or name.startswith("linearizable-")  # the latter in older runs
 
 
 def is_only_presumed(guarantee: str, broken: Sequence[str]) -> bool:

@@ -17,7 +17,7 @@ REPEATS: Final = 2
 """A hunt repeats its most productive faults before it has tried the others, which takes about this much longer."""
 
 
-class Finding(msgspec.Struct, frozen=True, kw_only=True):
+class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
     """One kind of anomaly, as the first round with it showed it. One round can give several findings.
 
     Attributes:
@@ -145,7 +145,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     operations: int
     faults: int
     first_finding_s: float | None
-    findings: tuple[Finding, ...]
+    findings: tuple[HuntFinding, ...]
     learned: tuple[str, ...]
     columns: tuple[Column, ...]
     rows: tuple[HuntRow, ...]
@@ -198,7 +198,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         minutes = max(1, math.ceil(needed_s / 60))
         return f"That is weak evidence. To try most of the others, give it about --time-limit {minutes}m."
 
-    def group_findings(self) -> list[list[Finding]]:
+    def group_findings(self) -> list[list[HuntFinding]]:
         """Group the findings by their round. The findings of one round are usually one bug."""
         return [list(findings) for _, findings in groupby(self.findings, key=lambda finding: finding.round)]
 
@@ -238,7 +238,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         return [*sentences, *self.blind_spots]
 
 
-def name_anomalies(findings: list[Finding]) -> str:
+def name_anomalies(findings: list[HuntFinding]) -> str:
     """List the kinds of anomalies: "lost-write (in 3 rounds), stale-read"."""
     names = []
     for finding in findings:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from splitbrain.harness.verdicts.hunt import Finding, HuntReport, name_anomalies
+from splitbrain.harness.verdicts.hunt import HuntFinding, HuntReport, name_anomalies
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.story import Story
@@ -39,7 +39,7 @@ def render_hunt(report: HuntReport, stories: Mapping[str, Story]) -> bytes:
     )
 
 
-def _describe_round(findings: list[Finding], stories: Mapping[str, Story], folder: Path) -> dict[str, Any]:
+def _describe_round(findings: list[HuntFinding], stories: Mapping[str, Story], folder: Path) -> dict[str, Any]:
     first = findings[0]
     story = stories.get(first.reduced or first.run)
     return {

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from splitbrain.harness.base.words import format_count
-from splitbrain.harness.verdicts.hunt import Finding, HuntReport, name_anomalies
+from splitbrain.harness.verdicts.hunt import HuntFinding, HuntReport, name_anomalies
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.terminal.report import WIDEST
 from splitbrain.reports.text import sanitize
@@ -59,7 +59,7 @@ def wrap(lead: str, text: str) -> list[str]:
     )
 
 
-def _describe_round(findings: list[Finding]) -> Iterator[str]:
+def _describe_round(findings: list[HuntFinding]) -> Iterator[str]:
     first = findings[0]
     discovery = f"Found after {first.found_s:,.0f} s, in round {first.round}: {first.means}."
     headline = first.story_headline or first.headline

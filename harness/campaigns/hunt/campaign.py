@@ -38,7 +38,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.publishing.records import read_story
 from splitbrain.harness.runs.promises import uses_data_folder
-from splitbrain.harness.verdicts.hunt import Column, Finding, HuntCell, HuntProblem, HuntReport, HuntRow
+from splitbrain.harness.verdicts.hunt import Column, HuntCell, HuntFinding, HuntProblem, HuntReport, HuntRow
 from splitbrain.harness.verdicts.verdict import FAILED, are_enough_decided
 
 DEFAULT_LIMIT_S: Final = 300.0
@@ -91,7 +91,7 @@ class FinishedRound:
     result: CaseResult[RoundFacts]
     outcome: str
     seconds: float
-    findings: Sequence[Finding]
+    findings: Sequence[HuntFinding]
 
 
 class Hunt(Campaign):
@@ -127,7 +127,7 @@ class Hunt(Campaign):
             PlanError, UsageError, InfrastructureError: As `resolve` does; or single faults don't suit the plan.
         """
         self.swarm = Swarm(fields, base_image)
-        self.findings: dict[str, Finding] = {}
+        self.findings: dict[str, HuntFinding] = {}
         self.plans: dict[int, Plan] = {}
         self._options = options
         self._on_round = on_round
@@ -364,7 +364,7 @@ class Hunt(Campaign):
 
     def _add_findings(
         self, case: Round, result: CaseResult[RoundFacts], facts: RoundFacts, seconds: float
-    ) -> list[Finding]:
+    ) -> list[HuntFinding]:
         """Count the anomalies of a round, and return the ones of a new kind."""
         new_findings = []
         story = None if result.run is None else read_story(result.run)
@@ -374,7 +374,7 @@ class Hunt(Campaign):
                 self.findings[broken.anomaly] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
                 continue
             assert result.run is not None, "a round with a new kind of anomaly is kept"
-            finding = Finding(
+            finding = HuntFinding(
                 anomaly=broken.anomaly,
                 guarantee=broken.guarantee,
                 headline=broken.headline,

@@ -18,7 +18,7 @@ from splitbrain.harness.interfaces.protocols import Tunable
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.judging.suites import judged_guarantees
 from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.promises.cells import Cell, NarrowedPromises, choose_cells
+from splitbrain.harness.promises.cells import Cell, choose_cells
 from splitbrain.harness.runs.resolve import select
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import FAILED, answers_by_guarantee
@@ -77,7 +77,8 @@ def list_rows(system_name: str, on: str) -> list[Cell]:
     if system.promises is None:
         raise UsageError(f"The system {system_name!r} does not say what it promises.")
     environment = find_environment(on)(1, None)
-    promises = NarrowedPromises.to(system.promises, system.options, _find_fault_kinds(system, environment))
+    choices = {option.name: option.choices or (True, False) for option in system.options}
+    promises = system.promises.narrow(choices, _find_fault_kinds(system, environment))
     judged = {workload: judged_guarantees(workload, promises) for workload in promises.workloads}
     return choose_cells(promises, judged)
 

@@ -6,7 +6,7 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.campaigns.night.matrix import build_row_plan
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.judging.suites import judged_guarantees
-from splitbrain.harness.promises import Cell
+from splitbrain.harness.promises.cells import Cell
 from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.runs.resolve import Test, fill_in_options, select
 

@@ -25,8 +25,8 @@ from splitbrain.system_under_test.leader_follower.client import StoreClient
 from tests.support.campaigns import make_cases_here, make_here
 
 SHORT = "--nodes 3 --time-limit 0.3 --quiet-period 0.2 --rate 150 -c 3 --nemesis none"
-SAFE_ROW = "replication=async election=raft lease=off read=leader fsync=always fencing=true | none | register"
-WEAK_ROW = "read=follower fsync=interval fencing=true | kill+partition+pause+power | session"
+SAFE_ROW = "replication=async election=paxos lease=wall read=lease fsync=interval fencing=true | none | register"
+WEAK_ROW = "read=follower fsync=always fencing=true | pause+power | session"
 
 
 @pytest.fixture(autouse=True)

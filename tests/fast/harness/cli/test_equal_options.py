@@ -13,7 +13,7 @@ from splitbrain.harness.campaigns.night import matrix
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.products import Option
-from splitbrain.harness.promises import Cell
+from splitbrain.harness.promises.cells import Cell
 from splitbrain.harness.runs import resolve
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.system_under_test.etcd import Etcd

@@ -2,11 +2,19 @@
 
 from itertools import combinations, product
 
-from splitbrain.harness.interfaces.protocols import Option
-from splitbrain.harness.promises import Cell, NarrowedPromises, choose_cells
-from tests.support.made_promises import JUDGED, MadePromises
+from splitbrain.harness.promises.cells import Cell, choose_cells
+from splitbrain.harness.promises.table import Break, PromiseTable
 
-PROMISES = MadePromises()
+DIMENSIONS = {"copies": ("all", "one"), "sync": (True, False), "colour": ("red", "green", "blue")}
+PROMISES = PromiseTable(
+    DIMENSIONS,
+    Break("linearizability durability read-your-writes", "not synced", faults="power", sync=[False]),
+    Break("durability", "only one copy", faults="kill", copies=["one"]),
+    faults=["kill+power"],
+    guarantees=("linearizability", "durability", "read-your-writes"),
+    possible=lambda options: (options["copies"], options["colour"]) != ("one", "blue"),
+).narrow(DIMENSIONS, {"kill", "power"})
+JUDGED = {"register": ("linearizability", "durability"), "session": ("durability", "read-your-writes")}
 
 
 def list_choices(cell):
@@ -63,16 +71,14 @@ def test_the_rows_are_few_and_always_the_same() -> None:
 
 
 def test_promises_narrow_to_what_exists() -> None:
-    switches = (("copies", "all", ("all", "one")), ("sync", True, ()), ("colour", "red", ("red",)))
-    options = [Option(name, default, "", choices) for name, default, choices in switches]
-    narrowed = NarrowedPromises.to(PROMISES, options, {"kill"})
+    narrowed = PROMISES.narrow(DIMENSIONS | {"colour": ("red",)}, {"kill"})
     assert narrowed.dimensions == {"copies": ("all", "one"), "sync": (True, False), "colour": ("red",)}
     assert list(narrowed.faults) == [frozenset(), frozenset({"kill"})]
     assert {cell.configuration["colour"] for cell in choose_cells(narrowed, JUDGED)} == {"red"}
 
 
 def test_a_dimension_that_the_system_does_not_have_is_left_out() -> None:
-    narrowed = NarrowedPromises.to(PROMISES, [Option("copies", "all", "", ("all", "one"))], set())
+    narrowed = PROMISES.narrow({"copies": ("all", "one")}, set())
     assert list(narrowed.dimensions) == ["copies"]
 
 

@@ -19,8 +19,8 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.judging.findings import with_findings
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.suites import suite_of
-from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
 from splitbrain.harness.promises.explain import RunPromises
+from splitbrain.harness.promises.table import Break, PromiseTable, stale_reads
 from splitbrain.harness.verdicts.result import FaultEvidence, Result
 from splitbrain.reports.story import Story, StorySources, build_story
 from splitbrain.reports.story.calls import read_call

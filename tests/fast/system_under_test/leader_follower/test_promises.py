@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from splitbrain.system_under_test.leader_follower.promises import DIMENSIONS, FAULTS, GUARANTEES, PROMISES
+from splitbrain.system_under_test.leader_follower.promises import DIMENSIONS, GUARANTEES, PROMISES
 from splitbrain.system_under_test.leader_follower.system import OPTIONS, SYSTEM
 
 SAFE = {
@@ -17,6 +17,7 @@ SAFE = {
 }
 """The default configuration."""
 
+FAULTS = PROMISES.faults
 ALL_FAULTS = "partition kill power pause clock"
 SESSION = {"read-your-writes", "monotonic-reads"}
 ALL_GUARANTEES = set(GUARANTEES)

@@ -9,13 +9,13 @@ import pytest
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.night import matrix as rows
 from splitbrain.harness.cli import main
-from splitbrain.harness.promises.promise import Promise
+from splitbrain.harness.promises.table import Promise
 from splitbrain.harness.runs.resolve import select
 from tests.support.campaigns import make_cases_here, make_here
 
 FEW = ("--runs", "1", "--time-limit", "3")
 SAFE = "replication=quorum election=raft lease=off read=leader fsync=always fencing=true | none | "
-FOLLOWERS = "read=follower fsync=interval fencing=true | kill+partition+pause+power | session"
+FOLLOWERS = "read=follower fsync=always fencing=true | pause+power | session"
 
 
 @pytest.fixture

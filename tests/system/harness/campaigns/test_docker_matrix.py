@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.campaigns.night.matrix import list_rows
 from splitbrain.harness.cli import main
 
 pytestmark = pytest.mark.docker
@@ -44,7 +45,8 @@ options = { replication = "async" }
 
 
 def test_a_row_of_the_table_holds_on_containers(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    row = "replication=sync election=raft lease=off read=leader-local fsync=always fencing=true | none | register"
+    calm = [cell for cell in list_rows("leader-follower", "docker") if cell.workload == "register" and not cell.faults]
+    row = next(cell.describe() for cell in calm if all(promise.holds for promise in cell.promises.values()))
     words = ["run", "leader-follower", "--matrix", "--on", "docker", "--only", row, "--time-limit", "3"]
     code = main([*words, "--store", str(tmp_path / "store"), "--json"])
     night = json.loads(capsys.readouterr().out)

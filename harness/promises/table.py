@@ -1,4 +1,4 @@
-"""What a product promises, as a table: every guarantee holds, apart from the breaks that are listed.
+"""What a system promises, as a table: every guarantee holds, apart from the breaks that are listed.
 
     PromiseTable(
         {"read": ("linearizable", "serializable")},
@@ -11,28 +11,42 @@ report says so, and names the option that does promise it.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from copy import copy
 from typing import Final
+
+import msgspec
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.plan import Setting
-from splitbrain.harness.promises.promise import Configuration, Faults, Promise, can_cause
 from splitbrain.harness.verdicts.guarantees import STRICT, Level, level_of
 from splitbrain.harness.verdicts.verdict import AnomalyKind
 
 GUARANTEES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads", "transactions")
 FAULTS: Final = ("", "partition", "kill", "pause", "partition+kill+pause")
 
+Configuration = Mapping[str, Setting]
+"""The value of each option that matters to a table, by name."""
+Faults = frozenset[str]
+"""The kinds of faults that may occur; empty for a run without faults."""
+
+
+class Promise(msgspec.Struct, frozen=True):
+    """Whether a guarantee holds, and why or why not, in one sentence. If it holds, a single violation is a bug."""
+
+    holds: bool
+    reason: str
+
 
 class Break:
-    """A condition under which a product does not promise some guarantees.
+    """A condition under which a system does not promise some guarantees.
 
     Args:
         guarantees: Their names, separated by spaces.
         reason: Why, as the rest of a sentence: "with --read serializable, …".
-        faults: Kinds of fault that can cause it, separated by spaces; "" if none is needed.
-        anomalies: The kinds of anomalies that it explains, separated by spaces. By default, those that stale reads
-            cause; and if it gives up durability, also those that lost writes cause.
+        faults: Kinds of fault that can cause it, separated by spaces; "" if none is needed. "pause+power" needs both.
+        anomalies: The kinds of anomalies that it explains, separated by spaces. By default, those whose cause is a
+            stale read; and if it gives up durability, also those whose cause is a lost write.
         options: By option, the values that allow it. Other options do not matter.
     """
 
@@ -41,7 +55,7 @@ class Break:
     ) -> None:
         self._guarantees = frozenset(guarantees.split())
         self.reason = reason
-        self.faults = frozenset(faults.split())
+        self.faults = tuple(_parse_faults(combination) for combination in faults.split())
         self.anomalies = frozenset(anomalies.split())
         self._options = options
 
@@ -49,7 +63,7 @@ class Break:
         """Whether `guarantee` may break in this `configuration` (options by name), under these kinds of `faults`."""
         if guarantee not in self._guarantees:
             return False
-        if self.faults and self.faults.isdisjoint(faults):
+        if self.faults and not any(needed <= faults for needed in self.faults):
             return False
         return all(configuration[name] in values for name, values in self._options.items())
 
@@ -57,7 +71,9 @@ class Break:
         """Whether it can cause an anomaly of this kind."""
         if self.anomalies:
             return kind.name in self.anomalies
-        return can_cause(kind, loses_writes="durability" in self._guarantees)
+        if kind.cause == "lost write":
+            return "durability" in self._guarantees
+        return kind.cause != "corruption"
 
 
 def stale_reads(**options: Collection[Setting]) -> Break:
@@ -67,7 +83,7 @@ def stale_reads(**options: Collection[Setting]) -> Break:
 
 
 class PromiseTable:
-    """Implements `harness.promises.Promises`.
+    """Says which guarantees a system promises, with which settings and under which faults.
 
     Args:
         dimensions: The options that matter, each with its values, safest first.
@@ -75,8 +91,9 @@ class PromiseTable:
         faults: Kinds of fault to run, alone and together ("partition+kill"), beside the usual ones and those
             that a break names.
         workloads: The workloads that test the guarantees.
-        guarantees: What the product promises.
+        guarantees: What the system promises. Each is named after the checker that judges it.
         isolation: The level that its transactions keep, or the level for each value of the dimension `isolation`.
+        possible: Says whether the system accepts a configuration. By default, it accepts all.
 
     Raises:
         PlanError: There is no such level, or a value of `isolation` has none.
@@ -90,25 +107,40 @@ class PromiseTable:
         workloads: Sequence[str] = ("register", "session"),
         guarantees: Sequence[str] = GUARANTEES,
         isolation: str | Mapping[str, str] = STRICT.name,
+        possible: Callable[[Configuration], bool] = lambda _: True,
     ) -> None:
         self.dimensions = dimensions
         self.workloads = workloads
         self.guarantees = guarantees
         self.breaks = breaks
+        self.possible = possible
         self._isolation = isolation
-        named_by_breaks = sorted(kind for exception in breaks for kind in exception.faults)
-        combinations = dict.fromkeys([*FAULTS, *faults, *named_by_breaks])  # without repetitions, in order
-        self.faults = tuple(frozenset(kinds.split("+")) - {""} for kinds in combinations)
+        named_by_breaks = sorted(kind for exception in breaks for needed in exception.faults for kind in needed)
+        combinations = map(_parse_faults, [*FAULTS, *faults, *named_by_breaks])
+        self.faults = tuple(dict.fromkeys(combinations))  # without repetitions, in order
         for value in dimensions.get("isolation", ("",)):
             level = isolation if isinstance(isolation, str) else isolation.get(str(value), "")
             if level_of(level) is None:
                 raise PlanError(f"`isolation` of a PromiseTable must give known levels, not {level!r} for {value!r}.")
 
-    def possible(self, configuration: Configuration) -> bool:
-        """Allow every combination of options."""
-        return True
+    def narrow(self, choices: Mapping[str, Collection[Setting]], kinds: Collection[str]) -> PromiseTable:
+        """Return the table without the values of options and the faults that aren't available.
+
+        Args:
+            choices: The allowed values of each of the system's options.
+            kinds: The kinds of faults that can be injected.
+        """
+        dimensions = {}
+        for name, values in self.dimensions.items():
+            if name in choices:
+                dimensions[name] = tuple(value for value in values if value in choices[name])
+        narrowed = copy(self)
+        narrowed.dimensions = dimensions
+        narrowed.faults = tuple(faults for faults in self.faults if faults.issubset(kinds))
+        return narrowed
 
     def level(self, configuration: Configuration) -> str:
+        """Return the isolation level that the guarantee "transactions" stands for in this configuration."""
         if isinstance(self._isolation, str):
             return self._isolation
         return self._isolation[str(configuration["isolation"])]
@@ -116,7 +148,12 @@ class PromiseTable:
     def promise(
         self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None = None
     ) -> Promise:
-        """The guarantee holds unless a break applies; the first one that explains the anomaly gives the reason."""
+        """Say whether a guarantee is promised. It is, unless a break applies; the first such break gives the reason.
+
+        Args:
+            guarantee: One of `guarantees`. If "transactions" is among them, it may also be an isolation level.
+            kind: Asks only whether anomalies of this kind are ruled out; None asks about all.
+        """
         # A checker of transactions names the isolation level that was broken, instead of a guarantee.
         broken = None if guarantee in self.guarantees else level_of(guarantee)
         if broken is not None:
@@ -128,7 +165,12 @@ class PromiseTable:
         for exception in self.breaks:
             if exception.applies(configuration, faults, guarantee) and (kind is None or exception.explains(kind)):
                 return Promise(holds=False, reason=exception.reason)
-        return Promise(holds=True, reason="nothing in the product's documentation excludes it")
+        return Promise(holds=True, reason="no setting gives it up under these faults")
+
+
+def _parse_faults(combination: str) -> Faults:
+    """Parse "partition+kill"; "" is no fault."""
+    return frozenset(combination.split("+")) - {""}
 
 
 def _forbids(level: Level, broken: Level, kind: AnomalyKind | None) -> bool:
