@@ -8,10 +8,10 @@ Two offers were accepted and nothing was taken, so the third offer cannot have b
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any
 
-from splitbrain import AnomalyKind, Budget, Header, History, Op
+from splitbrain import AnomalyKind, Budget, Checker, Header, History, Op
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
 from splitbrain.checkers.linearizability import Linearizability
@@ -55,6 +55,15 @@ OVERFULL = AnomalyKind(
     one="queue accepted an element although it was full",
     many="queues accepted elements although they were full",
 )
+
+
+def choose_checkers(_header: Header, functions: Collection[str]) -> list[Checker]:
+    """Our clients offer each element once, so no element may be taken twice either."""
+    if "take" in functions:
+        return [Linearizability(), UniqueIds(f="take")]
+    return [Linearizability()]
+
+
 SMALL_QUEUE = Model(
     name="small-queue",
     fs=("offer", "take"),
@@ -64,7 +73,7 @@ SMALL_QUEUE = Model(
     # The rest is optional.
     fast_rule=count_elements,
     kinds=(OVERFULL,),
-    checkers=lambda _header, _functions: [Linearizability(), UniqueIds(f="take")],
+    checkers=choose_checkers,
 )
 MODELS = {"small-queue": SMALL_QUEUE}
 

@@ -2,6 +2,8 @@
 
 import json
 import shutil
+import subprocess
+import sys
 
 import pytest
 
@@ -26,7 +28,7 @@ def plugin(tmp_path):
 
 
 @pytest.fixture
-def check(tmp_path, capsys):
+def check(tmp_path):
     """Judge one client's calls, each (f, argument, result). Returns the exit code and the verdicts by checker."""
 
     def run(calls, *options):
@@ -39,9 +41,10 @@ def check(tmp_path, capsys):
                 events.append({"process": 0, "type": "ok", "f": f, "value": result})
         path = tmp_path / "history.jsonl"
         path.write_text("".join(json.dumps(event) + "\n" for event in events))
-        code = main(["check", str(path), "--json", *map(str, options)])
-        verdicts = json.loads(capsys.readouterr().out)["verdicts"]
-        return code, {verdict["checker"]: verdict for verdict in verdicts}
+        command = [sys.executable, "-m", "splitbrain.harness.cli", "check", path, "--json", *options]
+        ended = subprocess.run(command, capture_output=True, check=False, timeout=300)
+        verdicts = json.loads(ended.stdout)["verdicts"]
+        return ended.returncode, {verdict["checker"]: verdict for verdict in verdicts}
 
     return run
 
@@ -81,8 +84,8 @@ def test_a_wrong_fast_rule_accuses_no_system(plugin, check):
     source = plugin.read_text()
     plugin.write_text(source.replace("len(early) < 3", "len(early) < 2").replace("early[2]", "early[1]"))
     code, verdicts = check(OFFERS, "--plugin", plugin, "--model", "small-queue")
-    assert code not in (0, 1)
-    assert verdicts["linearizability"]["answer"] == "unknown"
+    assert code == 2
+    assert "its certificate was refuted" in verdicts["linearizability"]["reason"]
 
 
 def test_its_anomaly_gives_the_report_and_the_page_their_headline(plugin, tmp_path, capsys):
