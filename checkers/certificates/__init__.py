@@ -23,18 +23,11 @@ A checker registers its verifier as its method `verify(history, verdict)`, which
 `checkers.core.recheck` runs them for as long as there is time.
 """
 
-from collections.abc import Callable, Sequence
-from typing import TypeAlias
+from collections.abc import Callable
 
-Checks: TypeAlias = Sequence[Callable[[], str]]
-"""One function per key or anomaly. Each returns what is wrong with the certificate, or "" if it is correct.
+from splitbrain.harness.verdicts.checks import Checks, GaveUpError
 
-A malformed certificate may also make it raise KeyError, IndexError, TypeError or ValueError, which refutes it too.
-"""
-
-
-class GaveUpError(Exception):
-    """The verifier cannot finish, so the certificate is neither confirmed nor refuted. The message says why."""
+__all__ = ["Checks", "GaveUpError", "describe_unbroken_rule", "refute"]
 
 
 def refute(problem: str) -> Callable[[], str]:

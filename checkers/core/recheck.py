@@ -11,11 +11,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple, Protocol, runtime_checkable
 
-from splitbrain.checkers.certificates import Checks, GaveUpError
 from splitbrain.checkers.core.compose import ends_by_itself
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, Checker
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
 from splitbrain.harness.history import History
+from splitbrain.harness.verdicts.checks import Checks, GaveUpError
 from splitbrain.harness.verdicts.verdict import Verdict
 
 EVENTS_PER_S: Final = 250_000

@@ -41,7 +41,7 @@ def check(tmp_path):
                 events.append({"process": 0, "type": "ok", "f": f, "value": result})
         path = tmp_path / "history.jsonl"
         path.write_text("".join(json.dumps(event) + "\n" for event in events))
-        command = [sys.executable, "-m", "splitbrain.harness.cli", "check", path, "--json", *options]
+        command = [sys.executable, "-m", "splitbrain", "check", path, "--json", *options]
         ended = subprocess.run(command, capture_output=True, check=False, timeout=300)
         verdicts = json.loads(ended.stdout)["verdicts"]
         return ended.returncode, {verdict["checker"]: verdict for verdict in verdicts}

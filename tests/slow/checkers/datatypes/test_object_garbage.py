@@ -19,6 +19,7 @@ from splitbrain.checkers.transactions.comments import Comments
 from splitbrain.checkers.transactions.long_fork import LongFork
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.validate import MalformedError, check_header
 from tests.support.comparisons.structures import FAST_RULES
 from tests.support.oracle.rechecked import verify
 
@@ -93,4 +94,8 @@ def test_garbage_is_judged_by_a_fast_rule_without_a_crash(name):
     checker = Linearizability(name)
     for _ in range(800):
         history = make_garbage(random, model(name).fs)
+        try:
+            check_header(Header(model=name, initial=history.header.initial))
+        except MalformedError:
+            history = History(Header(), history.events)  # no reader lets such an initial state through
         assert verify(history, checker.check(history, Budget(60)), checker) == [], history.events
