@@ -9,7 +9,7 @@ stays as it is.
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final, NamedTuple, Protocol, runtime_checkable
+from typing import ClassVar, Final, NamedTuple, Protocol, runtime_checkable
 
 from splitbrain.checkers.core.compose import ends_by_itself
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, Checker
@@ -38,6 +38,13 @@ class CheckerWrapper(Protocol):
     @property
     def checker(self) -> Checker:
         """The checker that does the work."""
+
+
+@runtime_checkable
+class SelfVerifying(Protocol):
+    """A wrapper that runs the verifier together with the checker, so that its verdicts are re-checked already."""
+
+    is_verified: ClassVar[bool]
 
 
 class Rechecked(NamedTuple):
@@ -80,7 +87,8 @@ def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds
 def can_finish(history: History, checker: Checker, seconds: float) -> bool:
     """Whether a checker's verifier has a chance to get through a history in this time."""
     events_per_s = checker.info.verifier_events_per_s or EVENTS_PER_S
-    return seconds > 0 and len(history.events) <= seconds * events_per_s
+    event_count = 2 * len(history.operations)  # a part of a history has the length of the whole
+    return seconds > 0 and event_count <= seconds * events_per_s
 
 
 def _recheck_here(history: History, verdict: Verdict, checker: Checker | None, budget: Budget) -> Rechecked:

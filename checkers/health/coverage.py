@@ -10,14 +10,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Final
 
 import numpy as np
 
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.harness.base.words import format_count
-from splitbrain.harness.history import Header, History
+from splitbrain.harness.history import Header, History, Operations
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.functions import READING_STEPS, READS, WRITES, list_steps
 from splitbrain.harness.history.operations import OK
@@ -40,7 +40,6 @@ class Activity:
         operations, successes: Counts of all operations.
         reads, writes: How many were tried. They are complete only as long as none has succeeded.
         has_seen_data: Whether a read returned something that only a write can have put there.
-        errors: How often each error occurred.
     """
 
     initial: Any = None
@@ -52,7 +51,6 @@ class Activity:
     has_read: bool = False
     has_written: bool = False
     has_seen_data: bool = False
-    errors: Counter[str] = field(default_factory=Counter)
 
     @classmethod
     def before(cls, header: Header) -> Activity:
@@ -66,26 +64,30 @@ class Activity:
     def of(cls, history: History) -> Activity:
         """Collect the activity of a history. It stops early once a read and a write have succeeded."""
         operations = history.operations
-        activity = cls.before(history.header)
         functions = {operations.fs[code] for code in operations.function_codes()}
         may_read = not functions.isdisjoint({*READS, "txn"})
         may_write = not functions.isdisjoint({*WRITES, "txn"})
+        activity = cls.before(history.header)
+        activity.add(operations, may_read=may_read, may_write=may_write)
+        return activity
+
+    def add(self, operations: Operations, *, may_read: bool = True, may_write: bool = True) -> None:
+        """Add operations. `may_read` and `may_write` say whether the history may have such operations at all."""
+        self.operations += len(operations)
+        self.successes += int(np.count_nonzero(operations.status == OK))
         for row in range(len(operations)):
-            awaits_read = may_read and not activity.has_read
-            awaits_write = may_write and not activity.has_written
+            awaits_read = may_read and not self.has_read
+            awaits_write = may_write and not self.has_written
             if not awaits_read and not awaits_write:
                 break
-            activity.take(
+            self._take(
                 f=operations.fs[operations.f[row]],
                 status=int(operations.status[row]),
                 argument=operations.values[operations.argument[row]],
                 result=operations.values[operations.result[row]],
             )
-        activity.operations = len(operations)
-        activity.successes = int(np.count_nonzero(operations.status == OK))
-        return activity
 
-    def take(self, f: str, status: int, argument: Any, result: Any) -> None:
+    def _take(self, f: str, status: int, argument: Any, result: Any) -> None:
         """Note an operation that has ended as OK, FAIL or INFO."""
         if f == "txn":
             step_functions = [step[0] for step in list_steps(argument)]
@@ -94,13 +96,11 @@ class Activity:
         else:
             is_read = f in READS
             is_write = f in WRITES
-        self.operations += 1
         self.reads += is_read
         self.writes += is_write
         if status != OK:
             return
 
-        self.successes += 1
         if is_read and self.starts_full and not self.has_read:
             self.initial = result
         self.has_read |= is_read or f == "cas"  # a compare-and-set that succeeds has seen the old value

@@ -20,6 +20,7 @@ Limits: latencies need times. Without them there are only counts.
 from __future__ import annotations
 
 import math
+from collections import Counter
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -68,6 +69,20 @@ class Statistics:
             counts["outages"] = int(np.count_nonzero(lengths_s >= OUTAGE_S))
         summary = _summarize(successes, len(operations), measures)
         return Verdict(checker=self.info.name, answer="valid", summary=summary, counts=counts, measures=measures)
+
+
+def sum_up_counts(events: Counter[tuple[str, str]]) -> Verdict:
+    """Build the verdict on a history of which only the number of events is known, by function and type."""
+    counts = {}
+    for f in sorted({f for f, _ in events}):
+        counts[f"{f}-ok"] = events[f, "ok"]
+        counts[f"{f}-fail"] = events[f, "fail"]
+        counts[f"{f}-info"] = events[f, "invoke"] - events[f, "ok"] - events[f, "fail"]
+    successes = sum(count for (_, event_type), count in events.items() if event_type == "ok")
+    total = sum(counts.values())
+    measures = {"ok_share": successes / total} if total else {}
+    summary = _summarize(successes, total, measures)
+    return Verdict(checker=Statistics.info.name, answer="valid", summary=summary, counts=counts, measures=measures)
 
 
 def _summarize(successes: int, total: int, measures: dict[str, float]) -> str:

@@ -23,6 +23,7 @@ from typing import Any, Final, TypeVar
 import cloudpickle
 
 from splitbrain.harness.base.errors import InfrastructureError, UsageError, describe_installation
+from splitbrain.harness.base.workers import open_pool
 from splitbrain.harness.campaigns import supervisor
 from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.campaigns.options import DASK, TLS
@@ -84,6 +85,25 @@ def open_workers(jobs: int | None, address: str | None, plans: Iterable[Plan]) -
             yield workers
         finally:
             workers.dismiss()
+
+
+@contextmanager
+def open_executor(jobs: int | None, address: str | None) -> Iterator[tuple[Executor, int]]:
+    """Open --jobs and --executor for plain tasks, which need no supervisor. Also yields how many may run at once.
+
+    Raises:
+        UsageError: Dask is not installed or doesn't answer.
+    """
+    if address is None:
+        with open_pool(jobs or 1) as pool:
+            yield pool, jobs or 1
+        return
+    scheduler = address.removeprefix(DASK)
+    with _connect(scheduler) as client:
+        threads = sum(client.nthreads().values())
+        if not threads:
+            sys.stderr.write(f"The Dask cluster at {scheduler} has no worker yet. The check waits for one.\n")
+        yield _PicklingExecutor(client.get_executor(pure=False)), jobs or threads or 1
 
 
 def count_cores() -> int:

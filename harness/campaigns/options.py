@@ -50,7 +50,7 @@ def add_campaign_options(
     )
     parser.add_argument(
         "--executor",
-        type=_parse_executor,
+        type=parse_executor,
         metavar="URL",
         help="make the runs on a Dask cluster: dask://HOST:PORT or tls://HOST:PORT",
     )
@@ -62,7 +62,8 @@ def add_campaign_options(
     )
 
 
-def _parse_executor(text: str) -> str:
+def parse_executor(text: str) -> str:
+    """Validate the value of --executor for argparse."""
     if not re.fullmatch(rf"({DASK}|{TLS})[^/\s]+:\d+", text, re.ASCII):
         raise argparse.ArgumentTypeError(f"must be dask://HOST:PORT or tls://HOST:PORT, not {text!r}")
     return text

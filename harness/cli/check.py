@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -12,8 +13,15 @@ from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import BudgetError, HistoryError
 from splitbrain.harness.base.output import escape_line
+from splitbrain.harness.campaigns.options import parse_executor
 from splitbrain.harness.cli import convert
-from splitbrain.harness.cli.check_result import CheckResult, validate_page, with_story, without_history
+from splitbrain.harness.cli.check_result import (
+    CheckResult,
+    validate_page,
+    with_story,
+    with_story_of_excerpt,
+    without_history,
+)
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.history.reader import follow_latest
 from splitbrain.harness.interfaces import arguments
@@ -27,6 +35,7 @@ from splitbrain.harness.publishing.progress import show_progress
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.protocols import Progress
+    from splitbrain.harness.judging.by_key import Pool
 
 
 def build_parser() -> Parser:
@@ -68,11 +77,23 @@ def build_parser() -> Parser:
     add(
         "--budget",
         type=arguments.positive,
-        help="seconds for reading, judging and verifying (default: 120, or that of the run's plan); the check takes at"
-        " most twice as long",
+        help="seconds for reading, judging and verifying (default: 120, one per MiB of a longer history, or that of the"
+        " run's plan); the check takes at most twice as long",
     )
-    add("--memory", type=arguments.count, default=0, help="MiB for each checker, which runs in its own process")
-    add("--jobs", type=arguments.jobs, default=1, help="number of processes that divide the work by key")
+    add(
+        "--memory",
+        type=arguments.count,
+        default=0,
+        metavar="MIB",
+        help="memory for the check, or for each job; a longer history is judged in groups of keys (default: no limit)",
+    )
+    add("--jobs", type=arguments.jobs, metavar="N", help="processes that share the keys (default: 1, or all of Dask's)")
+    add(
+        "--executor",
+        type=parse_executor,
+        metavar="URL",
+        help="share the keys among the workers of a Dask cluster: dask://HOST:PORT or tls://HOST:PORT",
+    )
     add(
         "--verify",
         choices=("quick", "all", "none"),
@@ -99,11 +120,11 @@ def main(argv: Sequence[str]) -> int:
     args.path = _find_path(args.path)
     if args.convert_to is not None:
         return _convert(parser, args)
-    options = CheckOptions.of(args)
     if args.html is not None:
         validate_page(args.html, args.path)
     try:
-        with show_progress("reading the history") as step:
+        with _open_pool(args.jobs, args.executor) as pool, show_progress("reading the history") as step:
+            options = CheckOptions.of(args, pool)
             checked = _check(options, step)
             if checked.warning:
                 sys.stderr.write(f"{checked.warning}\n")
@@ -119,6 +140,19 @@ def main(argv: Sequence[str]) -> int:
     if args.html is not None and not args.json:
         sys.stdout.write(f" page    {args.html}\n")
     return checked.result.exit_code
+
+
+@contextmanager
+def _open_pool(jobs: int | None, address: str | None) -> Iterator[Pool | None]:
+    """Open the workers that --jobs and --executor ask for. Yields None if they ask for none."""
+    if address is None and jobs in (None, 1):
+        yield None
+        return
+    from splitbrain.harness.campaigns.executors import open_executor  # it loads what campaigns need
+    from splitbrain.harness.judging.by_key import Pool
+
+    with open_executor(jobs, address) as (executor, size):
+        yield Pool(executor, size)
 
 
 def _check(options: CheckOptions, progress: Progress) -> CheckResult:
@@ -140,6 +174,11 @@ def _check(options: CheckOptions, progress: Progress) -> CheckResult:
 
             return check_run(run, options, progress)
         budget = options.new_budget(progress)
+        if not options.fits_into_memory():
+            from splitbrain.harness.judging.long_history import judge_long_file  # it loads what processes need
+
+            broken_keys, result = judge_long_file(options, budget)
+            return with_story_of_excerpt(broken_keys, result, budget, progress)
         history, result = judge_file(options, budget)
         return with_story(history, result, budget, progress)
     except RecursionError as error:

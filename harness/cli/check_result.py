@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -30,7 +30,7 @@ class CheckResult:
     Attributes:
         result, story: The verdict, and what happened.
         run: The run directory, if it was judged as a whole.
-        history: None if it could not be read, or is in the run directory.
+        history: None if it is not in memory, or is in the run directory.
         warning: A sentence for the user if a stored violation stands in spite of this check; otherwise "".
     """
 
@@ -69,6 +69,13 @@ def with_story(history: History, result: Result, budget: Budget, progress: Progr
     progress("looking for the simplest example")
     story = stories.build_story_within(budget.limit_s(REPORTS_END), result, history)
     return CheckResult(result=result, story=story, history=history)
+
+
+def with_story_of_excerpt(excerpt: History | None, result: Result, budget: Budget, progress: Progress) -> CheckResult:
+    """Like `with_story`, if only the operations on the broken keys are in memory. The page gets no timeline."""
+    if excerpt is None:
+        return without_history(result)
+    return replace(with_story(excerpt, result, budget, progress), history=None)
 
 
 def without_history(result: Result) -> CheckResult:

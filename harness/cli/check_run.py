@@ -7,14 +7,17 @@ of the history, nothing is written.
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import BudgetError, HistoryError, UsageError
-from splitbrain.harness.cli.check_result import REPORTS_END, CheckResult, with_story
+from splitbrain.harness.cli.check_result import REPORTS_END, CheckResult, with_story, with_story_of_excerpt
 from splitbrain.harness.judging.choosing import apply_process_options
+from splitbrain.harness.judging.judge import with_failure
 from splitbrain.harness.judging.loading import load_history, read_within
+from splitbrain.harness.judging.long_history import judge_long_file
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.run_facts import read_failure, read_run_facts
 from splitbrain.harness.judging.suites import get_current_name
@@ -32,8 +35,13 @@ if TYPE_CHECKING:
 def check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
     """Judge a stored run by its plan, or by the options if they change what its history means."""
     if not options.meaning_arguments():
+        if not options.fits_into_memory():
+            return _check_long_run_as_planned(run, options, progress)
         return _check_as_planned(run, options, progress)
-    checked = _check_by_options(run, options, progress)
+    if options.fits_into_memory():
+        checked = _check_by_options(run, options, progress)
+    else:
+        checked = _check_long_run(run, (), options, progress)
     if checked.result.outcome != "violation" and _read_violation(run) is not None:
         warning = "These options differ from the run's, so its stored violation stands."
         return dataclasses.replace(checked, warning=warning)
@@ -60,7 +68,7 @@ def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> Ch
     test = _with_process_options(resolve_stored(run), options)
     if not run.history_path.is_file():
         raise HistoryError(f"{run.history_path}: the run recorded no history.")
-    budget = options.new_budget(progress, default_s=plan.check_budget_s)
+    budget = options.new_budget(progress, planned_s=plan.check_budget_s)
     stored = _read_violation(run)
     try:
         _, result = read_and_judge(test, run.path, budget, failure=read_failure(run), verify=options.verify)
@@ -74,6 +82,21 @@ def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> Ch
     result, story = keep.write_result(run, result, budget.limit_s(REPORTS_END))
     records.update_record(run, plan, result, story)
     return CheckResult(result=result, story=story, run=run)
+
+
+def _check_long_run_as_planned(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
+    checked = _check_long_run(run, resolve_stored(run).checkers, options, progress)
+    stored = _read_violation(run)
+    if stored is not None and checked.result.outcome != "violation":
+        return _keep_violation(run, stored)
+    return checked
+
+
+def _check_long_run(run: Run, checkers: Sequence[Checker], options: CheckOptions, progress: Progress) -> CheckResult:
+    """Judge a run whose history does not fit into --memory. That shows less than the run did, so nothing is written."""
+    budget = options.new_budget(progress)
+    broken_keys, result = judge_long_file(options, budget, checkers, is_run=True)
+    return with_story_of_excerpt(broken_keys, with_failure(result, read_failure(run)), budget, progress)
 
 
 def _with_process_options(test: Test, options: CheckOptions) -> Test:

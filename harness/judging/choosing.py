@@ -8,7 +8,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
-from splitbrain.checkers.core.compose import ends_by_itself
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.untimed import adapt_to_event_order
 from splitbrain.checkers.models import is_model
@@ -28,20 +27,25 @@ def choose_checkers(history: History, options: CheckOptions) -> list[Checker]:
         UsageError, PlanError: The history has no model, or the options do not suit it.
     """
     header = history.header
-    checkers = _create_checkers(history, options)
-    if options.sessions:
-        checkers = _apply_session_definition(checkers, options.sessions, header.model)
-    checkers = [apply_process_options(checker, options, header) for checker in checkers]
+    checkers = [apply_process_options(checker, options, header) for checker in create_checkers(history, options)]
     return [adapt_to_event_order(checker, header) for checker in checkers]
 
 
-def apply_process_options(checker: Checker, options: CheckOptions, header: Header) -> Checker:
-    """Apply --jobs and --memory to a checker. The limit on memory itself travels in the budget."""
-    if options.jobs > 1 and ends_by_itself(checker, header):
-        from splitbrain.checkers.core.by_key import Divided, Keyed
+def create_checkers(history: History, options: CheckOptions) -> list[Checker]:
+    """Return the checkers as `choose_checkers` does, but without the wrappers that say how they run."""
+    checkers = _create_checkers(history, options)
+    if options.sessions:
+        return _apply_session_definition(checkers, options.sessions, history.header.model)
+    return checkers
 
-        if isinstance(checker, Keyed) and checker.divides(header):
-            return Divided(checker, options.jobs)
+
+def apply_process_options(checker: Checker, options: CheckOptions, header: Header) -> Checker:
+    """Apply --jobs, --executor and --memory to a checker. The limit on memory itself travels in the budget."""
+    if options.pool is not None:
+        from splitbrain.harness.judging.by_key import Divided, Keyed, can_divide
+
+        if isinstance(checker, Keyed) and can_divide(checker, header):
+            return Divided(checker, options.pool, options.verify)
     if options.memory:
         from splitbrain.checkers.core.separate_process import Isolated
 

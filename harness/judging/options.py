@@ -11,15 +11,21 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.errors import HistoryError, UsageError
+from splitbrain.harness.history.files import size_of
+from splitbrain.harness.history.parts import estimate_mebibytes
+from splitbrain.harness.history.reader import find_history_file
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Budget
     from splitbrain.checkers.sessions import Definition
     from splitbrain.harness.interfaces.protocols import Progress
+    from splitbrain.harness.judging.by_key import Pool
 
 
 BUDGET_S: Final = 120.0
+BYTES_PER_S: Final = 1 << 20
+"""The default budget of a long history is one second for this many bytes."""
 
 
 @dataclass(frozen=True)
@@ -31,9 +37,9 @@ class CheckOptions:
         model, initial, fail_cas, nil_reads, level: Replace what the header of the history says; `initial` is JSON.
         sessions: The definition of session guarantees, as words.
         checkers: Names of the checkers to use instead of the model's.
-        budget: Seconds; None for BUDGET_S, or for the plan's budget if a run is judged as a whole.
-        memory: MiB for each checker, or for each of its jobs, which then runs in a separate process; 0 for no limit.
-        jobs: How many processes share the work.
+        budget: Seconds; None for the default: see `new_budget`.
+        memory: MiB for the check, or for each worker of the pool; 0 for no limit.
+        pool: The workers that share the keys, from --jobs and --executor; None to judge here.
         verify: How many certificates to verify: quick, all or none. See `verifying.verify_certificates`.
     """
 
@@ -47,14 +53,25 @@ class CheckOptions:
     checkers: Sequence[str] | None = None
     budget: float | None = None
     memory: int = 0
-    jobs: int = 1
+    pool: Pool | None = None
     verify: str = "quick"
 
     @classmethod
-    def of(cls, arguments: argparse.Namespace) -> CheckOptions:
+    def of(cls, arguments: argparse.Namespace, pool: Pool | None = None) -> CheckOptions:
         """Take the options from the parsed command line."""
-        values = {option.name: getattr(arguments, option.name) for option in dataclasses.fields(cls)}
-        return cls(**values)
+        names = [option.name for option in dataclasses.fields(cls) if option.name != "pool"]
+        return cls(pool=pool, **{name: getattr(arguments, name) for name in names})
+
+    def fits_into_memory(self) -> bool:
+        """Whether the whole history can be judged within --memory."""
+        return not self.memory or estimate_mebibytes(self._measure_history()) <= self.memory
+
+    def _measure_history(self) -> int:
+        """Return the uncompressed size of the history in bytes; 0 if it cannot be read, which the reader explains."""
+        try:
+            return size_of(find_history_file(self.path))
+        except (OSError, HistoryError):
+            return 0
 
     def meaning_arguments(self) -> list[str]:
         """Return the options that can change the verdict, as they are typed: `["--model=register"]`."""
@@ -79,10 +96,14 @@ class CheckOptions:
                 raise UsageError(f"--initial must be JSON, not {self.initial!r}: {error}.") from error
         return fields
 
-    def new_budget(self, progress: Progress, default_s: float = BUDGET_S) -> Budget:
-        """Return a budget that begins now. It lasts `default_s` unless the options name a time."""
+    def new_budget(self, progress: Progress, planned_s: float | None = None) -> Budget:
+        """Return a budget that begins now.
+
+        Unless the options name a time, it is `planned_s`. Without that, it is BUDGET_S, or more for a long history.
+        """
         from splitbrain.checkers.core.protocol import Budget
 
+        default_s = planned_s or max(BUDGET_S, self._measure_history() // BYTES_PER_S)
         return Budget(self.budget or default_s, mebibytes=self.memory, listener=progress)
 
 

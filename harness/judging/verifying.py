@@ -8,10 +8,10 @@ from typing import Final
 import msgspec
 
 from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
-from splitbrain.checkers.core.recheck import can_finish, recheck, skip_recheck
+from splitbrain.checkers.core.recheck import SelfVerifying, can_finish, recheck, skip_recheck
 from splitbrain.harness.history import History
 from splitbrain.harness.verdicts.result import Result
-from splitbrain.harness.verdicts.verdict import withdraw_answer
+from splitbrain.harness.verdicts.verdict import Verdict, withdraw_answer
 
 QUICK_S: Final = 1.0
 """Quick verification may take as long as reading and judging did, plus this."""
@@ -20,6 +20,7 @@ OVERRUN: Final = 3
 REFUTED: Final = (
     "A checker's proof failed verification. This is a bug in splitbrain: please report it and attach the history."
 )
+_REFUTED_BECAUSE: Final = "its certificate was refuted: "
 
 
 def verify_certificates(
@@ -36,6 +37,22 @@ def verify_certificates(
         verify: "quick" takes at most as long as everything before it, plus QUICK_S; but see OVERRUN. "all" takes as
             long as the budget allows. "none" verifies nothing.
     """
+    verdicts = verify_verdicts(history, result.verdicts, checkers, budget, verify)
+    result = msgspec.structs.replace(result, verdicts=tuple(verdicts))
+    if any(map(is_refuted, verdicts)) and all(verdict.answer != "invalid" for verdict in verdicts):
+        result = msgspec.structs.replace(result, outcome="inconclusive", headline=REFUTED, reason=REFUTED)
+    return result
+
+
+def is_refuted(verdict: Verdict) -> bool:
+    """Whether a verdict was withdrawn because its verifier refuted it."""
+    return verdict.reason.startswith(_REFUTED_BECAUSE)
+
+
+def verify_verdicts(
+    history: History, verdicts: Sequence[Verdict], checkers: Sequence[Checker], budget: Budget, verify: str
+) -> list[Verdict]:
+    """Return the verdicts as their verifiers leave them. The arguments are as for `verify_certificates`."""
     checkers_by_name = {checker.info.name: checker for checker in checkers}
     limit_s = budget.limit_s(RECHECK_ENDS)
     allowed_s = limit_s
@@ -44,11 +61,13 @@ def verify_certificates(
         judging_s = (began_ns - budget.started_ns) / 1e9
         allowed_s = min(limit_s, judging_s + QUICK_S)
 
-    verdicts = []
-    refuted = False
-    for verdict in result.verdicts:
+    verified = []
+    for verdict in verdicts:
         spent_s = (budget.now_ns() - began_ns) / 1e9
         checker = checkers_by_name.get(verdict.checker)
+        if isinstance(checker, SelfVerifying):
+            verified.append(verdict)
+            continue
         if verify == "none":
             problem, not_rechecked = skip_recheck(verdict, checker, "--verify none was given")
         else:
@@ -57,11 +76,6 @@ def verify_certificates(
                 seconds = min(OVERRUN * seconds, limit_s - spent_s)
             problem, not_rechecked = recheck(history, verdict, checker, seconds)
         if problem:
-            refuted = True
-            verdict = withdraw_answer(verdict, f"its certificate was refuted: {problem}")
-        verdicts.append(msgspec.structs.replace(verdict, not_rechecked=not_rechecked))
-
-    result = msgspec.structs.replace(result, verdicts=tuple(verdicts))
-    if refuted and all(verdict.answer != "invalid" for verdict in verdicts):
-        result = msgspec.structs.replace(result, outcome="inconclusive", headline=REFUTED, reason=REFUTED)
-    return result
+            verdict = withdraw_answer(verdict, f"{_REFUTED_BECAUSE}{problem}")
+        verified.append(msgspec.structs.replace(verdict, not_rechecked=not_rechecked))
+    return verified

@@ -97,7 +97,7 @@ def write_history_page(
     from splitbrain.reports.html import Content, render_html
 
     commands = (("Judge it again", f"splitbrain check {shlex.join(arguments)}"),)
-    trouble = "" if history else "The history was judged event by event, so that there is nothing to draw."
+    trouble = "" if history else "The history does not fit into --memory, so there is nothing to draw."
     content = Content(result, story, history, trouble, levels=judge_levels(result, history), commands=commands)
     save_page(page, render_html(content).encode(errors="backslashreplace"))
 

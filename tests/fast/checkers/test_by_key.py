@@ -3,12 +3,12 @@
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from random import Random
 
-from splitbrain.checkers.core.by_key import check_by_key, merge_verdicts, split_by_key
 from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.judging.by_key import check_by_key, merge_verdicts, split_by_key
 from splitbrain.harness.verdicts.verdict import Verdict
 from tests.support.oracle.rechecked import verify
 

@@ -6,11 +6,11 @@ The tests that start no process are in tests/fast.
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 
-from splitbrain.checkers.core.by_key import check_by_key
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.judging.by_key import check_by_key
 from tests.support.oracle.rechecked import verify
 
 

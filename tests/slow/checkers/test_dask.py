@@ -7,11 +7,11 @@ from concurrent.futures import Executor
 
 import pytest
 
-from splitbrain.checkers.core.by_key import check_by_key
 from splitbrain.checkers.core.compose import check_all, run_checker
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import MonotonicReads, ReadYourWrites
+from splitbrain.harness.judging.by_key import check_by_key
 from tests.support.made_histories import Story
 
 

@@ -10,11 +10,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.checkers.core import by_key
 from splitbrain.checkers.transactions import column_reader
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.cli import check as command
 from splitbrain.harness.history import History, columnar, reader
+from splitbrain.harness.judging import by_key
 from splitbrain.harness.judging.loading import load_history
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.whole_history import judge_by_options

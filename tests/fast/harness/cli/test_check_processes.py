@@ -5,9 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from splitbrain.checkers.core import by_key, separate_process
+from splitbrain.checkers.core import separate_process
 from splitbrain.checkers.core.compose import check_here
 from splitbrain.harness.cli import main
+from splitbrain.harness.judging import by_key
 
 
 @pytest.fixture

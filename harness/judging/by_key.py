@@ -1,0 +1,315 @@
+"""Hands groups of whole keys to a checker and its verifier, on the workers of an executor, and merges the verdicts.
+
+A guarantee of each single object, such as linearizability (Herlihy and Wing, 1990), holds for a history exactly if it
+holds for the part of each key. This is the way of `--jobs` and `--executor`, and of a file that is too long for
+`--memory` (see `long_history`).
+
+    with ProcessPoolExecutor(4) as executor:
+        judge(history, [Divided(Linearizability("register"), Pool(executor, size=4))], Budget(60.0))
+
+Any `concurrent.futures.Executor` works, including a Dask cluster's. A part travels with its task.
+
+Limits: a single key cannot be divided.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections import Counter, deque
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import FIRST_COMPLETED, Executor, Future, wait
+from dataclasses import dataclass
+from functools import partial
+from itertools import islice
+from typing import Any, ClassVar, Final, NamedTuple, Protocol, TypeVar, runtime_checkable
+
+import msgspec
+
+from splitbrain.checkers.core.compose import check_here, ends_by_itself
+from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker, CheckerInfo
+from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
+from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts
+from splitbrain.checkers.core.wording import format_key
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.fault_effects import assess_faults
+from splitbrain.harness.history.faults import FaultWindow
+from splitbrain.harness.history.parts import Part, Parts, estimate_mebibytes
+from splitbrain.harness.judging.verifying import is_refuted, verify_verdicts
+from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Verdict, pick_worst_answer
+
+PART_EVENTS: Final = 40_000
+"""The usual size of a part of a history that is in memory. Judging it takes far longer than sending it."""
+PARTS_PER_WORKER: Final = 4
+"""A short history has at least this many parts for each worker, so that the workers finish at about the same time."""
+ANOMALIES_MAX: Final = 100
+KEYS_NAMED_MAX: Final = 3
+"""A reason names at most this many undecided keys."""
+REASONS_MAX: Final = 3
+WAIT_S: Final = 1.0
+
+T = TypeVar("T")
+
+
+@runtime_checkable
+class Keyed(Checker, Protocol):
+    """A checker whose guarantee applies to each key separately."""
+
+    def divides(self, header: Header) -> bool:
+        """Whether the keys of a history with this header are independent, so that it can be divided."""
+        ...
+
+    def summary(self, counts: Mapping[str, int]) -> str:
+        """Write the summary of a verdict from its counts, which may be the sums over several parts."""
+        ...
+
+
+def can_divide(checker: Checker, header: Header) -> bool:
+    """Whether a checker can judge a history with this header part by part."""
+    if header.order == "session":  # the keys share the order of each session
+        return False
+    return isinstance(checker, Keyed) and ends_by_itself(checker, header) and checker.divides(header)
+
+
+class Pool(NamedTuple):
+    """An executor, and how many tasks it runs at once."""
+
+    executor: Executor
+    size: int
+
+
+class _InlineExecutor(Executor):
+    """Runs each task at once, in the calling thread."""
+
+    def submit(self, task: Callable[..., T], /, *args: Any, **settings: Any) -> Future[T]:
+        future: Future[T] = Future()
+        future.set_result(task(*args, **settings))
+        return future
+
+
+ONE_BY_ONE: Final = Pool(_InlineExecutor(), size=1)
+
+
+class PartResult(NamedTuple):
+    """What became of one part.
+
+    Attributes:
+        verdict: It is re-checked already.
+        faults: The faults, compared with the operations of this part; empty if the part could not be judged.
+        was_cut_short: Whether the checker used up its time.
+    """
+
+    verdict: Verdict
+    faults: Sequence[FaultWindow] = ()
+    was_cut_short: bool = False
+
+
+@dataclass(frozen=True)
+class Divided:
+    """Runs `checker` and its verifier on the parts of a history that is in memory.
+
+    Attributes:
+        extent: How many certificates to verify; see `verify_certificates`.
+    """
+
+    checker: Keyed
+    pool: Pool
+    extent: str = "quick"
+    is_verified: ClassVar[bool] = True
+    """See `checkers.core.recheck.SelfVerifying`."""
+
+    @property
+    def info(self) -> CheckerInfo:
+        return self.checker.info
+
+    def check(self, history: History, budget: Budget) -> Verdict:
+        count = max(PARTS_PER_WORKER * self.pool.size, len(history.events) // PART_EVENTS)
+        with Parts(history.header, count) as parts:
+            events = iter(history.events)
+            while batch := list(islice(events, PART_EVENTS)):
+                checkpoint()
+                parts.add(batch)
+            results = check_parts(parts, self.checker, budget, self.pool, self.extent, keeps_certificates=True)
+        return merge_verdicts(self.checker, [result.verdict for result in results])
+
+
+# ── handing out the parts ────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def check_parts(
+    parts: Parts, checker: Keyed, budget: Budget, pool: Pool, verify: str, *, keeps_certificates: bool
+) -> list[PartResult]:
+    """Check and re-check every part. Only a few of them are in memory at a time.
+
+    One hard key must not use up the time in which another would show a violation. So each part first gets an equal
+    share of the time. Those for which that was not enough then share what is left.
+
+    Args:
+        budget: The time for all parts together, and the memory for each of them.
+        verify: How many certificates of each part to verify; see `verify_certificates`.
+        keeps_certificates: Whether valid verdicts keep their certificates, which are as long as the history.
+    """
+    task = _PartTask(checker=checker, verify=verify, keeps_certificate=keeps_certificates, mebibytes=budget.mebibytes)
+    results = _run_round(parts, parts.list_numbers(), task, budget, pool)
+    cut_short = [number for number, result in results.items() if result.was_cut_short]
+    if cut_short and not budget.spent():
+        for number, result in _run_round(parts, cut_short, task, budget, pool).items():
+            if _count_decided(result) >= _count_decided(results[number]):
+                results[number] = result
+    return [results[number] for number in sorted(results)]
+
+
+def _count_decided(result: PartResult) -> tuple[bool, int]:
+    """Rank what two attempts at one part have shown."""
+    return result.verdict.answer != "unknown", result.verdict.counts.get("keys_decided", 0)
+
+
+def _run_round(
+    parts: Parts, numbers: Sequence[int], task: _PartTask, budget: Budget, pool: Pool
+) -> dict[int, PartResult]:
+    """Judge some parts, the largest first, and return their results by number."""
+    info = task.checker.info
+    results: dict[int, PartResult] = {}
+    waiting: deque[int] = deque()
+    for number in sorted(numbers, key=parts.count_bytes, reverse=True):
+        needed = estimate_mebibytes(parts.count_bytes(number))
+        if budget.mebibytes and needed > budget.mebibytes:
+            reason = f"a key has so many operations that it needs about {needed:,} MiB: give --memory {needed}."
+            results[number] = PartResult(build_unknown_verdict(info, reason))
+        else:
+            waiting.append(number)
+
+    running: dict[Future[PartResult], int] = {}
+    patience = Budget(budget.limit_s(RECHECK_ENDS), now_ns=budget.now_ns)
+    while (running or (waiting and not budget.spent())) and not patience.spent():
+        while waiting and len(running) < pool.size and not budget.spent():
+            turns = math.ceil(len(waiting) / pool.size)
+            number = waiting.popleft()
+            left_s = budget.left_s()
+            running[pool.executor.submit(task.run, parts.read(number), left_s / turns, left_s)] = number
+        done, _ = wait(running, timeout=WAIT_S, return_when=FIRST_COMPLETED)
+        for future in done:
+            results[running.pop(future)] = _get_result(future, info)
+        budget.report(f"{len(results)} of {len(numbers)} groups of keys are judged")
+
+    for future in running:
+        future.cancel()
+    reason = f"the budget of {budget.seconds:g} s was spent after {len(results)} of {len(numbers)} groups of keys."
+    for number in (*waiting, *running.values()):
+        results[number] = PartResult(build_unknown_verdict(info, reason))
+    return results
+
+
+def _get_result(future: Future[PartResult], info: CheckerInfo) -> PartResult:
+    """Return the result from an executor, even if the executor itself fails."""
+    try:
+        return future.result()
+    except Exception as error:
+        return PartResult(build_failure_verdict(info, error))
+
+
+# ── in a worker ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@dataclass(frozen=True)
+class _PartTask:
+    """What a worker does with a part. The attributes are the arguments of `check_parts`."""
+
+    checker: Keyed
+    verify: str
+    keeps_certificate: bool
+    mebibytes: int
+
+    def run(self, part: Part, share_s: float, left_s: float) -> PartResult:
+        """Check for at most `share_s`, and re-check. Clocks of two machines differ, so the times count from now."""
+        budget = Budget(left_s, mebibytes=self.mebibytes)
+        judge_part = partial(self._judge, part, share_s)
+        if not self.mebibytes:
+            return judge_part(budget)
+        try:
+            return call_isolated(judge_part, budget, RECHECK_ENDS)
+        except TimeIsUp:
+            reason = "a group of keys was not judged within the budget."
+        except ProcessError as error:
+            reason = f"for a group of keys, {error}."
+        return PartResult(build_unknown_verdict(self.checker.info, reason))
+
+    def _judge(self, part: Part, share_s: float, budget: Budget) -> PartResult:
+        history = part.load()
+        share = dataclasses.replace(budget, seconds=share_s)
+        verdict = check_here(history, self.checker, share)
+        was_cut_short = share.spent() and (verdict.answer == "unknown" or bool(verdict.reason))
+        [verdict] = verify_verdicts(history, [verdict], [self.checker], budget, self.verify)
+        if not self.keeps_certificate:
+            verdict = msgspec.structs.replace(verdict, certificate={})
+        return PartResult(verdict=verdict, faults=assess_faults(history), was_cut_short=was_cut_short)
+
+
+# ── merging ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
+    """Merge the verdicts on the parts into one: the worst answer, the sum of each count, the greatest measures."""
+    answer = pick_worst_answer(verdict.answer for verdict in verdicts)
+    deciding = [verdict for verdict in verdicts if verdict.answer == answer]
+    anomalies = [anomaly for verdict in deciding for anomaly in verdict.anomalies]
+    anomalies.sort(key=lambda anomaly: (len(anomaly.ops), anomaly.ops))  # the smallest witness first
+    undecided_keys = [key for verdict in verdicts for key in verdict.undecided_keys]
+
+    counts = Counter[str]()
+    measures: dict[str, float] = {}
+    for verdict in verdicts:
+        counts.update(verdict.counts)
+        for name, measure in verdict.measures.items():
+            measures[name] = max(measure, measures.get(name, measure))
+
+    certificate = {}
+    entries = [entry for verdict in verdicts for entry in verdict.certificate.get("keys", ())]
+    if answer == "valid" and entries:
+        certificate = {**verdicts[0].certificate, "keys": entries}
+
+    # A part without counts is one on which the checker failed.
+    failure = next((verdict for verdict in deciding if not verdict.counts), None)
+    verdict = Verdict(
+        checker=checker.info.name,
+        answer=answer,
+        summary=checker.summary(counts) if failure is None else failure.summary,
+        anomalies=tuple(anomalies[:ANOMALIES_MAX]),
+        counts=dict(counts),
+        measures=measures,
+        reason=_merge_reasons(verdicts, undecided_keys, counts),
+        certificate=certificate,
+        not_rechecked=_merge_rechecks(deciding),
+        undecided_keys=tuple(undecided_keys[:UNDECIDED_KEYS_MAX]),
+    )
+    return with_facts(verdict, checker.info)
+
+
+def _merge_rechecks(verdicts: Sequence[Verdict]) -> str:
+    """Say how much of these verdicts was re-checked; "" if everything was."""
+    gaps = [verdict.not_rechecked for verdict in verdicts if verdict.not_rechecked]
+    if not gaps:
+        return ""
+    if len(gaps) == len(verdicts) and len(set(gaps)) == 1:
+        return gaps[0]
+    return f"re-checked {len(verdicts) - len(gaps)} of {len(verdicts)} groups of keys in full"
+
+
+def _merge_reasons(verdicts: Sequence[Verdict], undecided_keys: Sequence[Any], counts: Mapping[str, int]) -> str:
+    """Say which keys are undecided in all parts together, with one part's reason for it. Append all other reasons."""
+    reasons = [verdict.reason for verdict in verdicts if is_refuted(verdict)][:1]  # first, for `is_refuted`
+    if undecided_keys:
+        named_keys = undecided_keys[:KEYS_NAMED_MAX]
+        names = ", ".join(map(format_key, named_keys))
+        unnamed_count = counts["keys"] - counts["keys_decided"] - len(named_keys)
+        if unnamed_count:
+            names += f" and {unnamed_count} more"
+        example = next(verdict.reason for verdict in verdicts if verdict.undecided_keys)
+        reasons.append(
+            f"{counts['keys_decided']} of {counts['keys']} keys were decided; not {names}. "
+            f"For one group of keys: {example}"
+        )
+    others = [verdict.reason for verdict in verdicts if verdict.reason and not verdict.undecided_keys]
+    reasons += list(dict.fromkeys(others))[:REASONS_MAX]
+    return " ".join(dict.fromkeys(reasons))

@@ -1,0 +1,225 @@
+"""Judges a history file that does not fit into `--memory`.
+
+The file is read in blocks and divided by key, and `by_key` judges the parts. A checker that needs the whole history
+answers "unknown", and says how much memory that would take.
+
+Limits: what is measured over all operations together is left out: latencies, outages, and the time to recover from
+each fault. The certificates of valid parts are dropped once they are re-checked.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+import numpy as np
+
+from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
+from splitbrain.checkers.core.verdict_facts import build_unknown_verdict, with_facts
+from splitbrain.checkers.health.coverage import Activity, count_errors, find_commonest, write_reason
+from splitbrain.checkers.health.statistics import Statistics, sum_up_counts
+from splitbrain.harness.history import History
+from splitbrain.harness.history.blocks import BlockReader, NeedsWholeFileError
+from splitbrain.harness.history.events import EventSubset
+from splitbrain.harness.history.fault_effects import assess_faults
+from splitbrain.harness.history.faults import FaultWindow
+from splitbrain.harness.history.files import size_of
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.operations import Interner
+from splitbrain.harness.history.parts import MEMORY_PER_BYTE, Parts, estimate_mebibytes
+from splitbrain.harness.history.reader import find_history_file, find_run_folder
+from splitbrain.harness.judging import outcome
+from splitbrain.harness.judging.by_key import ONE_BY_ONE, Keyed, PartResult, can_divide, check_parts, merge_verdicts
+from splitbrain.harness.judging.choosing import create_checkers
+from splitbrain.harness.judging.loading import read_within
+from splitbrain.harness.judging.options import CheckOptions
+from splitbrain.harness.verdicts.result import Counts, Result
+from splitbrain.harness.verdicts.verdict import Verdict
+
+PART_BYTES: Final = 4 << 20
+"""The usual size of a part. Larger ones save no time."""
+PARTS_IN_MEMORY: Final = 4
+"""If the memory is small, it has room for this many usual parts. So one that is larger than usual still fits."""
+WITNESS_PARTS_MAX: Final = 10
+"""The report gets the operations of the broken keys from at most this many parts."""
+NOTE: Final = "The history was judged in groups of keys, to fit into --memory. Latencies and outages were not measured."
+_RUN_EVIDENCE: Final = CheckerInfo("the evidence of the run", role="measure")
+"""Stands for all that is judged of a run besides its checkers: its faults, its servers and its logs."""
+
+
+class _Tally(NamedTuple):
+    """What is counted while the file is divided.
+
+    Attributes:
+        events: The number of the clients' events, by function and type.
+        last_ns: The time of the last event.
+    """
+
+    events: Counter[tuple[str, str]]
+    last_ns: int
+
+
+def judge_long_file(
+    options: CheckOptions, budget: Budget, checkers: Sequence[Checker] = (), *, is_run: bool = False
+) -> tuple[History | None, Result]:
+    """Judge the history at `options.path`, one group of keys at a time.
+
+    Args:
+        checkers: Those of a run's plan; by default, those that the options choose.
+        is_run: Whether it is one of our runs. That is valid only with evidence from its whole history.
+
+    Returns:
+        The operations on the broken keys for the report, or None if there are none; and the result.
+
+    Raises:
+        UsageError, HistoryError: The options or the history are wrong.
+        BudgetError: Time ran out while reading the history.
+        StoreError: There is no room for the temporary file.
+    """
+    path = find_history_file(options.path)
+    try:
+        if not is_run and find_run_folder(options.path) is not None:
+            raise NeedsWholeFileError("it lies in the run folder of another tool; --convert-to writes it to one file")
+        reader = read_within(budget, path, BlockReader, path, options.header_fields())
+        checkers = checkers or create_checkers(_build_sample(reader), options)
+        if not any(can_divide(checker, reader.header) for checker in checkers):
+            names = " and ".join(checker.info.name for checker in checkers)
+            raise NeedsWholeFileError(f"{names} cannot judge one key at a time")
+        with Parts(reader.header, _count_parts(path, options.memory)) as parts:
+            tally = read_within(budget, path, _divide, reader, parts, budget)
+            return _judge_parts(reader, parts, tally, checkers, options, budget, is_run=is_run)
+    except NeedsWholeFileError as error:
+        reason = f"It {_describe_need(path)} It cannot be divided by key, because {error}."
+        return None, outcome.build_unjudged_result(options.path.name, reason)
+
+
+def _describe_need(path: Path) -> str:
+    needed = estimate_mebibytes(size_of(path))
+    return f"needs the whole history in memory, which takes about {needed:,} MiB: give --memory {needed}."
+
+
+def _build_sample(reader: BlockReader) -> History:
+    """Build a history that has the header and the functions of the file, which is enough to choose checkers."""
+    functions = sorted({event.f for event in reader.examples})
+    return History(reader.header, [Op(index=index, process=index, f=f) for index, f in enumerate(functions)])
+
+
+def _count_parts(path: Path, mebibytes: int) -> int:
+    fitting_bytes = mebibytes * 2**20 / MEMORY_PER_BYTE
+    return math.ceil(size_of(path) / min(PART_BYTES, fitting_bytes / PARTS_IN_MEMORY))
+
+
+def _divide(reader: BlockReader, parts: Parts, budget: Budget) -> _Tally:
+    counts = Counter[tuple[str, str]]()
+    last_ns = 0
+    for events in reader.read_events():
+        parts.add(events)
+        counts.update([(op.f, op.type) for op in events if op.process != NEMESIS])
+        if events:
+            last_ns = events[-1].time or 0
+        budget.report(f"{parts.event_count:,} events are divided by key")
+    return _Tally(events=counts, last_ns=last_ns)
+
+
+def _judge_parts(
+    reader: BlockReader,
+    parts: Parts,
+    tally: _Tally,
+    checkers: Sequence[Checker],
+    options: CheckOptions,
+    budget: Budget,
+    *,
+    is_run: bool,
+) -> tuple[History | None, Result]:
+    # "quick" spares a short check a long wait. This check is long anyway, and its certificates are not kept.
+    verify = "none" if options.verify == "none" else "all"
+    needs_whole = f"it {_describe_need(reader.path)}"
+    verdicts = []
+    part_results: list[PartResult] = []
+    for checker in checkers:
+        if isinstance(checker, Keyed) and can_divide(checker, parts.header):
+            results = check_parts(parts, checker, budget, options.pool or ONE_BY_ONE, verify, keeps_certificates=False)
+            verdicts.append(merge_verdicts(checker, [result.verdict for result in results]))
+            part_results += results
+        else:
+            verdicts.append(build_unknown_verdict(checker.info, needs_whole))
+    if is_run:
+        verdicts.append(build_unknown_verdict(_RUN_EVIDENCE, needs_whole))
+    verdicts.append(with_facts(sum_up_counts(tally.events), Statistics.info))
+
+    is_all_valid = all(result.verdict.answer == "valid" for result in part_results)
+    decision = outcome.decide_outcome(verdicts, why_untested=_explain_untested(parts) if is_all_valid else "")
+    only_faults = History(parts.header, parts.fault_events, reader.truncated)
+    faults = _merge_faults(assess_faults(only_faults), part_results)
+    result = msgspec.structs.replace(
+        outcome.build_result(only_faults, verdicts, decision, options.path.name, faults),
+        counts=_count_outcomes(tally),
+        duration_ns=tally.last_ns,
+        notes=(NOTE,),
+    )
+    return _load_broken_keys(parts, verdicts), result
+
+
+def _count_outcomes(tally: _Tally) -> Counts:
+    by_type = Counter[str]()
+    for (_, event_type), count in tally.events.items():
+        by_type[event_type] += count
+    completed = by_type["ok"] + by_type["fail"] + by_type["info"]
+    return Counts(
+        operations=by_type["invoke"],
+        ok=by_type["ok"],
+        fail=by_type["fail"],
+        info=by_type["info"],
+        running=by_type["invoke"] - completed,
+    )
+
+
+def _explain_untested(parts: Parts) -> str:
+    """Say why the history proves nothing, or return "". Usually the first part shows a read and a write."""
+    activity = Activity.before(parts.header)
+    errors = Counter[str]()
+    for number in parts.list_numbers():
+        history = parts.read(number).load()
+        activity.add(history.operations)
+        if activity.has_read and activity.has_written:
+            return ""
+        errors += count_errors(history)
+    gaps = list(activity.find_gaps())
+    return write_reason(gaps, find_commonest(errors)) if gaps else ""
+
+
+def _merge_faults(faults: Sequence[FaultWindow], results: Sequence[PartResult]) -> list[FaultWindow]:
+    """Replace each fault that an operation in one of the parts refutes."""
+    merged = list(faults)
+    for result in results:
+        for position, fault in enumerate(result.faults):
+            if fault.refutation:
+                merged[position] = fault
+    return merged
+
+
+def _load_broken_keys(parts: Parts, verdicts: Sequence[Verdict]) -> History | None:
+    """Load the faults and all operations on the keys of the first anomalies, as many as a usual part may hold."""
+    keys = [anomaly.key for verdict in verdicts for anomaly in verdict.anomalies]
+    if not keys:
+        return None
+    tokens = {Interner.token(key) for key in keys}
+    events = {op.index: op for op in parts.fault_events}
+    numbers = list(dict.fromkeys(parts.find_number(key) for key in keys))
+    loaded_bytes = 0.0
+    for number in numbers[:WITNESS_PARTS_MAX]:
+        part = parts.read(number).load()
+        operations = part.operations
+        codes = [code for code, key in enumerate(operations.keys) if Interner.token(key) in tokens]
+        is_broken = np.isin(operations.key, codes)
+        for index in (*operations.invoke[is_broken].tolist(), *operations.completion[is_broken].tolist()):
+            if index >= 0:
+                events[index] = part.events[index]
+        loaded_bytes += parts.count_bytes(number) * float(is_broken.mean())
+        if loaded_bytes >= PART_BYTES:
+            break
+    return History(parts.header, EventSubset(events, parts.event_count))
