@@ -16,7 +16,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate
@@ -34,12 +34,13 @@ from splitbrain.checkers.core.verdict_builders import build_verdict, record_anom
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_value
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
 from splitbrain.checkers.linearizability.by_object import judge_keys
+from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summary
 from splitbrain.checkers.models.collections import COUNTER
 from splitbrain.checkers.models.decision import Decision, Order, blame_calls
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict
 
 FS: Final = frozenset({"increment", "add", "read"})
 ADDS_SHOWN: Final = 4
@@ -158,7 +159,7 @@ class CounterBounds:
 
 
 @dataclass(frozen=True)
-class LinearizableCounter:
+class LinearizableCounter(PerKeyChecker):
     """Checks that increments are counted once each, in an order that agrees with real time."""
 
     info = CheckerInfo(
@@ -175,11 +176,16 @@ class LinearizableCounter:
         rule = partial(_apply_rules, start=history.header.initial or 0)
         tally = judge_keys(history, COUNTER, rule, budget)
         increments = sum(call.ok and call.f != "read" for counter in tally.objects for call in counter.calls)
-        summary = tally.choose_summary(
-            invalid=f"{len(tally.anomalies):,} operations returned impossible numbers.",
-            valid=f"All of {increments:,} acknowledged increments were counted once.",
+        counts = {**tally.counts, "increments": increments}
+        return tally.build_verdict(self.info.name, self.summarize(tally.answer, counts), counts, budget)
+
+    def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
+        """Write one sentence from the counts of a verdict."""
+        return choose_summary(
+            answer,
+            invalid=f"{counts['anomalies']:,} operations returned impossible numbers.",
+            valid=f"All of {counts['increments']:,} acknowledged increments were counted once.",
         )
-        return tally.build_verdict(self.info.name, summary, {**tally.counts, "increments": increments}, budget)
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:

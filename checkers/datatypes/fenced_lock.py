@@ -24,7 +24,7 @@ can be explained one by one but not together. Locks that time out are not suppor
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
@@ -41,12 +41,13 @@ from splitbrain.checkers.core.wording import format_name
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
 from splitbrain.checkers.linearizability.by_object import judge_keys
 from splitbrain.checkers.linearizability.double_holders import find_double_holders
+from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summary
 from splitbrain.checkers.models.decision import Decision
 from splitbrain.checkers.models.locks import LOCK
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict
 
 EXCLUSION: Final = "mutual-exclusion"
 FENCING: Final = "fencing"
@@ -56,7 +57,7 @@ _REFUSAL_ERRORS: Final = {"acquire": "held", "release": "not-holder"}
 
 
 @dataclass(frozen=True)
-class FencedLock:
+class FencedLock(PerKeyChecker):
     """Checks that each lock has at most one holder at a time, and that its tokens increase."""
 
     info = CheckerInfo(
@@ -72,11 +73,16 @@ class FencedLock:
     def check(self, history: History, budget: Budget) -> Verdict:
         tally = judge_keys(history, LOCK, _apply_rules, budget)
         acquired = sum(call.ok and call.f == "acquire" for lock in tally.objects for call in lock.calls)
-        summary = tally.choose_summary(
-            invalid=f"{len(tally.anomalies):,} operations broke mutual exclusion or got a wrong token.",
-            valid=f"Locks were acquired {acquired:,} times, by one holder at a time and with growing tokens.",
+        counts = {**tally.counts, "acquired": acquired}
+        return tally.build_verdict(self.info.name, self.summarize(tally.answer, counts), counts, budget)
+
+    def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
+        """Write one sentence from the counts of a verdict."""
+        return choose_summary(
+            answer,
+            invalid=f"{counts['anomalies']:,} operations broke mutual exclusion or got a wrong token.",
+            valid=f"Locks were acquired {counts['acquired']:,} times, by one holder at a time and with growing tokens.",
         )
-        return tally.build_verdict(self.info.name, summary, {**tally.counts, "acquired": acquired}, budget)
 
 
 def _apply_rules(calls: Sequence[Call]) -> Decision:

@@ -30,7 +30,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate, pairwise
@@ -45,6 +45,7 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
 from splitbrain.checkers.linearizability.by_object import judge_keys
+from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summary
 from splitbrain.checkers.models.collections import LIST, SET_FULL
 from splitbrain.checkers.models.decision import Decision
 from splitbrain.checkers.models.declaration import Model
@@ -52,7 +53,7 @@ from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, NEVER
-from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict
 
 GUARANTEE: Final = "linearizability"
 
@@ -63,7 +64,7 @@ _TAIL_LENGTH: Final = 6
 
 
 @dataclass(frozen=True)
-class AppendOnly:
+class AppendOnly(PerKeyChecker):
     """Checks lists: each element stays, once, in an order that agrees with real time and with all reads."""
 
     info = CheckerInfo(
@@ -79,9 +80,13 @@ class AppendOnly:
     def check(self, history: History, budget: Budget) -> Verdict:
         return _check_objects(self.info.name, history, budget, f="append", model=LIST)
 
+    def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
+        """Write one sentence from the counts of a verdict."""
+        return _summarize(answer, counts)
+
 
 @dataclass(frozen=True)
-class SetFull:
+class SetFull(PerKeyChecker):
     """Checks sets: each element stays, and every read shows all that was there."""
 
     info = CheckerInfo(
@@ -97,6 +102,10 @@ class SetFull:
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
         return _check_objects(self.info.name, history, budget, f="add", model=SET_FULL)
+
+    def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
+        """Write one sentence from the counts of a verdict."""
+        return _summarize(answer, counts)
 
 
 def _check_objects(checker: str, history: History, budget: Budget, *, f: str, model: Model) -> Verdict:
@@ -116,7 +125,11 @@ def _check_objects(checker: str, history: History, budget: Budget, *, f: str, mo
         return decision._replace(unknowable=f"{target.name} was not read after {elements}")
 
     tally = judge_keys(history, model, apply_rules, budget)
+    all_counts = {**tally.counts, **counts}
+    return tally.build_verdict(checker, _summarize(tally.answer, all_counts), all_counts, budget)
 
+
+def _summarize(answer: Answer, counts: Mapping[str, int]) -> str:
     acknowledged = f"{counts['acknowledged_elements']:,} acknowledged elements"
     damage = []
     if counts["lost"]:
@@ -126,9 +139,8 @@ def _check_objects(checker: str, history: History, budget: Budget, *, f: str, mo
     if counts["duplicated"]:
         damage.append(f"{counts['duplicated']:,} were duplicated")
     if not damage:
-        damage.append(f"{len(tally.anomalies):,} contradictions between what was added and what was read")
-    summary = tally.choose_summary(invalid="; ".join(damage) + ".", valid=f"All of {acknowledged} stayed, each once.")
-    return tally.build_verdict(checker, summary, {**tally.counts, **counts}, budget)
+        damage.append(f"{counts['anomalies']:,} contradictions between what was added and what was read")
+    return choose_summary(answer, invalid="; ".join(damage) + ".", valid=f"All of {acknowledged} stayed, each once.")
 
 
 def decide_list(calls: Sequence[Call], initial: Any = None) -> Decision:

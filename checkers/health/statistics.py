@@ -82,6 +82,7 @@ def sum_up_counts(events: Counter[tuple[str, str]]) -> Verdict:
     total = sum(counts.values())
     measures = {"ok_share": successes / total} if total else {}
     summary = _summarize(successes, total, measures)
+    summary += " Latencies were not measured, because the history was judged in groups of keys."
     return Verdict(checker=Statistics.info.name, answer="valid", summary=summary, counts=counts, measures=measures)
 
 

@@ -40,7 +40,7 @@ from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_afte
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import NEVER, OK
-from splitbrain.harness.verdicts.verdict import Anomaly, Symptom, Verdict
+from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Symptom, Verdict
 
 if TYPE_CHECKING:
     from splitbrain.checkers.certificates import Checks
@@ -107,7 +107,8 @@ class Linearizability:
             "keys_searched": tally.searched,
             "anomalies": len(tally.broken),
         }
-        return tally.build_verdict(self.info.name, self.summary(counts), counts, budget, _select_shown)
+        summary = self.summarize(tally.answer, counts)
+        return tally.build_verdict(self.info.name, summary, counts, budget, self.select_anomalies)
 
     def verify(self, history: History, verdict: Verdict) -> Checks:
         """See `checkers.certificates`."""
@@ -137,7 +138,11 @@ class Linearizability:
 
         return object_for("one") != object_for("other")
 
-    def summary(self, counts: Mapping[str, int]) -> str:
+    def select_anomalies(self, anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
+        """Select the anomalies that a verdict lists."""
+        return _select_shown(anomalies)
+
+    def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
         """One sentence from the counts of a verdict."""
         undecided = counts["keys"] - counts["keys_decided"]
         return _summary(keys=counts["keys"], broken=counts["anomalies"], undecided=undecided)

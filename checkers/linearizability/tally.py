@@ -14,6 +14,7 @@ from splitbrain.checkers.core.calls import select_anomalies
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_key
+from splitbrain.harness.history import Header
 from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Answer, Verdict
 
 UNDECIDED_SHOWN: Final = 5
@@ -24,6 +25,24 @@ ObjectResult = list[int] | tuple[Anomaly, ...] | Undecided
 """The result for one object: its invocations in a legal order, its anomalies, or neither."""
 Selection = Callable[[list[Anomaly]], tuple[Anomaly, ...]]
 """Selects the anomalies that a verdict lists, in their order."""
+
+
+class PerKeyChecker:
+    """The base of checkers that judge each key as one object. `splitbrain check` can divide their work by key."""
+
+    def divides(self, header: Header) -> bool:
+        """Whether the keys of a history with this header are independent."""
+        return True
+
+    def select_anomalies(self, anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
+        """Select the anomalies that a verdict lists."""
+        return select_anomalies(anomalies)
+
+
+def choose_summary(answer: Answer, *, invalid: str, valid: str) -> str:
+    """Return the summary that fits the answer."""
+    summaries = {"invalid": invalid, "unknown": "Not every object could be decided.", "valid": valid}
+    return summaries[answer]
 
 
 class JudgedObject(Protocol):
@@ -113,11 +132,6 @@ class Tally:
             return budget.spent()
 
         return spent
-
-    def choose_summary(self, *, invalid: str, valid: str) -> str:
-        """Return the summary that fits the answer."""
-        summaries = {"invalid": invalid, "unknown": "Not every object could be decided.", "valid": valid}
-        return summaries[self.answer]
 
     def build_verdict(
         self, checker: str, summary: str, counts: dict[str, int], budget: Budget, select: Selection = select_anomalies

@@ -80,7 +80,7 @@ def check_files() -> None:
 def summary(plugin: object) -> str:
     """Return a plug-in's `summary`, else the first paragraph of its docstring, on one line; "" if it has neither."""
     text = getattr(plugin, "summary", "")
-    if not isinstance(text, str) or not text:  # the class of a checker has a method of that name
+    if not isinstance(text, str) or not text:
         docstring = inspect.getdoc(plugin) or ""
         text, _, _ = docstring.partition("\n\n")
         plugin_class = plugin if isinstance(plugin, type) else type(plugin)

@@ -33,8 +33,13 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.history.op import NEMESIS, Op, encode_canonical
 from splitbrain.harness.history.operations import Interner
 
-MEMORY_PER_BYTE: Final = 16
-"""About how many bytes of memory it takes to read, check and re-check one byte of a history file."""
+MEMORY_PER_BYTE: Final = 24
+"""The bytes of memory that it takes to read, check and re-check one byte of a history file under --memory.
+
+That is 20 for short lines of 60 bytes, and less for longer ones.
+"""
+PART_MEMORY_PER_BYTE: Final = 16
+"""The same for a part. It takes less, because only one process decodes it."""
 KEYS_IN_TURN: Final = 50_000
 """So many keys go to the parts in turn, which spreads a few large keys well. Further ones go by their hash."""
 CHUNK_BYTES: Final = 16 << 10
@@ -45,7 +50,7 @@ _DECODER: Final = msgspec.json.Decoder(Op)
 
 
 def estimate_mebibytes(history_bytes: int) -> int:
-    """Estimate the memory that it takes to judge a history of this uncompressed size."""
+    """Estimate the memory that it takes to judge a history of this uncompressed size as a whole."""
     return math.ceil(history_bytes * MEMORY_PER_BYTE / 2**20)
 
 
@@ -144,6 +149,10 @@ class Parts:
     def count_bytes(self, number: int) -> int:
         """Return the size of the operations in a part, without reading it."""
         return sum(chunk.length for chunk in self._chunks[number]) + len(self._unwritten[number])
+
+    def estimate_mebibytes(self, number: int) -> int:
+        """Estimate the memory that it takes to judge a part."""
+        return math.ceil(self.count_bytes(number) * PART_MEMORY_PER_BYTE / 2**20)
 
     def read(self, number: int) -> Part:
         """Read a part back into memory."""

@@ -14,8 +14,6 @@ Limits: a single key cannot be divided.
 
 from __future__ import annotations
 
-import dataclasses
-import math
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Executor, Future, wait
@@ -27,7 +25,7 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol, TypeVar, runtime_
 import msgspec
 
 from splitbrain.checkers.core.compose import check_here, ends_by_itself
-from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker, CheckerInfo
+from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
 from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts
 from splitbrain.checkers.core.wording import format_key
@@ -35,19 +33,20 @@ from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.faults import FaultWindow
-from splitbrain.harness.history.parts import Part, Parts, estimate_mebibytes
+from splitbrain.harness.history.parts import Part, Parts
 from splitbrain.harness.judging.verifying import is_refuted, verify_verdicts
-from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Verdict, pick_worst_answer
+from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Answer, Verdict, pick_worst_answer
 
 PART_EVENTS: Final = 40_000
 """The usual size of a part of a history that is in memory. Judging it takes far longer than sending it."""
 PARTS_PER_WORKER: Final = 4
 """A short history has at least this many parts for each worker, so that the workers finish at about the same time."""
-ANOMALIES_MAX: Final = 100
 KEYS_NAMED_MAX: Final = 3
 """A reason names at most this many undecided keys."""
 REASONS_MAX: Final = 3
 WAIT_S: Final = 1.0
+PROCESS_ENDS: Final = 1.5
+"""The hard limit for the process of a part, as a multiple of its time. It lies after that of the re-check."""
 
 T = TypeVar("T")
 
@@ -60,8 +59,12 @@ class Keyed(Checker, Protocol):
         """Whether the keys of a history with this header are independent, so that it can be divided."""
         ...
 
-    def summary(self, counts: Mapping[str, int]) -> str:
+    def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
         """Write the summary of a verdict from its counts, which may be the sums over several parts."""
+        ...
+
+    def select_anomalies(self, anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
+        """Select the anomalies that a verdict lists, in their order."""
         ...
 
 
@@ -97,7 +100,7 @@ class PartResult(NamedTuple):
     Attributes:
         verdict: It is re-checked already.
         faults: The faults, compared with the operations of this part; empty if the part could not be judged.
-        was_cut_short: Whether the checker used up its time.
+        was_cut_short: Whether the checker or its verifier would have got further with more time.
     """
 
     verdict: Verdict
@@ -142,8 +145,8 @@ def check_parts(
 ) -> list[PartResult]:
     """Check and re-check every part. Only a few of them are in memory at a time.
 
-    One hard key must not use up the time in which another would show a violation. So each part first gets an equal
-    share of the time. Those for which that was not enough then share what is left.
+    One hard key must not use up the time in which another would show a violation. So each part first gets a share of
+    the time by its size. Those for which that was not enough then share what is left.
 
     Args:
         budget: The time for all parts together, and the memory for each of them.
@@ -155,14 +158,14 @@ def check_parts(
     cut_short = [number for number, result in results.items() if result.was_cut_short]
     if cut_short and not budget.spent():
         for number, result in _run_round(parts, cut_short, task, budget, pool).items():
-            if _count_decided(result) >= _count_decided(results[number]):
+            if _rank(result.verdict) >= _rank(results[number].verdict):
                 results[number] = result
     return [results[number] for number in sorted(results)]
 
 
-def _count_decided(result: PartResult) -> tuple[bool, int]:
-    """Rank what two attempts at one part have shown."""
-    return result.verdict.answer != "unknown", result.verdict.counts.get("keys_decided", 0)
+def _rank(verdict: Verdict) -> tuple[bool, bool, int]:
+    """Rank an attempt at a part by how much it has shown."""
+    return verdict.answer != "unknown", not verdict.not_rechecked, verdict.counts.get("anomalies", 0)
 
 
 def _run_round(
@@ -173,21 +176,23 @@ def _run_round(
     results: dict[int, PartResult] = {}
     waiting: deque[int] = deque()
     for number in sorted(numbers, key=parts.count_bytes, reverse=True):
-        needed = estimate_mebibytes(parts.count_bytes(number))
+        needed = parts.estimate_mebibytes(number)
         if budget.mebibytes and needed > budget.mebibytes:
             reason = f"a key has so many operations that it needs about {needed:,} MiB: give --memory {needed}."
             results[number] = PartResult(build_unknown_verdict(info, reason))
         else:
             waiting.append(number)
 
+    waiting_bytes = sum(map(parts.count_bytes, waiting))
     running: dict[Future[PartResult], int] = {}
-    patience = Budget(budget.limit_s(RECHECK_ENDS), now_ns=budget.now_ns)
+    patience = Budget(budget.limit_s(PROCESS_ENDS), now_ns=budget.now_ns)
     while (running or (waiting and not budget.spent())) and not patience.spent():
         while waiting and len(running) < pool.size and not budget.spent():
-            turns = math.ceil(len(waiting) / pool.size)
             number = waiting.popleft()
-            left_s = budget.left_s()
-            running[pool.executor.submit(task.run, parts.read(number), left_s / turns, left_s)] = number
+            part_bytes = parts.count_bytes(number)
+            share = min(1.0, pool.size * part_bytes / waiting_bytes) if waiting else 1.0
+            waiting_bytes -= part_bytes
+            running[pool.executor.submit(task.run, parts.read(number), share * budget.left_s())] = number
         done, _ = wait(running, timeout=WAIT_S, return_when=FIRST_COMPLETED)
         for future in done:
             results[running.pop(future)] = _get_result(future, info)
@@ -221,26 +226,27 @@ class _PartTask:
     keeps_certificate: bool
     mebibytes: int
 
-    def run(self, part: Part, share_s: float, left_s: float) -> PartResult:
-        """Check for at most `share_s`, and re-check. Clocks of two machines differ, so the times count from now."""
-        budget = Budget(left_s, mebibytes=self.mebibytes)
-        judge_part = partial(self._judge, part, share_s)
+    def run(self, part: Part, seconds: float) -> PartResult:
+        """Check and re-check a part. The clocks of two machines differ, so its time counts from now."""
+        budget = Budget(seconds, mebibytes=self.mebibytes)
+        judge_part = partial(self._judge, part)
         if not self.mebibytes:
             return judge_part(budget)
         try:
-            return call_isolated(judge_part, budget, RECHECK_ENDS)
+            return call_isolated(judge_part, budget, PROCESS_ENDS)
         except TimeIsUp:
-            reason = "a group of keys was not judged within the budget."
+            reason = "a group of keys was not judged within its share of the budget."
+            return PartResult(build_unknown_verdict(self.checker.info, reason), was_cut_short=True)
         except ProcessError as error:
-            reason = f"for a group of keys, {error}."
-        return PartResult(build_unknown_verdict(self.checker.info, reason))
+            return PartResult(build_unknown_verdict(self.checker.info, f"for a group of keys, {error}."))
 
-    def _judge(self, part: Part, share_s: float, budget: Budget) -> PartResult:
+    def _judge(self, part: Part, budget: Budget) -> PartResult:
         history = part.load()
-        share = dataclasses.replace(budget, seconds=share_s)
-        verdict = check_here(history, self.checker, share)
-        was_cut_short = share.spent() and (verdict.answer == "unknown" or bool(verdict.reason))
+        verdict = check_here(history, self.checker, budget)
         [verdict] = verify_verdicts(history, [verdict], [self.checker], budget, self.verify)
+        has_undecided_keys = bool(verdict.reason) and budget.spent()
+        lacks_recheck = bool(verdict.not_rechecked) and self.verify == "all"
+        was_cut_short = has_undecided_keys or lacks_recheck
         if not self.keeps_certificate:
             verdict = msgspec.structs.replace(verdict, certificate={})
         return PartResult(verdict=verdict, faults=assess_faults(history), was_cut_short=was_cut_short)
@@ -254,7 +260,6 @@ def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
     answer = pick_worst_answer(verdict.answer for verdict in verdicts)
     deciding = [verdict for verdict in verdicts if verdict.answer == answer]
     anomalies = [anomaly for verdict in deciding for anomaly in verdict.anomalies]
-    anomalies.sort(key=lambda anomaly: (len(anomaly.ops), anomaly.ops))  # the smallest witness first
     undecided_keys = [key for verdict in verdicts for key in verdict.undecided_keys]
 
     counts = Counter[str]()
@@ -274,13 +279,14 @@ def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
     verdict = Verdict(
         checker=checker.info.name,
         answer=answer,
-        summary=checker.summary(counts) if failure is None else failure.summary,
-        anomalies=tuple(anomalies[:ANOMALIES_MAX]),
+        summary=checker.summarize(answer, counts) if failure is None else failure.summary,
+        anomalies=checker.select_anomalies(anomalies),
         counts=dict(counts),
         measures=measures,
-        reason=_merge_reasons(verdicts, undecided_keys, counts),
+        reason=_merge_reasons(verdicts, undecided_keys),
         certificate=certificate,
         not_rechecked=_merge_rechecks(deciding),
+        kinds=tuple(kind for verdict in deciding for kind in verdict.kinds),
         undecided_keys=tuple(undecided_keys[:UNDECIDED_KEYS_MAX]),
     )
     return with_facts(verdict, checker.info)
@@ -296,20 +302,15 @@ def _merge_rechecks(verdicts: Sequence[Verdict]) -> str:
     return f"re-checked {len(verdicts) - len(gaps)} of {len(verdicts)} groups of keys in full"
 
 
-def _merge_reasons(verdicts: Sequence[Verdict], undecided_keys: Sequence[Any], counts: Mapping[str, int]) -> str:
+def _merge_reasons(verdicts: Sequence[Verdict], undecided_keys: Sequence[Any]) -> str:
     """Say which keys are undecided in all parts together, with one part's reason for it. Append all other reasons."""
     reasons = [verdict.reason for verdict in verdicts if is_refuted(verdict)][:1]  # first, for `is_refuted`
     if undecided_keys:
-        named_keys = undecided_keys[:KEYS_NAMED_MAX]
-        names = ", ".join(map(format_key, named_keys))
-        unnamed_count = counts["keys"] - counts["keys_decided"] - len(named_keys)
-        if unnamed_count:
-            names += f" and {unnamed_count} more"
+        names = ", ".join(map(format_key, undecided_keys[:KEYS_NAMED_MAX]))
+        if len(undecided_keys) > KEYS_NAMED_MAX:
+            names += " and more"
         example = next(verdict.reason for verdict in verdicts if verdict.undecided_keys)
-        reasons.append(
-            f"{counts['keys_decided']} of {counts['keys']} keys were decided; not {names}. "
-            f"For one group of keys: {example}"
-        )
+        reasons.append(f"These keys were not decided: {names}. For one group of keys: {example}")
     others = [verdict.reason for verdict in verdicts if verdict.reason and not verdict.undecided_keys]
     reasons += list(dict.fromkeys(others))[:REASONS_MAX]
     return " ".join(dict.fromkeys(reasons))

@@ -19,6 +19,7 @@ import msgspec
 import numpy as np
 
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
+from splitbrain.checkers.core.symptoms import with_symptoms
 from splitbrain.checkers.core.verdict_facts import build_unknown_verdict, with_facts
 from splitbrain.checkers.health.coverage import Activity, count_errors, find_commonest, write_reason
 from splitbrain.checkers.health.statistics import Statistics, sum_up_counts
@@ -30,11 +31,12 @@ from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.files import size_of
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.operations import Interner
-from splitbrain.harness.history.parts import MEMORY_PER_BYTE, Parts, estimate_mebibytes
+from splitbrain.harness.history.parts import PART_MEMORY_PER_BYTE, Parts, estimate_mebibytes
 from splitbrain.harness.history.reader import find_history_file, find_run_folder
 from splitbrain.harness.judging import outcome
 from splitbrain.harness.judging.by_key import ONE_BY_ONE, Keyed, PartResult, can_divide, check_parts, merge_verdicts
 from splitbrain.harness.judging.choosing import create_checkers
+from splitbrain.harness.judging.findings import with_findings
 from splitbrain.harness.judging.loading import read_within
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.verdicts.result import Counts, Result
@@ -46,7 +48,6 @@ PARTS_IN_MEMORY: Final = 4
 """If the memory is small, it has room for this many usual parts. So one that is larger than usual still fits."""
 WITNESS_PARTS_MAX: Final = 10
 """The report gets the operations of the broken keys from at most this many parts."""
-NOTE: Final = "The history was judged in groups of keys, to fit into --memory. Latencies and outages were not measured."
 _RUN_EVIDENCE: Final = CheckerInfo("the evidence of the run", role="measure")
 """Stands for all that is judged of a run besides its checkers: its faults, its servers and its logs."""
 
@@ -109,7 +110,7 @@ def _build_sample(reader: BlockReader) -> History:
 
 
 def _count_parts(path: Path, mebibytes: int) -> int:
-    fitting_bytes = mebibytes * 2**20 / MEMORY_PER_BYTE
+    fitting_bytes = mebibytes * 2**20 / PART_MEMORY_PER_BYTE
     return math.ceil(size_of(path) / min(PART_BYTES, fitting_bytes / PARTS_IN_MEMORY))
 
 
@@ -139,11 +140,16 @@ def _judge_parts(
     verify = "none" if options.verify == "none" else "all"
     needs_whole = f"it {_describe_need(reader.path)}"
     verdicts = []
+    excerpt = None
     part_results: list[PartResult] = []
     for checker in checkers:
         if isinstance(checker, Keyed) and can_divide(checker, parts.header):
             results = check_parts(parts, checker, budget, options.pool or ONE_BY_ONE, verify, keeps_certificates=False)
-            verdicts.append(merge_verdicts(checker, [result.verdict for result in results]))
+            verdict = merge_verdicts(checker, [result.verdict for result in results])
+            if verdict.anomalies:
+                excerpt = _load_broken_keys(parts, verdict)
+                verdict = with_symptoms(excerpt, verdict, checker, budget)
+            verdicts.append(verdict)
             part_results += results
         else:
             verdicts.append(build_unknown_verdict(checker.info, needs_whole))
@@ -159,9 +165,8 @@ def _judge_parts(
         outcome.build_result(only_faults, verdicts, decision, options.path.name, faults),
         counts=_count_outcomes(tally),
         duration_ns=tally.last_ns,
-        notes=(NOTE,),
     )
-    return _load_broken_keys(parts, verdicts), result
+    return excerpt, with_findings(result)
 
 
 def _count_outcomes(tally: _Tally) -> Counts:
@@ -202,11 +207,9 @@ def _merge_faults(faults: Sequence[FaultWindow], results: Sequence[PartResult]) 
     return merged
 
 
-def _load_broken_keys(parts: Parts, verdicts: Sequence[Verdict]) -> History | None:
+def _load_broken_keys(parts: Parts, verdict: Verdict) -> History:
     """Load the faults and all operations on the keys of the first anomalies, as many as a usual part may hold."""
-    keys = [anomaly.key for verdict in verdicts for anomaly in verdict.anomalies]
-    if not keys:
-        return None
+    keys = [anomaly.key for anomaly in verdict.anomalies]
     tokens = {Interner.token(key) for key in keys}
     events = {op.index: op for op in parts.fault_events}
     numbers = list(dict.fromkeys(parts.find_number(key) for key in keys))

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections import Counter
-from concurrent.futures import Executor, Future
 from pathlib import Path
 from typing import Any
 
@@ -13,8 +13,8 @@ import pytest
 from splitbrain.checkers.transactions import column_reader
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.cli import check as command
-from splitbrain.harness.history import History, columnar, reader
-from splitbrain.harness.judging import by_key
+from splitbrain.harness.history import History, blocks, columnar, reader
+from splitbrain.harness.judging import by_key, long_history
 from splitbrain.harness.judging.loading import load_history
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.whole_history import judge_by_options
@@ -51,6 +51,15 @@ def judge(history: History | Outcome, options: Any) -> Outcome:
         return "refused", str(error).removeprefix(str(options.path))
 
 
+def judge_in_parts(path: Path, options: Any) -> Outcome | None:
+    """Return the outcome for a file that does not fit into --memory; None if that needs the whole history."""
+    try:
+        _, result = long_history.judge_long_file(options, options.new_budget(str))
+    except SplitbrainError as error:
+        return "refused", str(error).removeprefix(str(path))
+    return None if "needs the whole history" in result.reason else list_answers(result)
+
+
 def list_answers(result: Result) -> Outcome:
     reasons = [verdict.reason for verdict in result.verdicts]
     assert not any("the checker failed" in reason for reason in reasons), reasons
@@ -65,15 +74,6 @@ def serialize(history: History | Outcome) -> bytes:
     return msgspec.json.encode(fields, order="deterministic")
 
 
-class InlineExecutor(Executor):
-    """Runs each task at once, in the calling thread."""
-
-    def submit(self, task: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
-        future: Future[Any] = Future()
-        future.set_result(task(*args, **kwargs))
-        return future
-
-
 def reverse_fields(fields: dict[str, Any]) -> dict[str, Any]:
     """Reverse the fields of an event, and add one that readers must ignore. A header stays as it is."""
     if "f" not in fields:
@@ -82,7 +82,10 @@ def reverse_fields(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def compare_formats(file: File, path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[str, str]:
-    """Return the outcome of a file, and a description of the first format that disagrees, or ""."""
+    """Return the outcome of a file, and a description of the first format that disagrees, or "".
+
+    The outcome ends with ", in parts" if a check within a small --memory reached it as well.
+    """
     arguments = [str(path), *file.options]
     options = parse_options(arguments)
     plain = read(path, file.lines(), options)
@@ -108,15 +111,25 @@ def compare_formats(file: File, path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     if not was_read_plainly and judge(long, options) != verdict:
         return outcome, f"long: {judge(long, options)}, short: {verdict}"
 
-    divided = judge(plain, parse_options([*arguments, "--jobs", "2"]))
+    divided = judge(plain, dataclasses.replace(options, pool=by_key.ONE_BY_ONE))
     if divided != verdict:
         return outcome, f"two jobs: {divided}, one: {verdict}"
-    return outcome, ""
+
+    # A file that does not fit into memory may be inconclusive, if it says how much memory it needs.
+    with monkeypatch.context() as patch:
+        patch.setattr(by_key, "call_isolated", lambda function, budget, _: function(budget))
+        patch.setattr(long_history, "PART_BYTES", 300)
+        in_parts = judge_in_parts(path, dataclasses.replace(options, memory=1))
+    if in_parts is None:
+        return outcome, ""
+    if in_parts != verdict:
+        return outcome, f"in parts: {in_parts}, whole: {verdict}"
+    return f"{outcome}, in parts", ""
 
 
 @some_and_many(150)
 def test_a_history_has_one_verdict_whatever_its_form(tmp_path, monkeypatch, seeds):
-    monkeypatch.setattr(by_key, "open_pool", lambda _: InlineExecutor())
+    monkeypatch.setattr(blocks, "BLOCK_BYTES", 300)
     monkeypatch.setattr(columnar, "BLOCK", 300)
     monkeypatch.setattr(column_reader, "BLOCK_BYTES", 300)
     outcomes = Counter()
@@ -125,7 +138,7 @@ def test_a_history_has_one_verdict_whatever_its_form(tmp_path, monkeypatch, seed
         assert not wrong, (seed, wrong)
         outcomes.update(outcome.split(", "))
     seeds.note(outcomes["violation"])
-    assert min(outcomes[name] for name in ("valid", "violation", "refused")) > len(seeds) / 50, outcomes
+    assert min(outcomes[name] for name in ("valid", "violation", "refused", "in parts")) > len(seeds) / 50, outcomes
 
 
 def call(number: int, f: str, argument: Any, result: Any) -> list[dict[str, Any]]:
@@ -158,7 +171,7 @@ ODD_COUNTERS = {
 
 def test_an_initial_state_that_the_guessed_model_cannot_have_is_refused(tmp_path, monkeypatch):
     file = File({"splitbrain": 1, "initial": 2}, [*call(0, "enqueue", 1, 1), *call(1, "dequeue", None, 1)])
-    assert compare_formats(file, tmp_path / "history", monkeypatch) == ("refused", "")
+    assert compare_formats(file, tmp_path / "history", monkeypatch) == ("refused, in parts", "")
 
 
 @pytest.mark.parametrize(("file", "outcome"), ODD_COUNTERS.values(), ids=ODD_COUNTERS.keys())

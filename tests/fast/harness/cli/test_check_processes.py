@@ -1,4 +1,4 @@
-"""`splitbrain check` applies --memory and --jobs to every kind of input, or refuses them. No process is started."""
+"""`splitbrain check` applies --memory and --jobs to every kind of input. No process is started."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor
@@ -7,6 +7,7 @@ import pytest
 
 from splitbrain.checkers.core import separate_process
 from splitbrain.checkers.core.compose import check_here
+from splitbrain.harness.campaigns import executors
 from splitbrain.harness.cli import main
 from splitbrain.harness.judging import by_key
 
@@ -20,7 +21,12 @@ def memory_limits(monkeypatch):
         limits.append(budget.mebibytes)
         return check_here(history, checker, budget)
 
+    def fake_call_isolated(function, budget, _times):
+        limits.append(budget.mebibytes)
+        return function(budget)
+
     monkeypatch.setattr(separate_process, "check_isolated", fake_check_isolated)
+    monkeypatch.setattr(by_key, "call_isolated", fake_call_isolated)
     return limits
 
 
@@ -33,7 +39,7 @@ def pool_sizes(monkeypatch):
         sizes.append(count)
         return ThreadPoolExecutor(1)
 
-    monkeypatch.setattr(by_key, "open_pool", fake_open_pool)
+    monkeypatch.setattr(executors, "open_pool", fake_open_pool)
     return sizes
 
 
@@ -65,6 +71,7 @@ def test_a_stored_run_is_judged_with_the_memory_limit(stored_run, memory_limits)
     assert set(memory_limits) == {70}
 
 
-def test_a_stored_run_is_divided_among_the_jobs(stored_run, pool_sizes):
-    assert main(["check", stored_run, "--jobs", "3"]) == 0
+def test_a_stored_run_is_divided_among_the_jobs(stored_run, pool_sizes, memory_limits):
+    assert main(["check", stored_run, "--jobs", "3", "--memory", "70"]) == 0
     assert pool_sizes == [3]
+    assert len(memory_limits) > 3
