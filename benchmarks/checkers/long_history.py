@@ -134,7 +134,7 @@ def measure_resident_bytes(pid: int) -> int:
 
 def measure_check(name: str, path: Path, options: Sequence[str]) -> dict[str, Any]:
     """Run `splitbrain check`, print a row of the table, and return the verdict of linearizability."""
-    command = [sys.executable, "-m", "splitbrain.harness.cli", "check", str(path), "--json", *options]
+    command = [sys.executable, "-m", "splitbrain", "check", str(path), "--json", *options]
     began_s = time.monotonic()
     peak_bytes = 0
     with tempfile.TemporaryFile() as output, subprocess.Popen(command, stdout=output) as process:

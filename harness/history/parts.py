@@ -119,7 +119,7 @@ class Parts:
                 self.fault_events.append(op)
                 continue
             if op.type == "invoke":
-                number = self.find_number(op.key)
+                number = self._find_number(op.key)
                 self._number_by_process[op.process] = number
             else:
                 number = self._number_by_process.pop(op.process)
@@ -130,7 +130,7 @@ class Parts:
             if len(self._unwritten[number]) >= CHUNK_BYTES:
                 self._write(number)
 
-    def find_number(self, key: Any) -> int:
+    def _find_number(self, key: Any) -> int:
         """Return the number of the part that has a key. A new key is assigned to one."""
         token = Interner.token(key)
         number = self._number_by_key.get(token)

@@ -134,7 +134,7 @@ class Divided:
                 checkpoint()
                 parts.add(batch)
             results = check_parts(parts, self.checker, budget, self.pool, self.extent, keeps_certificates=True)
-        return merge_verdicts(self.checker, [result.verdict for result in results])
+        return merge_verdicts(self.checker, [result.verdict for result in results.values()])
 
 
 # ── handing out the parts ────────────────────────────────────────────────────────────────────────────────────────────
@@ -142,8 +142,8 @@ class Divided:
 
 def check_parts(
     parts: Parts, checker: Keyed, budget: Budget, pool: Pool, verify: str, *, keeps_certificates: bool
-) -> list[PartResult]:
-    """Check and re-check every part. Only a few of them are in memory at a time.
+) -> dict[int, PartResult]:
+    """Check and re-check every part, and return the results by its number. Only a few are in memory at a time.
 
     One hard key must not use up the time in which another would show a violation. So each part first gets a share of
     the time by its size. Those for which that was not enough then share what is left.
@@ -160,7 +160,7 @@ def check_parts(
         for number, result in _run_round(parts, cut_short, task, budget, pool).items():
             if _rank(result.verdict) >= _rank(results[number].verdict):
                 results[number] = result
-    return [results[number] for number in sorted(results)]
+    return dict(sorted(results.items()))
 
 
 def _rank(verdict: Verdict) -> tuple[bool, bool, int]:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -30,7 +30,6 @@ from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.files import size_of
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.operations import Interner
 from splitbrain.harness.history.parts import PART_MEMORY_PER_BYTE, Parts, estimate_mebibytes
 from splitbrain.harness.history.reader import find_history_file, find_run_folder
 from splitbrain.harness.judging import outcome
@@ -145,12 +144,12 @@ def _judge_parts(
     for checker in checkers:
         if isinstance(checker, Keyed) and can_divide(checker, parts.header):
             results = check_parts(parts, checker, budget, options.pool or ONE_BY_ONE, verify, keeps_certificates=False)
-            verdict = merge_verdicts(checker, [result.verdict for result in results])
+            verdict = merge_verdicts(checker, [result.verdict for result in results.values()])
             if verdict.anomalies:
-                excerpt = _load_broken_keys(parts, verdict)
+                excerpt = _load_broken_keys(parts, verdict, results)
                 verdict = with_symptoms(excerpt, verdict, checker, budget)
             verdicts.append(verdict)
-            part_results += results
+            part_results += results.values()
         else:
             verdicts.append(build_unknown_verdict(checker.info, needs_whole))
     if is_run:
@@ -207,18 +206,22 @@ def _merge_faults(faults: Sequence[FaultWindow], results: Sequence[PartResult]) 
     return merged
 
 
-def _load_broken_keys(parts: Parts, verdict: Verdict) -> History:
+def _load_broken_keys(parts: Parts, verdict: Verdict, results: Mapping[int, PartResult]) -> History:
     """Load the faults and all operations on the keys of the first anomalies, as many as a usual part may hold."""
-    keys = [anomaly.key for anomaly in verdict.anomalies]
-    tokens = {Interner.token(key) for key in keys}
+    number_by_witness = {}
+    for number, result in results.items():
+        for anomaly in result.verdict.anomalies:
+            number_by_witness[anomaly.ops] = number
+    numbers = list(dict.fromkeys(number_by_witness[anomaly.ops] for anomaly in verdict.anomalies))
+    witnesses = [index for anomaly in verdict.anomalies for index in anomaly.ops]
+
     events = {op.index: op for op in parts.fault_events}
-    numbers = list(dict.fromkeys(parts.find_number(key) for key in keys))
     loaded_bytes = 0.0
     for number in numbers[:WITNESS_PARTS_MAX]:
         part = parts.read(number).load()
         operations = part.operations
-        codes = [code for code, key in enumerate(operations.keys) if Interner.token(key) in tokens]
-        is_broken = np.isin(operations.key, codes)
+        broken_keys = operations.key[np.isin(operations.invoke, witnesses)]
+        is_broken = np.isin(operations.key, broken_keys)  # bool, shape (operations,)
         for index in (*operations.invoke[is_broken].tolist(), *operations.completion[is_broken].tolist()):
             if index >= 0:
                 events[index] = part.events[index]

@@ -69,7 +69,7 @@ def test_a_compressed_file_is_divided(path, capsys):
 
 
 def test_a_file_that_was_cut_off_is_judged_up_to_its_last_whole_line(path, capsys):
-    path.write_bytes(path.read_bytes()[:-400])
+    path.write_bytes(path.read_bytes()[:-420])
     assert "was cut off inside line" in compare(capsys, path)["truncated"]
 
 
