@@ -176,4 +176,4 @@ def test_an_initial_state_that_the_guessed_model_cannot_have_is_refused(tmp_path
 
 @pytest.mark.parametrize(("file", "outcome"), ODD_COUNTERS.values(), ids=ODD_COUNTERS.keys())
 def test_a_counter_without_numbers_has_one_verdict(tmp_path, monkeypatch, file, outcome):
-    assert compare_formats(file, tmp_path / "history", monkeypatch) in [(outcome, ""), (f"{outcome}, in parts", "")]
+    assert compare_formats(file, tmp_path / "history", monkeypatch) == (f"{outcome}, in parts", "")
