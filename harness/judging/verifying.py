@@ -15,7 +15,7 @@ from splitbrain.harness.verdicts.verdict import Verdict, withdraw_answer
 
 QUICK_S: Final = 1.0
 """Quick verification may take as long as reading and judging did, plus this."""
-OVERRUN: Final = 3
+OVERRUN: Final = 4
 """A verifier that confirms all or nothing may take this many times longer, so that its work is not thrown away."""
 REFUTED: Final = (
     "A checker's proof failed verification. This is a bug in splitbrain: please report it and attach the history."

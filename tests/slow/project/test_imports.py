@@ -28,6 +28,7 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("reports/text.py", "splitbrain.workloads.register", "Imports go down"),
         ("checkers/core/compose.py", "splitbrain.harness.faults", "Checkers know histories"),
         ("system_under_test/etcd.py", "splitbrain.checkers.core.compose", "A system under test"),
+        ("harness/judging/judge.py", "splitbrain.reports.text", "The judge decides"),
         ("reports/text.py", "splitbrain.checkers.sessions", "Reports show verdicts"),
         ("checkers/certificates/sessions.py", "splitbrain.checkers.sessions.arrange", "A verifier"),
         ("checkers/certificates/sessions.py", "numpy", "A verifier"),

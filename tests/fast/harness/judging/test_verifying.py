@@ -35,7 +35,7 @@ class SlowVerifier:
         pytest.param(50, 2.0, "quick", False, NOT_RECHECKED, id="too slow by its own word"),
         pytest.param(50, 2.0, "all", True, "", id="the whole budget suffices"),
         pytest.param(200, 2.0, "quick", True, "", id="slower than it said"),
-        pytest.param(200, 4.0, "quick", True, NOT_RECHECKED, id="far slower than it said"),
+        pytest.param(200, 5.0, "quick", True, NOT_RECHECKED, id="far slower than it said"),
         pytest.param(0, 2.0, "quick", True, NOT_RECHECKED, id="key by key"),
     ],
 )
