@@ -9,7 +9,7 @@ Limits: only the functions of the built-in models are known to read or to write.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -24,6 +24,8 @@ from splitbrain.harness.history.operations import OK
 from splitbrain.harness.verdicts.result import ErrorCount, Gap
 from splitbrain.harness.verdicts.verdict import Verdict
 
+_READING: Final = frozenset({*READS, "txn"})
+_WRITING: Final = frozenset({*WRITES, "txn"})
 MISMATCH: Final = "mismatch"
 ERRORS_QUOTED: Final = 3
 ERROR_LENGTH_MAX: Final = 100
@@ -65,20 +67,22 @@ class Activity:
         """Collect the activity of a history. It stops early once a read and a write have succeeded."""
         operations = history.operations
         functions = {operations.fs[code] for code in operations.function_codes()}
-        may_read = not functions.isdisjoint({*READS, "txn"})
-        may_write = not functions.isdisjoint({*WRITES, "txn"})
         activity = cls.before(history.header)
-        activity.add(operations, may_read=may_read, may_write=may_write)
+        activity.add(operations, functions)
         return activity
 
-    def add(self, operations: Operations, *, may_read: bool = True, may_write: bool = True) -> None:
-        """Add operations. `may_read` and `may_write` say whether the history may have such operations at all."""
+    def awaits_success(self, functions: Set[str]) -> bool:
+        """Whether a history with these functions may read or write, and that has not succeeded so far."""
+        may_read = not functions.isdisjoint(_READING)
+        may_write = not functions.isdisjoint(_WRITING)
+        return (may_read and not self.has_read) or (may_write and not self.has_written)
+
+    def add(self, operations: Operations, functions: Set[str]) -> None:
+        """Add operations of a history that has these functions."""
         self.operations += len(operations)
         self.successes += int(np.count_nonzero(operations.status == OK))
         for row in range(len(operations)):
-            awaits_read = may_read and not self.has_read
-            awaits_write = may_write and not self.has_written
-            if not awaits_read and not awaits_write:
+            if not self.awaits_success(functions):
                 break
             self._take(
                 f=operations.fs[operations.f[row]],

@@ -156,8 +156,9 @@ def _judge_parts(
         verdicts.append(build_unknown_verdict(_RUN_EVIDENCE, needs_whole))
     verdicts.append(with_facts(sum_up_counts(tally.events), Statistics.info))
 
-    is_all_valid = all(result.verdict.answer == "valid" for result in part_results)
-    decision = outcome.decide_outcome(verdicts, why_untested=_explain_untested(parts) if is_all_valid else "")
+    was_all_judged = all(result.verdict.counts for result in part_results)
+    why_untested = _explain_untested(parts, {f for f, _ in tally.events}) if was_all_judged else ""
+    decision = outcome.decide_outcome(verdicts, why_untested)
     only_faults = History(parts.header, parts.fault_events, reader.truncated)
     faults = _merge_faults(assess_faults(only_faults), part_results)
     result = msgspec.structs.replace(
@@ -182,14 +183,14 @@ def _count_outcomes(tally: _Tally) -> Counts:
     )
 
 
-def _explain_untested(parts: Parts) -> str:
+def _explain_untested(parts: Parts, functions: set[str]) -> str:
     """Say why the history proves nothing, or return "". Usually the first part shows a read and a write."""
     activity = Activity.before(parts.header)
     errors = Counter[str]()
     for number in parts.list_numbers():
         history = parts.read(number).load()
-        activity.add(history.operations)
-        if activity.has_read and activity.has_written:
+        activity.add(history.operations, functions)
+        if activity.successes and not activity.awaits_success(functions):
             return ""
         errors += count_errors(history)
     gaps = list(activity.find_gaps())
