@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.campaigns.cases import CaseResult
@@ -53,6 +54,8 @@ class RowCase(NightCase):
         # No row allows answers that do not fit their requests.
         if any(verdict.counts.get("malformed_answers") for verdict in judged.verdicts):
             return replace(result, is_surprising=True)
+        if result.is_decided and result.outcome not in DECIDED:
+            return replace(result, reason=f"It counts, because the promises of its row held. {result.reason}")
         return result
 
     def _is_decided(self, result: Result) -> bool:
