@@ -263,7 +263,7 @@ def test_the_story_numbers_transactions_as_the_checker_does():
     keys = "abcdefg"  # more transactions than a story shows
     events = parse("|".join(f"{number} ok r{keys[number - 1]} w{key}1" for number, key in enumerate(keys)))
     (anomaly,) = judge(events).anomalies
-    names = name_transactions(choose_example(History(HEADER, events), anomaly.name, [anomaly]))
+    names = name_transactions(choose_example(History(HEADER, events), find_kind(anomaly.name), [anomaly]))
     assert 1 < len(names) < len(keys)
     assert all(f"{name}: event {index} " in anomaly.sentence for index, name in names.items())
 
