@@ -248,7 +248,7 @@ def _find_witness_s(run: Run, wanted: WantedAnomalies) -> tuple[float, float]:
         # The story has searched for the shortest example.
         times_ns = [op.start_ns for op in story.operations] + [op.stop_ns for op in story.operations]
     else:
-        anomalies = [finding.anomaly for finding in list_anomalies(result)]
+        anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
         anomaly = next(anomaly for anomaly in anomalies if (anomaly.guarantee, anomaly.name) in wanted)
         events = read_history(run.history_path).events
         times_ns = [events[index].time for index in anomaly.ops]

@@ -130,7 +130,9 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
 
 def _add_failure(case: ElementTree.Element, result: Result, verdict: Verdict, story: Story | None) -> None:
     """Describe a violation by the story, if that is about this checker, and by the checker's anomalies."""
-    anomalies = [finding.anomaly for finding in list_anomalies(result) if finding.verdict is verdict][:_ANOMALIES_MAX]
+    anomalies = [numbered.anomaly for numbered in list_anomalies(result) if numbered.verdict is verdict][
+        :_ANOMALIES_MAX
+    ]
     summary = summarize_verdict(verdict)
     kind = anomalies[0].name if anomalies else "violation"
     message = anomalies[0].sentence if anomalies else summary

@@ -87,8 +87,8 @@ def _clean(text: str, limit: int) -> str:
 
 
 def _render_anomalies(result: Result, story: Story | None) -> Iterator[str]:
-    findings = list_anomalies(result)[:_ANOMALIES_MAX]
-    if not findings:
+    numbered_anomalies = list_anomalies(result)[:_ANOMALIES_MAX]
+    if not numbered_anomalies:
         return
     if story is not None and story.moments:
         yield "### What happened"
@@ -97,13 +97,13 @@ def _render_anomalies(result: Result, story: Story | None) -> Iterator[str]:
     if story is not None:
         yield "\n".join(f"- {escape_markdown(_describe_group(group))}" for group in story.groups)
     lines = []
-    for finding in findings:
-        anomaly = finding.anomaly
-        guarantee = _clean(anomaly.guarantee or finding.verdict.checker, 40)
+    for numbered in numbered_anomalies:
+        anomaly = numbered.anomaly
+        guarantee = _clean(anomaly.guarantee or numbered.verdict.checker, 40)
         key = "" if anomaly.key is None else f" key {escape_markdown(format_name(anomaly.key))}:"
-        lines.append(f"{finding.number}. **{guarantee}**{key} {_clean(anomaly.sentence, 2000)}")
+        lines.append(f"{numbered.number}. **{guarantee}**{key} {_clean(anomaly.sentence, 2000)}")
     yield "\n".join(lines)
-    omitted = sum(count_anomalies(verdict) for verdict in result.verdicts) - len(findings)
+    omitted = sum(count_anomalies(verdict) for verdict in result.verdicts) - len(numbered_anomalies)
     if omitted > 0:
         yield f"and {format_count(omitted, 'more anomaly', 'more anomalies')}"
 

@@ -132,7 +132,7 @@ class Content:
 
 def render_html(content: Content) -> str:
     """Return the page as self-contained HTML."""
-    findings = list_anomalies(content.result)
+    numbered_anomalies = list_anomalies(content.result)
     timeline = TimelineData(facts={}, columns="")
     if content.history is not None:
         timeline = build_timeline_data(
@@ -142,8 +142,8 @@ def render_html(content: Content) -> str:
     script = bundle_scripts(*SCRIPTS)
     return load_template("template.html").render(
         **_describe_verdict(content),
-        **_describe_story(content, findings),
-        **_describe_findings(content, findings),
+        **_describe_story(content, numbered_anomalies),
+        **_describe_findings(content, numbered_anomalies),
         **_describe_run(content),
         examples=len(timeline.facts.get("anomalies", ())),
         filters=FILTERS,
@@ -243,19 +243,19 @@ def _summarize_fault_kinds(faults: Sequence[FaultEvidence]) -> str:
 # ── the story ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _describe_story(content: Content, findings: Sequence[NumberedAnomaly]) -> dict[str, Any]:
+def _describe_story(content: Content, numbered_anomalies: Sequence[NumberedAnomaly]) -> dict[str, Any]:
     """Return the values for the section "What happened"."""
     story = content.story
     history = content.history
     cycle = None
-    if history and story.links and (finding := _find_story_finding(findings, story)):
-        cycle = draw_cycle(finding.anomaly, history.operations)
+    if history and story.links and (numbered := _find_story_anomaly(numbered_anomalies, story)):
+        cycle = draw_cycle(numbered.anomaly, history.operations)
     return {
         "story": story,
         "steps": _format_moments(story.moments),
         "why": _mark_up(story.why.text, option=story.why.option) if story.why else "",
         "cycle": cycle,
-        "components": _list_cycles(findings, history) if history else {},
+        "components": _list_cycles(numbered_anomalies, history) if history else {},
         "picture": draw_story(story),
         "as_text": format_story(story),
         "decisive": _find_decisive_index(story),
@@ -296,29 +296,29 @@ def _mark_up(text: str, nodes: Sequence[str] = (), option: str = "") -> Markup:
     return Markup(html)  # noqa: S704 - everything in it is escaped
 
 
-def _find_story_finding(findings: Sequence[NumberedAnomaly], story: Story) -> NumberedAnomaly | None:
-    """Return the checker's finding that the story is about, if there is one. Prefer one of the story's own kind."""
+def _find_story_anomaly(numbered_anomalies: Sequence[NumberedAnomaly], story: Story) -> NumberedAnomaly | None:
+    """Return the checker's anomaly that the story is about, if there is one. Prefer one of the story's own kind."""
     # Beside the transactions that it names, a story may show reads that only bear witness.
     named = {operation.index for operation in story.operations if operation.name}
     required = named or {operation.index for operation in story.operations}
     if not required:
         return None
-    fitting = [finding for finding in findings if required <= set(finding.anomaly.ops)]
-    return min(fitting, key=lambda finding: finding.anomaly.name != story.groups[0].name, default=None)
+    fitting = [numbered for numbered in numbered_anomalies if required <= set(numbered.anomaly.ops)]
+    return min(fitting, key=lambda numbered: numbered.anomaly.name != story.groups[0].name, default=None)
 
 
-def _list_cycles(findings: Sequence[NumberedAnomaly], history: History) -> dict[str, list[tuple[int, str]]]:
+def _list_cycles(numbered_anomalies: Sequence[NumberedAnomaly], history: History) -> dict[str, list[tuple[int, str]]]:
     """List the page's dependency cycles as (finding number, description), by strongly connected component."""
     cycles: dict[str, list[tuple[int, str]]] = {}
-    for finding in findings[:ANOMALIES_MAX]:
-        if not list_dependencies(finding.anomaly):
+    for numbered in numbered_anomalies[:ANOMALIES_MAX]:
+        if not list_dependencies(numbered.anomaly):
             continue
-        match finding.anomaly.certificate.get("component"):
+        match numbered.anomaly.certificate.get("component"):
             case {"first": int(first), "size": int(size)}:
                 component = f"Component of {format_count(size, 'transaction')}, from event {format_number(first)}"
             case _:
                 component = "Component not computed"
-        cycles.setdefault(component, []).append((finding.number, _summarize_cycle(finding.anomaly, history)))
+        cycles.setdefault(component, []).append((numbered.number, _summarize_cycle(numbered.anomaly, history)))
     return cycles
 
 
@@ -341,7 +341,7 @@ def _summarize_cycle(anomaly: Anomaly, history: History) -> str:
 # ── findings and levels ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _describe_findings(content: Content, findings: Sequence[NumberedAnomaly]) -> dict[str, Any]:
+def _describe_findings(content: Content, numbered_anomalies: Sequence[NumberedAnomaly]) -> dict[str, Any]:
     """Return the values for the sections on what went wrong, and on what holds."""
     story = content.story
     has_gaps = bool(_find_fatal_gaps(content.result))
@@ -352,7 +352,7 @@ def _describe_findings(content: Content, findings: Sequence[NumberedAnomaly]) ->
             undecided.append((_format_title(sanitize(verdict.checker, NAME_LIMIT)), summarize_verdict(verdict)))
     return {
         "anomalies_total": sum(group.count for group in story.groups),
-        "groups": [_describe_group(group, findings, content) for group in story.groups],
+        "groups": [_describe_group(group, numbered_anomalies, content) for group in story.groups],
         "tested": [(_format_title(check.checker), check.summary) for check in story.tested],
         "undecided": undecided,
         "levels": None if has_gaps else _describe_levels([*content.result.verdicts, *content.levels]),
@@ -364,12 +364,14 @@ def _format_title(name: str) -> str:
     return f"{name[:1].upper()}{name[1:]}".replace("-", " ")
 
 
-def _describe_group(group: AnomalyGroup, findings: Sequence[NumberedAnomaly], content: Content) -> dict[str, Any]:
+def _describe_group(
+    group: AnomalyGroup, numbered_anomalies: Sequence[NumberedAnomaly], content: Content
+) -> dict[str, Any]:
     """Describe one kind of anomaly, with a few examples."""
     anomalies = [
-        finding.anomaly
-        for finding in findings
-        if finding.anomaly.name == group.name and finding.verdict.checker == group.checker
+        numbered.anomaly
+        for numbered in numbered_anomalies
+        if numbered.anomaly.name == group.name and numbered.verdict.checker == group.checker
     ]
     examples = [_describe_example(anomaly, content.history) for anomaly in anomalies[:EXAMPLES_MAX]]
     if not examples and group.ops:  # the story found this kind by itself

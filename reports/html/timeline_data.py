@@ -67,13 +67,13 @@ def build_timeline_data(
     wall_ns: int | None,
 ) -> TimelineData:
     """Pack a run for the timeline. The last three arguments are as in `Content`."""
-    findings = list_anomalies(result)
-    anomalies = list_examples(story, findings[:ANOMALIES_MAX])
+    numbered_anomalies = list_anomalies(result)
+    anomalies = list_examples(story, numbered_anomalies[:ANOMALIES_MAX])
     faults = result.faults[:FAULTS_MAX]
     blobs = Blobs()
     facts = pack_operations(blobs, history, marked=[index for anomaly in anomalies for index in anomaly.ops])
 
-    broken_keys = [finding.anomaly.key for finding in findings if finding.verdict.answer == "invalid"]
+    broken_keys = [numbered.anomaly.key for numbered in numbered_anomalies if numbered.verdict.answer == "invalid"]
     is_inconclusive = any(verdict.answer == "unknown" for verdict in result.verdicts)
     pack_orders(blobs, find_orders(history, broken_keys, is_inconclusive=is_inconclusive))
 
@@ -90,18 +90,18 @@ def build_timeline_data(
     return TimelineData(facts=facts, columns=blobs.text)
 
 
-def list_examples(story: Story, findings: Sequence[NumberedAnomaly]) -> list[MarkedAnomaly]:
+def list_examples(story: Story, numbered_anomalies: Sequence[NumberedAnomaly]) -> list[MarkedAnomaly]:
     """Return the anomalies that a reader steps through. The one of the story comes first."""
     anomalies = [
         MarkedAnomaly(
-            name=sanitize(finding.anomaly.name, NAME_LIMIT),
-            guarantee=sanitize(finding.anomaly.guarantee, NAME_LIMIT),
-            sentence=sanitize(finding.anomaly.sentence, PARAGRAPH_LIMIT),
-            ops=tuple(finding.anomaly.ops[:MARKED_OPS_MAX]),
-            culprit=finding.anomaly.culprit,
-            finding=finding.number,
+            name=sanitize(numbered.anomaly.name, NAME_LIMIT),
+            guarantee=sanitize(numbered.anomaly.guarantee, NAME_LIMIT),
+            sentence=sanitize(numbered.anomaly.sentence, PARAGRAPH_LIMIT),
+            ops=tuple(numbered.anomaly.ops[:MARKED_OPS_MAX]),
+            culprit=numbered.anomaly.culprit,
+            finding=numbered.number,
         )
-        for finding in findings
+        for numbered in numbered_anomalies
     ]
     story_ops = tuple(operation.index for operation in story.operations)
     if not story_ops:

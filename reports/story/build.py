@@ -187,10 +187,10 @@ def _is_bug(result: Result, group: AnomalyGroup) -> bool:
 
 
 def _find_first_sentence(result: Result) -> str:
-    findings = list_anomalies(result)
-    if not findings:
+    numbered_anomalies = list_anomalies(result)
+    if not numbered_anomalies:
         return ""
-    return sanitize(findings[0].anomaly.sentence, SENTENCE_LIMIT)
+    return sanitize(numbered_anomalies[0].anomaly.sentence, SENTENCE_LIMIT)
 
 
 # ── choosing the example ─────────────────────────────────────────────────────────────────────────────────────────────
@@ -206,7 +206,7 @@ def _choose_example(
     history = sources.history
     if history is None:
         return None
-    anomalies = [finding.anomaly for finding in list_anomalies(result)]
+    anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
     keys = [anomaly.key for anomaly in anomalies if anomaly.ops]
     breaks_linearizability = any(anomaly.guarantee == "linearizability" for anomaly in anomalies)
     # Our own searches compare the events of different clients, which a history in session order does not allow.
@@ -297,9 +297,9 @@ def _tell_example(
 
 def _find_other_cause(result: Result, example: AnomalyExample) -> str:
     """Return what else may have caused the anomaly according to its checker, such as a client that retries."""
-    for finding in list_anomalies(result):
-        if finding.anomaly.culprit == example.decisive.index and finding.anomaly.other_cause:
-            return sanitize(finding.anomaly.other_cause)
+    for numbered in list_anomalies(result):
+        if numbered.anomaly.culprit == example.decisive.index and numbered.anomaly.other_cause:
+            return sanitize(numbered.anomaly.other_cause)
     return ""
 
 

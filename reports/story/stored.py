@@ -107,9 +107,9 @@ def _find_skewed_nodes(result: Result) -> set[str]:
 def _find_error_lines(result: Result) -> set[tuple[str, int]]:
     """Return the (file, line number) of each log line that a checker reports as an anomaly."""
     lines = set()
-    for finding in list_anomalies(result):
-        if finding.anomaly.rule == "log-pattern":
-            certificate = finding.anomaly.certificate
+    for numbered in list_anomalies(result):
+        if numbered.anomaly.rule == "log-pattern":
+            certificate = numbered.anomaly.certificate
             lines.add((str(certificate.get("file")), int(certificate.get("line", 0))))
     return lines
 

@@ -364,8 +364,8 @@ class _ReportWriter:
     def _format_possible_states(self) -> list[Text]:
         """Name the object's possible states when the story begins, if a checker has computed them."""
         moment_numbers = {moment.operation: moment.number for moment in self._story.moments}
-        for finding in list_anomalies(self._result):
-            anomaly = finding.anomaly
+        for numbered in list_anomalies(self._result):
+            anomaly = numbered.anomaly
             if anomaly.before and anomaly.ops and (number := moment_numbers.get(min(anomaly.ops))):
                 name = "the state" if anomaly.key is None else format_name(anomaly.key, 24)
                 text = f"When line {number} begins, {name} can only be {sanitize(anomaly.before)}."
