@@ -19,7 +19,6 @@ from splitbrain.checkers.transactions.comments import Comments
 from splitbrain.checkers.transactions.long_fork import LongFork
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.validate import MalformedError, check_header
 from tests.support.comparisons.structures import FAST_RULES
 from tests.support.oracle.rechecked import verify
 
@@ -91,11 +90,7 @@ def test_garbage_is_judged_without_a_crash(checker):
 @pytest.mark.parametrize("name", FAST_RULES)
 def test_garbage_is_judged_by_a_fast_rule_without_a_crash(name):
     random = Random(11)
-    checker = Linearizability(name)
+    checker = Linearizability(name, may_search=False)
     for _ in range(800):
         history = make_garbage(random, model(name).fs)
-        try:
-            check_header(Header(model=name, initial=history.header.initial))
-        except MalformedError:
-            history = History(Header(), history.events)  # no reader lets such an initial state through
         assert verify(history, checker.check(history, Budget(60)), checker) == [], history.events
