@@ -10,7 +10,8 @@ import pytest
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
-from splitbrain.harness.judging import checking, suites
+from splitbrain.harness.cli.check import _check
+from splitbrain.harness.judging import suites
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.publishing import pages
@@ -40,7 +41,7 @@ def save(model, operations, end="ok"):
 
 
 def find_levels():
-    checked = checking.check(CheckOptions(Path(FILE)), lambda _: None)
+    checked = _check(CheckOptions(Path(FILE)), lambda _: None)
     return find_level_states([*checked.result.verdicts, *pages.judge_levels(checked.result, checked.history)])
 
 
