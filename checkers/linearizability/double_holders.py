@@ -25,6 +25,8 @@ from splitbrain.harness.verdicts.verdict import Symptom, SymptomCase, Verdict
 
 HOLDERS_MAX: Final = 50
 """How many earlier holders, and how many releases, are compared with each new grant."""
+_RULES_OF_TOKENS: Final = ("lock-order", "lock-unreleased")
+"""The rules by which the checker of fencing tokens finds two holders."""
 
 
 class _Hold(NamedTuple):
@@ -40,7 +42,8 @@ def find_double_holders(history: History, verdict: Verdict) -> list[Symptom]:
     If there is none, the symptom says that the grants are merely out of order.
     """
     keys = [anomaly.key for anomaly in verdict.anomalies if anomaly.name == TWO_HOLDERS.name]
-    if not keys:
+    has_tokens = any(anomaly.rule in _RULES_OF_TOKENS for anomaly in verdict.anomalies)
+    if not keys or not has_tokens:  # without tokens, a release does not say whose hold it ends
         return []
     cases: list[SymptomCase] = []
     for calls in read_calls_by_key(history.operations, keys):

@@ -25,6 +25,7 @@ from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import forget_values
 from splitbrain.harness.publishing.stories import complete_result
 from splitbrain.harness.runs.resolve import find_system, select
+from splitbrain.harness.verdicts.anomalies import merge_symptoms
 from splitbrain.harness.verdicts.result import Result
 
 if TYPE_CHECKING:
@@ -221,7 +222,7 @@ def _find_default_options(plan: Plan) -> dict[str, Setting]:
 
 
 def _list_findings(result: Result) -> Iterator[RecordedAnomaly]:
-    for finding in complete_result(result).findings:
+    for finding in merge_symptoms(complete_result(result)):
         yield RecordedAnomaly(
             anomaly=finding.kind.name, headline=finding.headline, text=finding.text, promised=finding.promised
         )

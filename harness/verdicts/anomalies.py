@@ -123,6 +123,30 @@ def count_symptoms(result: Result, findings: Sequence[Finding]) -> list[Finding]
     return counted
 
 
+def merge_symptoms(result: Result) -> list[Finding]:
+    """Return the findings as a reader is told them: with the symptoms, before or instead of what they stand for."""
+    remaining = {finding.kind.name: finding for finding in result.findings or count_findings(result)}
+    leading: list[Finding] = []
+    merged_names = set()
+    for (_, symptom), finding in zip(list_symptoms(result), result.symptoms, strict=False):
+        if symptom.kind.name in merged_names:
+            continue  # another checker has found it too
+        merged_names.add(symptom.kind.name)
+        original = remaining.get(symptom.anomaly)
+        if original is not None and symptom.relation == "replaces":
+            remaining[symptom.anomaly] = finding
+            continue
+        if symptom.yields_to in remaining:
+            leading.append(remaining.pop(symptom.yields_to))
+        leading.append(finding)
+        if original is not None and original.count > finding.count:
+            remaining[symptom.anomaly] = replace(original, count=original.count - finding.count, out_of=0)
+        elif original is not None:
+            del remaining[symptom.anomaly]
+    # An anomaly that the settings allow must not hide a bug.
+    return sorted([*leading, *remaining.values()], key=lambda finding: not finding.promised)
+
+
 def _count_kind(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) -> Finding:
     """Count the anomalies of one kind that one verdict of the result holds."""
     guarantee = anomalies[0].guarantee

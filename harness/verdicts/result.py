@@ -190,8 +190,7 @@ class Result(msgspec.Struct, frozen=True):
         errors: For an untested run, the three commonest errors of its operations.
         verdicts: One per checker, in the order they were asked.
         findings: One for each kind of anomaly: bugs first, and then the most severe first.
-        symptoms: Like `findings`, for the symptoms in the verdicts, which reports tell first. They are not verified,
-            so only `findings` count in hunts and nights.
+        symptoms: Like `findings`, for the symptoms in the verdicts, which reports and records name first.
         interrupted: Whether a user ended the run early.
         truncated: A sentence when the history was cut off, the run was interrupted, or the system didn't recover before
             the final reads; else "".

@@ -106,8 +106,6 @@ def build_story(result: Result, sources: StorySources) -> Story:
     symptom_examples: Mapping[str, Sequence[AnomalyExample]] = {}
     if history is not None:
         groups, symptom_examples = regroup(groups, result, history.operations, nodes)
-    # Bugs come first: an anomaly that the configuration allows must not hide one.
-    groups.sort(key=lambda group: not _is_bug(result, group))
     worst_kind = _find_group_kind(result, groups[0])
     if worst_kind.is_lost_write:
         groups[0] = _with_covered_writes(groups[0], sources)
@@ -179,11 +177,6 @@ def _format_why(promised: bool | None, reason: str, option: str, remedy: str) ->
     option = sanitize(option, limit=80)
     remedy = sanitize(remedy, limit=80)
     return Why(promised=False, text=f"With {option}, {reason}.", reason=reason, option=option, remedy=remedy)
-
-
-def _is_bug(result: Result, group: AnomalyGroup) -> bool:
-    why = _explain_group(result, group)
-    return why is not None and why.promised
 
 
 def _find_first_sentence(result: Result) -> str:

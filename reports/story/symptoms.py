@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import Operations
-from splitbrain.harness.verdicts.anomalies import find_kind, list_anomalies, list_symptoms
+from splitbrain.harness.verdicts.anomalies import list_anomalies, list_symptoms, merge_symptoms
 from splitbrain.harness.verdicts.result import Finding, Result
 from splitbrain.harness.verdicts.verdict import Anomaly, Symptom, SymptomCase
 from splitbrain.reports.rows import find_rows
@@ -30,38 +30,30 @@ def regroup(
     """Return the groups with those of the symptoms, and the examples of each symptom by the name of its group."""
     anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
     groups_by_name = {group.name: group for group in groups}
-    leading: list[AnomalyGroup] = []
+    symptoms_by_name = {symptom.kind.name: symptom for _, symptom in reversed(list_symptoms(result))}
+    new_groups = []
     examples_by_name: dict[str, Sequence[AnomalyExample]] = {}
-    for (_, symptom), finding in zip(list_symptoms(result), result.symptoms, strict=False):
-        if symptom.kind.name in examples_by_name:
-            continue  # another checker has found it too
-        original = groups_by_name.get(symptom.anomaly)
+    for finding in merge_symptoms(result):
+        name = finding.kind.name
+        symptom = symptoms_by_name.get(name)
+        if symptom is None:
+            if name in groups_by_name:  # a stored result may contradict itself
+                new_groups.append(_recount(groups_by_name[name], finding))
+            continue
+        # A symptom takes over the guarantees and the keys of the group that it stands for.
+        group = groups_by_name.get(symptom.anomaly) or AnomalyGroup(
+            name=name, guarantee=symptom.guarantee, checker=finding.checker, promises=finding.guarantees
+        )
+        group = _recount(group, finding)
         examples = list(_list_examples(operations, symptom, anomalies))
-        examples_by_name[symptom.kind.name] = examples
-        group = _make_group(symptom, finding, original)
+        examples_by_name[name] = examples
         if examples:
             group = _with_examples(group, finding, examples, operations, nodes, result.duration_ns)
-
-        if original is not None and symptom.relation == "replaces":
-            groups_by_name[symptom.anomaly] = group
-            continue
-        if symptom.yields_to in groups_by_name:
-            leading.append(groups_by_name.pop(symptom.yields_to))
-        leading.append(group)
-        if original is not None and original.count > group.count:
-            kind = find_kind(original.name, original.guarantee, result.verdicts)
-            rest = with_count(original, kind, original.count - group.count, at_least=original.at_least)
-            groups_by_name[symptom.anomaly] = rest
-        elif original is not None:
-            del groups_by_name[symptom.anomaly]
-    return [*leading, *groups_by_name.values()], examples_by_name
+        new_groups.append(group)
+    return new_groups, examples_by_name
 
 
-def _make_group(symptom: Symptom, finding: Finding, original: AnomalyGroup | None) -> AnomalyGroup:
-    """Make the group of a symptom. It takes over the guarantees and the keys of the group that it stands for."""
-    group = original or AnomalyGroup(
-        name=finding.kind.name, guarantee=symptom.guarantee, checker=finding.checker, promises=finding.guarantees
-    )
+def _recount(group: AnomalyGroup, finding: Finding) -> AnomalyGroup:
     return with_count(group, finding.kind, finding.count, finding.out_of, at_least=finding.at_least)
 
 

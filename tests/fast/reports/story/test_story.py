@@ -21,6 +21,7 @@ from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.suites import suite_of
 from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.promises.table import Break, PromiseTable, stale_reads
+from splitbrain.harness.verdicts.anomalies import merge_symptoms
 from splitbrain.harness.verdicts.result import FaultEvidence, Result
 from splitbrain.reports.story import Story, StorySources, build_story
 from splitbrain.reports.story.calls import read_call
@@ -170,6 +171,13 @@ def test_a_lock_that_was_given_out_in_turn_had_no_two_holders() -> None:
     assert all("while" not in line for line in steps_of(story))
 
 
+def test_two_holders_of_a_lock_without_tokens_are_not_called_out_of_order() -> None:
+    operations = [(0, f, None, None, "ok") for f in ("acquire", "release", "acquire")]
+    story = story_of(make_history("mutex", [*operations, (1, "acquire", None, None, "ok")]))
+    assert story.headline == "A lock had two holders"
+    assert len(story.operations) == 2
+
+
 def test_a_lost_append_is_shown_with_two_transactions() -> None:
     first_append = (0, "txn", [["append", "k", 1]], [["append", "k", 1]], "ok")
     second_append = (1, "txn", [["append", "k", 2]], [["append", "k", 2]], "ok")
@@ -194,6 +202,7 @@ def test_the_verdict_carries_a_symptom_and_the_judge_says_whether_it_is_a_bug() 
     assert [(case.earlier, case.culprit, case.key, case.value) for case in symptom.cases] == [(0, 2, "k", 1)]
     assert [(finding.kind.name, finding.promised) for finding in result.symptoms] == [("lost-append", True)]
     assert "lost-append" not in [finding.kind.name for finding in result.findings]
+    assert [finding.kind.name for finding in merge_symptoms(result)] == ["lost-append", result.findings[0].kind.name]
     story = build_story(result, StorySources(lost_append()))
     assert (story.headline, story.why.promised) == ("An appended value disappeared", True)
 
