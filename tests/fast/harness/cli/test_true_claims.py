@@ -40,8 +40,8 @@ def save(model, operations, end="ok"):
     Path(FILE).write_text("".join(json.dumps(event) + "\n" for event in events))
 
 
-def find_levels():
-    checked = _check(CheckOptions(Path(FILE)), lambda _: None)
+def find_levels(**options):
+    checked = _check(CheckOptions(Path(FILE), **options), lambda _: None)
     return find_level_states([*checked.result.verdicts, *pages.judge_levels(checked.result, checked.history)])
 
 
@@ -88,7 +88,8 @@ def test_a_violation_of_real_time_breaks_no_level_that_ignores_it(model, writer,
 
 def test_the_levels_of_registers_are_not_judged_on_a_set():
     save("grow-set", "0 add 1; 0 add 2; 1 read [1]")
-    assert [name for name, level in find_levels().items() if level.state == "broken"] == ["linearizability"]
+    levels = find_levels(checkers=("linearizability",))
+    assert [name for name, level in levels.items() if level.state == "broken"] == ["linearizability"]
 
 
 @pytest.mark.parametrize("page", [FILE, "link.html", "missing/page.html"])
@@ -110,7 +111,7 @@ def test_the_command_on_the_page_gives_the_same_verdict():
 @pytest.mark.parametrize(
     ("model", "operations", "message"),
     [
-        ("grow-set", "0 add 1; 0 add 2; 1 read []", "at least 1 acknowledged element"),
+        ("grow-set", "0 add 1; 0 add 2; 1 read []", "2 of 2 acknowledged elements"),
         ("register", "0 write 1; 0 write 2; 1 read 1", "read: 1 "),
         ("stack", "0 push 1; 1 push 2; 2 pop 1; 3 pop 2", "A stack changed the order"),
         ("stack", "0 push 1; 1 push 2; 2 pop 1; 3 pop 2", "p2 pops 1 from x"),
@@ -121,6 +122,12 @@ def test_the_verdict_names_what_was_found(model, operations, message, capsys):
     save(model, operations)
     assert main(["check", FILE]) == 1
     assert message in capsys.readouterr().out
+
+
+def test_a_checker_that_reports_one_anomaly_per_key_gives_only_a_lower_bound(capsys):
+    save("set-full", "0 add 1; 0 add 2; 1 read []")
+    assert main(["check", FILE, "--checkers", "linearizability"]) == 1
+    assert "at least 1 acknowledged element" in capsys.readouterr().out
 
 
 def test_an_untested_history_says_so_once(capsys):
