@@ -87,8 +87,8 @@ def judge_long_file(
         reader = read_within(budget, path, BlockReader, path, options.header_fields())
         checkers = checkers or create_checkers(_build_sample(reader), options)
         if not any(can_divide(checker, reader.header) for checker in checkers):
-            names = " and ".join(checker.info.name for checker in checkers)
-            raise NeedsWholeFileError(f"{names} cannot judge one key at a time")
+            names = ", ".join(checker.info.name for checker in checkers)
+            raise NeedsWholeFileError(f"none of its checkers ({names}) judges each key by itself")
         with Parts(reader.header, _count_parts(path, options.memory)) as parts:
             tally = read_within(budget, path, _divide, reader, parts, budget)
             return _judge_parts(reader, parts, tally, checkers, options, budget, is_run=is_run)
