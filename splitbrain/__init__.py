@@ -27,7 +27,8 @@ if TYPE_CHECKING:
     from splitbrain.harness.runs.finished import FinishedRun
     from splitbrain.harness.runs.observer import Observer
     from splitbrain.harness.runs.resolve import Test, resolve
-    from splitbrain.harness.testing import run_plan, simulate
+    from splitbrain.harness.testing.plans import run_plan
+    from splitbrain.harness.testing.seeds import simulate
     from splitbrain.harness.verdicts.fault_facts import Verbs
     from splitbrain.harness.verdicts.result import Result
     from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
@@ -48,7 +49,8 @@ else:
         "harness.publishing.keep": ("keep",),
         "harness.runs.observer": ("Observer",),
         "harness.runs.resolve": ("Test", "resolve"),
-        "harness.testing": ("run_plan", "simulate"),
+        "harness.testing.plans": ("run_plan",),
+        "harness.testing.seeds": ("simulate",),
     }
 
     def __getattr__(name: str) -> object:

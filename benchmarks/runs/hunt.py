@@ -11,12 +11,12 @@ import tempfile
 import time
 from pathlib import Path
 
+from splitbrain import run_plan
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.shrink.candidates import choose_anomalies
 from splitbrain.harness.shrink.shrinker import shrink_run
-from splitbrain.harness.testing import run_plan
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 
 ROUNDS = 300

@@ -9,10 +9,6 @@
     def test_the_store_is_linearizable(judged):
         judged.assert_valid()
 
-Like the command line, this package is an entry point and may import the rest of splitbrain.
+Like the command line, this package is an entry point and may import the rest of splitbrain. This file imports
+nothing, because pytest loads the plug-in beside it into every session.
 """
-
-from splitbrain.harness.testing.plans import run_plan
-from splitbrain.harness.testing.seeds import simulate
-
-__all__ = ["run_plan", "simulate"]

@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 import pytest
 from msgspec import structs
 
+from splitbrain import simulate
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.evidence import NightEvidence, find_gaps
 from splitbrain.harness.archive.jobs import Job
@@ -20,7 +21,6 @@ from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.campaigns.night import matrix
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.resolve import resolve, select
-from splitbrain.harness.testing import simulate
 from splitbrain.system_under_test.leader_follower.client import StoreClient
 from tests.support.campaigns import make_cases_here, make_here
 

@@ -5,6 +5,7 @@ from collections import namedtuple
 import msgspec
 import pytest
 
+from splitbrain import run_plan
 from splitbrain.harness.campaigns.hunt.single_faults import (
     find_injection_points,
     list_single_faults,
@@ -17,7 +18,6 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, Trigger
 from splitbrain.harness.randomness.moments import format_memory
 from splitbrain.harness.shrink.failure import locate_anomaly
-from splitbrain.harness.testing import run_plan
 from tests.support.planted_bugs import build_plan
 
 SHORT = ("cuts and kills", "power cuts", "locks", "sessions", "leases, clocks")

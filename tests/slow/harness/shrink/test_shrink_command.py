@@ -7,13 +7,13 @@ import signal
 
 import pytest
 
+from splitbrain import run_plan
 from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink import edits
 from splitbrain.harness.shrink.candidates import CandidateRunner, choose_anomalies
-from splitbrain.harness.testing import run_plan
 from tests.support.torture import gate_or_torture
 
 BUGGY = {

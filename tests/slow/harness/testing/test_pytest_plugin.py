@@ -61,7 +61,7 @@ def test_a_system_file_is_found_beside_the_test_or_from_the_current_folder(tmp_p
 
 DEAD = """
 import pytest
-from splitbrain.harness.testing import simulate
+from splitbrain import simulate
 from splitbrain.system_under_test.leader_follower.client import StoreClient
 
 @pytest.fixture(autouse=True)
@@ -85,13 +85,13 @@ def test_a_dead_system_does_not_pass(tmp_path):
 
 def test_a_simulated_test_that_takes_no_run_is_refused(tmp_path):
     (tmp_path / "test_it.py").write_text(
-        "from splitbrain.harness.testing import simulate\n\n@simulate(nodes=3)\ndef test_it():\n    pass\n"
+        "from splitbrain import simulate\n\n@simulate(nodes=3)\ndef test_it():\n    pass\n"
     )
     assert "takes `judged`" in run_pytest(tmp_path, ".")
 
 
 ORDERED = """
-from splitbrain.harness.testing import simulate
+from splitbrain import simulate
 
 @simulate(nodes=3, nemesis=(), time_limit_s=0.5, quiet_s=0.1, seeds=2)
 def test_it(judged):

@@ -10,9 +10,9 @@ import sys
 import msgspec
 import pytest
 
+from splitbrain import run_plan
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.testing import run_plan
 from splitbrain.harness.verdicts.verdict import flatten_verdicts
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 from tests.support import ROOT

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain import run_plan
 from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.campaigns.hunt.single_faults import (
@@ -16,7 +17,6 @@ from splitbrain.harness.campaigns.hunt.single_faults import (
 )
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.testing import run_plan
 from tests.support.campaigns import make_here
 
 SHORT = "--nodes 3 --round-time 0.8 --quiet-period 0.4 -c 3 --rate 80 --heartbeat-ms 20 --election-timeout-ms 100"
