@@ -18,6 +18,8 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Any
 
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from urllib3 import HTTPConnectionPool
 
 from splitbrain.harness import products as sb
@@ -157,9 +159,6 @@ def format_files(node: sb.Node, cluster: sb.Members) -> dict[str, str | bytes]:
 
 def make_signing_key(password: str) -> bytes:
     """Derive the key of service accounts, as PEM. It cannot be the certificate's key, since Ed25519 is refused."""
-    # Imported late: cryptography would slow the start of every command that lists the systems.
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
     digest = hashlib.sha224(f"service accounts {password}".encode()).digest()  # less than the curve's order
     key = ec.derive_private_key(int.from_bytes(digest), ec.SECP256R1())

@@ -34,7 +34,7 @@ COMMANDS = (
     "list systems",
     "check examples/histories/stale-read.jsonl --model register",
     "check examples/histories/stale-read.jsonl --model register --json",
-    "check examples/histories/lost-update.jsonl",
+    "check examples/histories/phantom.jsonl",
     "check examples/histories/jepsen.edn",
     "run --dry",
     "run etcd --dry",

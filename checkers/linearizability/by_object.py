@@ -6,8 +6,6 @@
 Every object goes through a rule first. Those that the rule leaves open are then searched, the smallest first. The
 checker `linearizability` applies the model's fast rule. The checkers of counters, lists, sets and locks bring their
 own.
-
-The search is imported only if it is needed, since that takes longer than most rules do.
 """
 
 from __future__ import annotations
@@ -22,7 +20,9 @@ from splitbrain.checkers.core.calls import Call, group_by_key
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget
 from splitbrain.checkers.core.proven_anomalies import record_proven
+from splitbrain.checkers.linearizability.by_model import decide_object
 from splitbrain.checkers.linearizability.objects import RecordedObject, prepare_object
+from splitbrain.checkers.linearizability.prior_states import add_prior_states
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.tally import Tally
 from splitbrain.checkers.models import Decision, Model
@@ -109,8 +109,6 @@ class ObjectTally(Tally):
 
     def search(self, number: int, by_rule: Decision, budget: Budget) -> None:
         """Decide an object by search. A violation is recorded at once, and replaced when a better witness is found."""
-        from splitbrain.checkers.linearizability.by_model import decide_object
-
         recorded = self.objects[number]
         target = prepare_object(recorded, self.model, self.header)
         if why := self.model.explain_undecidable(target.initial, target.calls):
@@ -129,8 +127,6 @@ class ObjectTally(Tally):
     def complete_anomalies(self, listed: Sequence[Anomaly]) -> tuple[Anomaly, ...]:
         if not listed:
             return ()
-        from splitbrain.checkers.linearizability.prior_states import add_prior_states
-
         broken = [self.objects[number] for number in self.broken]
         calls_by_key = {to_token(target.key): target.calls for target in broken}
         return add_prior_states(listed, calls_by_key, self.model, self.header)

@@ -24,6 +24,7 @@ import msgspec
 import numpy as np
 
 from splitbrain.checkers import models
+from splitbrain.checkers.certificates.registers import verify_registers
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
 from splitbrain.checkers.linearizability.double_holders import find_double_holders
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
@@ -113,7 +114,6 @@ class Linearizability:
     def verify(self, history: History, verdict: Verdict) -> Checks:
         """See `checkers.certificates`."""
         from splitbrain.checkers.certificates.objects import verify_objects
-        from splitbrain.checkers.certificates.registers import verify_registers
 
         certificates = [verdict.certificate, *(anomaly.certificate for anomaly in verdict.anomalies)]
         if not any("model" in certificate for certificate in certificates):

@@ -1,6 +1,6 @@
 """The optional solver: clingo (https://potassco.org/clingo). It needs the extra `clingo`.
 
-It decides the same question as `checkers.transactions.clause_learning`, and is imported only for a formula that is too
+It decides the same question as `checkers.transactions.clause_learning`, and is used only for a formula that is too
 hard for that search. Each variable becomes an atom that may be chosen freely, each clause a constraint, and each arc an
 edge of the graph that clingo keeps acyclic.
 

@@ -17,6 +17,7 @@ from typing import Final, Literal
 
 import numpy as np
 
+from splitbrain.checkers.transactions import clingo_search
 from splitbrain.checkers.transactions.clause_learning import Arc, ClauseSearch, Formula, OutOfStepsError, OutOfTimeError
 from splitbrain.checkers.transactions.graph_arrays import walk_array_components
 from splitbrain.checkers.transactions.precedence import Precedence
@@ -241,11 +242,9 @@ class Conditions:
         try:
             return search.solve(self._seconds_left, min(OWN_SEARCH_STEPS, self._steps_left))
         except OutOfStepsError:
-            from splitbrain.checkers.transactions.clingo_search import is_installed, solve_with_clingo
-
-            if is_installed() and search.steps < self._steps_left:
+            if clingo_search.is_installed() and search.steps < self._steps_left:
                 conflicts_max = (self._steps_left - search.steps) / STEPS_PER_CLINGO_CONFLICT
-                return solve_with_clingo(formula, self._seconds_left(), conflicts_max)
+                return clingo_search.solve_with_clingo(formula, self._seconds_left(), conflicts_max)
             return search.solve(self._seconds_left, self._steps_left)
         finally:
             self._steps_left -= search.steps

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
+import datetime
 import time
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    import datetime
 
 
 def monotonic_ns() -> int:
@@ -21,8 +18,6 @@ def wall_ns() -> int:
 
 def utc_now() -> datetime.datetime:
     """Return the wall clock in UTC, for run names and for display."""
-    import datetime  # imported late: it slows the start of every command, and few need it
-
     return datetime.datetime.now(datetime.UTC)
 
 

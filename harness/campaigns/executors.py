@@ -8,6 +8,7 @@ Both are a `concurrent.futures.Executor`:
 
 from __future__ import annotations
 
+import asyncio
 import os
 import secrets
 import sys
@@ -170,8 +171,6 @@ def _run_pickled(task: bytes) -> Any:
 
 async def _dismiss_in_thread(pool_id: str) -> None:
     """Dask calls this on the event loop of each of its workers, which must not wait."""
-    import asyncio
-
     await asyncio.to_thread(supervisor.dismiss, pool_id)
 
 

@@ -11,7 +11,9 @@ from __future__ import annotations
 import atexit
 import errno
 import gc
+import os
 import sys
+from importlib import import_module
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -207,10 +209,7 @@ def _dispatch(arguments: list[str]) -> int:
         raise UsageError(_describe_unknown(name))
     if name == "check":
         # Judging uses no linear algebra, and starting NumPy's BLAS threads costs a tenth of a small check.
-        import os
-
         os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
-    from importlib import import_module
 
     code: int = import_module(module_of(name)).main(rest)
     return code

@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.base.errors import HistoryError, StoreError, UsageError
+from splitbrain.harness.history.reader import find_run_folder, read_history
+from splitbrain.harness.history.writer import write_edn, write_jsonl
 
 if TYPE_CHECKING:
     from splitbrain.harness.history import History
@@ -27,8 +29,6 @@ def convert(source: Path, target: Path) -> int:
         HistoryError: The source cannot be read or converted.
         StoreError: The target cannot be written.
     """
-    from splitbrain.harness.history.writer import write_edn, write_jsonl
-
     file_format = target.suffix.removeprefix(".")
     if file_format not in FORMATS:
         raise UsageError(f"{target}: the name does not say which format to write. End it with .jsonl or .edn.")
@@ -55,7 +55,6 @@ def convert(source: Path, target: Path) -> int:
 def _read(source: Path) -> History:
     """Read a history. For a run folder of Jepsen, the test's settings go into the header."""
     from splitbrain.harness.history.foreign.jepsen_folder import read_folder
-    from splitbrain.harness.history.reader import find_run_folder, read_history
     from splitbrain.harness.judging.foreign_runs import apply_folder
 
     path = find_run_folder(source)

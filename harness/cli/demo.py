@@ -10,6 +10,7 @@ from typing import Final
 
 from splitbrain.harness.archive.store import default_store, latest_run, open_run
 from splitbrain.harness.base.errors import SplitbrainError
+from splitbrain.harness.cli import run
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.verdicts.verdict import EXIT_CODES, Outcome
@@ -49,8 +50,6 @@ def main(argv: Sequence[str]) -> int:
     args = parser.parse_args(argv)
     if args.name:  # it came after --store
         return main([args.name, "--store", str(args.store)])
-    from splitbrain.harness.cli import run
-
     store_option = ["--store", str(args.store)] if args.store else []
     for number, (replication, outcome, heading) in enumerate(RUNS, 1):
         words = [*FAULTS.split(), "--replication", replication, *store_option]

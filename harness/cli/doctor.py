@@ -8,9 +8,13 @@ from typing import Final
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import InfrastructureError, UsageError
+from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
+from splitbrain.harness.environments.doctor import examine
+from splitbrain.harness.environments.ssh.environment import OPTIONS
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import all_environments
+from splitbrain.reports.terminal.doctor import print_details, print_overview
 
 EPILOG: Final = """examples:
   splitbrain doctor
@@ -22,8 +26,6 @@ exit codes: 255 if the named environment cannot work here, else 0
 
 
 def build_parser() -> Parser:
-    from splitbrain.harness.environments.ssh.environment import OPTIONS
-
     parser = Parser(
         prog="splitbrain doctor",
         usage="splitbrain doctor [ENVIRONMENT] [OPTIONS]",
@@ -44,9 +46,6 @@ def main(argv: Sequence[str]) -> int:
     parser = build_parser()
     args = parser.parse_args(argv)
     name = args.environment
-    from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
-    from splitbrain.harness.environments.doctor import examine
-    from splitbrain.reports.terminal.doctor import print_details, print_overview
 
     enter_namespace_with_loopback()  # as a run does
     diagnoses = examine(name, arguments.collect_given_options(args))

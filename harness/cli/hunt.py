@@ -17,6 +17,7 @@ from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import FinishedRound, Hunt, HuntOptions, write_report
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
+from splitbrain.harness.campaigns.reduction import reduce_finding
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
@@ -170,8 +171,6 @@ def _print_story(run: Run) -> None:
 
 def _reduce_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespace) -> None:
     """Repeat and reduce the first rounds with findings, and add what that showed to the hunt's report."""
-    from splitbrain.harness.campaigns.reduction import reduce_finding
-
     assert result.folder is not None
     findings = list(hunt.report.findings)
     status = StatusLine()

@@ -18,6 +18,7 @@ from typing import Final
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.system_under_test import skeleton
 
 METADATA: Final = """[build-system]
 requires = ["setuptools>=77"]
@@ -85,8 +86,6 @@ def _quote(path: Path) -> str:
 
 def _render_skeleton(name: str, module: str) -> str:
     """The skeleton's source under another name."""
-    from splitbrain.system_under_test import skeleton
-
     source = Path(skeleton.__file__).read_text(encoding="utf-8")
     source = re.sub(r"run (--system )?skeleton", f"run ./{module}.py", source)
     class_name = name.title().replace("-", "")

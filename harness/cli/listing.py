@@ -6,6 +6,8 @@ import sys
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+import msgspec
+
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.base.output import escape_line
@@ -76,8 +78,6 @@ def find_workloads(system: str) -> list[str]:
 
 def _supports(system: str, workload: str) -> bool:
     """Whether the system's clients can do all that the workload asks with its default options."""
-    import msgspec
-
     from splitbrain.harness.runs.resolve import fill_in_options, find_misfit, select
 
     try:

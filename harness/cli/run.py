@@ -10,16 +10,22 @@ import os
 import sys
 import tempfile
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from splitbrain.harness.archive.marks import find_marks
+from splitbrain.harness.archive.store import default_store
+from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.cli import plan_arguments, run_options
+from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.subject import Subject, find_subject
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import reopen
+from splitbrain.harness.runs.finished import RunInterrupted
 from splitbrain.harness.runs.resolve import Test, enter_namespace, require_available, resolve, select
 
 if TYPE_CHECKING:
@@ -54,8 +60,6 @@ def main(argv: Sequence[str]) -> int:
             sys.stderr.write(f"{line}\n")
     if args.executor is None:  # otherwise the runs are made on other machines
         require_available(test)
-
-    from splitbrain.harness.archive.store import default_store
 
     store = args.store or default_store()
     _require_writable(store)
@@ -105,7 +109,6 @@ def _require_writable(store: Path) -> None:
 
 def _run_seeds(plan: Plan, store: Path, args: argparse.Namespace) -> int:
     """Make a night with one configuration, which must hold."""
-    from splitbrain.harness.archive.marks import find_marks
     from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
     from splitbrain.harness.cli.many_runs import ManyRuns
     from splitbrain.harness.publishing import overview
@@ -120,8 +123,6 @@ def _run_seeds(plan: Plan, store: Path, args: argparse.Namespace) -> int:
 
 
 def _run_once(test: Test, store: Path, args: argparse.Namespace) -> int:
-    from splitbrain.harness.archive.marks import find_marks
-    from splitbrain.harness.cli.result_output import print_result
     from splitbrain.harness.publishing import overview
 
     kept = _run_and_keep(test, store, quiet=args.json, twice=args.twice)
@@ -134,14 +135,10 @@ def _run_once(test: Test, store: Path, args: argparse.Namespace) -> int:
 
 def _run_and_keep(test: Test, store: Path, *, quiet: bool, twice: bool) -> KeptRun:
     """Run a test with the live panel. It is kept even if Ctrl-C ends it."""
-    from dataclasses import replace
-
-    from splitbrain.harness.base import shutdown
     from splitbrain.harness.publishing.keep import begin_run, keep
     from splitbrain.harness.publishing.terminal import observe_in_terminal
     from splitbrain.harness.runs.determinism import run_again
     from splitbrain.harness.runs.execute import execute
-    from splitbrain.harness.runs.finished import RunInterrupted
 
     folder = begin_run(test, store)
     with observe_in_terminal(test, folder, quiet=quiet) as observers:

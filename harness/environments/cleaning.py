@@ -6,6 +6,9 @@ from collections.abc import Iterable
 
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.environments import ledger
+from splitbrain.harness.environments.docker.leftovers import remove_leftovers
+from splitbrain.harness.environments.ssh.environment import build_ssh_settings, list_machines
+from splitbrain.harness.environments.ssh.fleet import clean_machines
 from splitbrain.harness.interfaces.environment_kind import CleanupRequest
 
 
@@ -17,8 +20,6 @@ def clean_local(request: CleanupRequest) -> Iterable[str]:
 def clean_docker(request: CleanupRequest) -> Iterable[str]:
     """Clean the Docker engine and this machine. Containers go first, since they may use disks in the ledger."""
     try:
-        from splitbrain.harness.environments.docker.leftovers import remove_leftovers
-
         yield from remove_leftovers(
             run_id=request.run_id, everything=request.everything, images=request.images, on_skip=request.skipped.add
         )
@@ -32,8 +33,6 @@ def clean_remote(request: CleanupRequest) -> Iterable[str]:
     Raises:
         UsageError: No machines are named, or only one run is to be removed.
     """
-    from splitbrain.harness.environments.ssh.environment import build_ssh_settings, list_machines
-    from splitbrain.harness.environments.ssh.fleet import clean_machines
 
     if request.run_id:
         raise UsageError("splitbrain cleanup: --on ssh ends every run on the machines, so it does not take --run.")

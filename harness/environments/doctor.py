@@ -23,6 +23,14 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 import msgspec
 
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.environments.docker.engine import connect, find_machine
+from splitbrain.harness.environments.docker.environment import DockerEnvironment, try_connection
+from splitbrain.harness.environments.docker.images import MADE_BASE, is_present, list_base_candidates
+from splitbrain.harness.environments.docker.trials import find_node_image
+from splitbrain.harness.environments.simulation.environment import SimEnvironment
+from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
+from splitbrain.harness.environments.ssh.inspection import inspect_machines
+from splitbrain.harness.faults.catalogue import find_lacking_kinds, general_faults
 from splitbrain.harness.interfaces.environment_kind import Environment, all_environments, find_environment
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Tunable
 
@@ -72,8 +80,6 @@ def examine(on: str | None = None, options: Mapping[str, Any] = NO_OPTIONS) -> l
 
 def examine_simulation(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
     """The environment `sim`, which needs Python and nothing else."""
-    from splitbrain.harness.environments.simulation.environment import SimEnvironment
-
     version = ".".join(str(part) for part in sys.version_info[:3])
     runs = Diagnosis("sim", "simulated runs", available=True, detail=f"Python {version}; nothing else is needed")
     return [runs, *_check_faults(SimEnvironment(0), {})]
@@ -100,8 +106,6 @@ def examine_local(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
 
 def examine_machines(options: Mapping[str, Any]) -> list[Diagnosis]:
     """The environment `ssh`: each machine that is named, as it answers now, and the faults."""
-    from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
-    from splitbrain.harness.environments.ssh.inspection import inspect_machines
 
     environment = SshEnvironment()
     machines = []
@@ -119,8 +123,6 @@ def examine_machines(options: Mapping[str, Any]) -> list[Diagnosis]:
 
 def examine_docker(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
     """The environment `docker`: engine, base image, way to the containers, faults."""
-    from splitbrain.harness.environments.docker.engine import connect
-    from splitbrain.harness.environments.docker.environment import DockerEnvironment
 
     try:
         with connect(timeout_s=10) as client:
@@ -136,7 +138,6 @@ def examine_docker(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
 def examine_compose(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
     """The environment `compose`: the engine that runs the user's containers, and the faults."""
     from splitbrain.harness.environments.compose.environment import ComposeEnvironment
-    from splitbrain.harness.environments.docker.engine import connect
 
     try:
         with connect(timeout_s=10) as client:
@@ -152,8 +153,6 @@ def _diagnose_missing_engine(environment: str, error: InfrastructureError) -> Di
 
 
 def _check_engine(client: DockerClient) -> Iterator[Diagnosis]:
-    from splitbrain.harness.environments.docker.engine import find_machine
-
     version = client.version()
     versions = f"Docker {version.get('Version', 'unknown')}, API {version.get('ApiVersion', 'unknown')}"
     machine = find_machine()
@@ -165,8 +164,6 @@ def _check_engine(client: DockerClient) -> Iterator[Diagnosis]:
 
 def _check_connection(client: DockerClient) -> Diagnosis:
     """Start a node and connect to it."""
-    from splitbrain.harness.environments.docker.environment import try_connection
-    from splitbrain.harness.environments.docker.trials import find_node_image
 
     name = "way to containers"
     image = find_node_image(client)
@@ -191,8 +188,6 @@ def _diagnose_not_tried(capability: str) -> Diagnosis:
 
 
 def _check_base_image(client: DockerClient, chosen: str | None) -> Diagnosis:
-    from splitbrain.harness.environments.docker.images import MADE_BASE, is_present, list_base_candidates
-
     name = "base image"
     candidates = list_base_candidates(chosen)
     try:
@@ -212,8 +207,6 @@ def _check_base_image(client: DockerClient, chosen: str | None) -> Diagnosis:
 
 def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Iterator[Diagnosis]:
     """Yield a diagnosis for each fault: the option that it needs if it works here, or else the reason and a remedy."""
-    from splitbrain.harness.faults.catalogue import find_lacking_kinds, general_faults
-
     lacking: Mapping[str, str] = {}
     lacking_by_default: Mapping[str, str] = {}
     if isinstance(environment, Tunable):

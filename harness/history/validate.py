@@ -34,6 +34,7 @@ from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op, OpType
 from splitbrain.harness.history.repeated_names import find_repeated_name, may_repeat_names
 from splitbrain.harness.history.scans import COMPARISONS, SCANS, list_queries
+from splitbrain.harness.verdicts.guarantees import describe_unknown, level_of
 
 _Struct = TypeVar("_Struct", bound=msgspec.Struct)
 UNREADABLE: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
@@ -126,12 +127,9 @@ def check_header(header: Header) -> None:
         raise MalformedError(
             f"the initial state of a {header.model} must be {initial.text}, not {quote_value(header.initial)}"
         )
-    if header.level not in ("", (), "none"):
-        from splitbrain.harness.verdicts.guarantees import describe_unknown, level_of
-
-        if level_of(header.level) is None:
-            name = header.level if isinstance(header.level, str) else header.level[0]
-            raise MalformedError(describe_unknown(name))
+    if header.level not in ("", (), "none") and level_of(header.level) is None:
+        name = header.level if isinstance(header.level, str) else header.level[0]
+        raise MalformedError(describe_unknown(name))
 
 
 def parse_event(fields: Any) -> WrittenEvent:

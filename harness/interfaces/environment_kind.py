@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from splitbrain.harness.base import clock, registry
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.progress import Tell, say_nothing
+from splitbrain.harness.interfaces.protocols import Simulated
 
 if TYPE_CHECKING:
     import asyncio
@@ -151,8 +152,6 @@ class EnvironmentKind:
     def why_unsuitable(self, system: System) -> str:
         """Say why the system cannot run here, in words that follow its name in a sentence; "" if it can."""
         if self.is_simulated:
-            from splitbrain.harness.interfaces.protocols import Simulated  # here, to spare `splitbrain check`
-
             return "" if isinstance(system, Simulated) else "cannot run in the simulation"
         if self.attaches or system.has_start:
             return ""

@@ -81,7 +81,7 @@ def _describe_missing_model(history: History, functions: set[str]) -> str:
     if some_model_fits:
         return f"{left_open}; give --model, one of {all_models}"
     names = ", ".join(sorted(functions))
-    return f"no built-in one has all of its operations ({names}); `splitbrain list models` shows the choices"
+    return f"no built-in one has all of its operations ({names}); name one of `splitbrain list models` with --model"
 
 
 def _apply_session_definition(checkers: Sequence[Checker], words: Sequence[str], model: str) -> list[Checker]:

@@ -11,6 +11,7 @@ from splitbrain.checkers.models import is_model
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import BudgetError
 from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.drains import expand_drains
 from splitbrain.harness.history.files import open_history, size_of
 from splitbrain.harness.history.infer_model import DRAIN
 from splitbrain.harness.history.reader import LONG, read_history
@@ -49,8 +50,6 @@ def load_history(path: Path, options: CheckOptions, preferred: Sequence[str] = (
     history = _load_long_transactions(path, options) or read_history(path, options.header_fields(), preferred)
     history = with_usual_level_name(history.with_relative_times())
     if DRAIN in history.operations.fs and _wants_dequeues(history.header, options):
-        from splitbrain.harness.history.drains import expand_drains
-
         return History(history.header, expand_drains(history.events), history.truncated)
     return history
 

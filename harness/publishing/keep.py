@@ -21,6 +21,7 @@ import msgspec
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import StoreError
+from splitbrain.harness.publishing import records
 from splitbrain.harness.publishing.stories import build_run_story, build_story_without_history, render_run
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.verdicts.result import Result
@@ -73,8 +74,6 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
     Raises:
         StoreError: A run cannot be moved from its scratch folder into the store.
     """
-    from splitbrain.harness.publishing import records
-
     run = finished.run
     is_in_store = run.path.resolve().is_relative_to(store.resolve()) and run.file("plan.json").is_file()
     if not is_in_store:

@@ -12,6 +12,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from splitbrain.checkers import sessions
+from splitbrain.checkers.core.compose import check_here
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError, StoreError
@@ -22,7 +25,10 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.judging import suites
 from splitbrain.harness.verdicts.result import Result
+from splitbrain.harness.verdicts.states import find_level_states, find_undecided
 from splitbrain.harness.verdicts.verdict import Verdict
+from splitbrain.reports.html import Content, render_html
+from splitbrain.reports.html.messages import FILE, decode_messages, encode_messages, pair_messages
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
@@ -37,8 +43,6 @@ LEVELS_BUDGET_S: Final = 5.0
 
 def render_run_page(run: Run, result: Result, story: Story, stored: RunContents) -> bytes:
     """Render the page of a stored run. `stored` has its history and logs, from `stories.load_stored`."""
-    from splitbrain.reports.html import Content, render_html
-
     # Logs and messages are shown around the decisive moment of the story.
     decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None) or 0
     shrunk = _parse_json_object(run.read_optional("shrunk.json"))
@@ -67,15 +71,11 @@ def _is_simulated(result: Result) -> bool:
 
 def store_messages(run: Run, recording: Recording) -> None:
     """Store the messages between the nodes of a simulated run, for its page."""
-    from splitbrain.reports.html.messages import FILE, encode_messages, pair_messages
-
     run.write(FILE, encode_messages(pair_messages(recording.events)))
 
 
 def _read_messages(run: Run, stored: RunContents, about_ns: int) -> list[NetworkMessage]:
     """Read the messages around a point in time; [] if the run stored none."""
-    from splitbrain.reports.html.messages import FILE, decode_messages
-
     content = run.read_optional(FILE)
     if stored.origin is None or not content:
         return []
@@ -94,8 +94,6 @@ def write_history_page(
     Raises:
         StoreError: The page cannot be written.
     """
-    from splitbrain.reports.html import Content, render_html
-
     commands = (("Judge it again", f"splitbrain check {shlex.join(arguments)}"),)
     trouble = "" if history else "The history does not fit into --memory, so there is nothing to draw."
     content = Content(result, story, history, trouble, levels=judge_levels(result, history), commands=commands)
@@ -119,9 +117,6 @@ def judge_levels(result: Result, history: History | None) -> list[Verdict]:
 
     These verdicts do not count for the outcome. Histories of more than LEVELS_ROWS_MAX operations are not judged.
     """
-    from splitbrain.checkers.core.compose import check_here
-    from splitbrain.checkers.core.protocol import Budget
-    from splitbrain.harness.verdicts.states import find_level_states, find_undecided
 
     if history is None or result.outcome != "violation" or len(history.operations) > LEVELS_ROWS_MAX:
         return []
@@ -143,8 +138,6 @@ def judge_levels(result: Result, history: History | None) -> list[Verdict]:
 
 def _list_checkers_of_levels() -> dict[str, Checker]:
     """Return the checkers of the levels below linearizability, by the guarantee that each judges."""
-    from splitbrain.checkers import sessions
-
     checkers: list[Checker] = [
         sessions.Sequential(),
         sessions.CausalConvergent(),

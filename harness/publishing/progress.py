@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from splitbrain.harness.base import clock, output
+from splitbrain.reports.text import sanitize
 
 PLAIN_INTERVAL_S: Final = 5.0
 """Seconds between two plain lines, and before the first."""
@@ -29,7 +30,6 @@ def show_progress(step: str) -> Iterator[Callable[[str], None]]:
     from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
     from splitbrain.reports.terminal.console import make_console
-    from splitbrain.reports.text import sanitize
 
     columns = (SpinnerColumn(), TimeElapsedColumn(), TextColumn("{task.description}", markup=False))
     with Progress(*columns, console=make_console(stderr=True), transient=True) as spinner:

@@ -18,6 +18,8 @@ import random  # the one place that makes generators
 from random import Random
 from typing import TYPE_CHECKING
 
+from splitbrain.harness.randomness.moments import InTurnRandom, MomentRandom
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -72,8 +74,6 @@ class Streams:
         seed = self._derive_seed(name)
         if self._now_ns is None:
             return random.Random(seed)
-        from splitbrain.harness.randomness.moments import InTurnRandom, MomentRandom
-
         if self._remembered is None:
             return InTurnRandom(seed, self._now_ns)
         return MomentRandom(seed, self._now_ns, self._remembered.get(name, {}))

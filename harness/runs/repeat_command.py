@@ -12,6 +12,7 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS, format_flag
 from splitbrain.harness.plan.plan import FAULT_FIELDS
+from splitbrain.harness.runs.resolve import fill_in_options, select
 
 
 def repeat_command(plan: Plan) -> str:
@@ -73,8 +74,6 @@ def _find_defaults(plan: Plan) -> Plan:
 
     A run may come from a machine with other plug-ins. Then this returns the general defaults, without options.
     """
-    from splitbrain.harness.runs.resolve import fill_in_options, select
-
     # Only a plan with a client program has the option `client`.
     options = {"client": ""} if "client" in plan.options else {}
     try:

@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.checkers.health.exits import may_stay_down
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords
 from splitbrain.harness.base.errors import InfrastructureError, StoreError
@@ -176,8 +177,6 @@ class ServerWatch:
 
     def _find_unexcused_nodes(self, events: Sequence[Op], answers: FinalAnswers) -> list[str]:
         """Return the nodes that served no final read, although nothing excuses that."""
-        from splitbrain.checkers.health.exits import may_stay_down
-
         suspects = find_lapsed(events, answers) if answers.serving else list(answers.refusals)
         if not suspects:
             return []

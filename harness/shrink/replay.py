@@ -19,6 +19,8 @@ from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.verdicts.result import Result
+from splitbrain.reports.traces.chrome_trace import build_chrome_trace
+from splitbrain.reports.traces.full_trace import format_events
 
 DIGEST_CHARACTERS = 32
 
@@ -138,16 +140,12 @@ def _render_trace(finished: FinishedRun, form: str) -> bytes:
     assert finished.history is not None and finished.recording is not None
     if form == "text":
         return _format_text_trace(finished, finished.recording).encode()
-    from splitbrain.reports.traces.chrome_trace import build_chrome_trace
-
     trace = build_chrome_trace(finished.history.events, finished.logs, finished.started_ns, finished.recording.events)
     return msgspec.json.encode(trace)
 
 
 def _format_text_trace(finished: FinishedRun, recording: Recording) -> str:
     """Format the listing of the run, then the logs of its nodes, then every event of the loop."""
-    from splitbrain.reports.traces.full_trace import format_events
-
     began_s = finished.started_ns / 1e9
     smallest_anomaly = next(iter(finished.anomalies()), None)
     parts = [list_finished(finished, smallest_anomaly)]

@@ -40,6 +40,7 @@ from splitbrain.harness.publishing.records import read_story
 from splitbrain.harness.runs.promises import uses_data_folder
 from splitbrain.harness.verdicts.hunt import Column, HuntCell, HuntFinding, HuntProblem, HuntReport, HuntRow
 from splitbrain.harness.verdicts.verdict import FAILED, are_enough_decided
+from splitbrain.reports.html.hunt_page import render_hunt
 
 DEFAULT_LIMIT_S: Final = 300.0
 REAL_JOBS: Final = 2
@@ -490,8 +491,6 @@ def write_report(folder: Run, report: HuntReport) -> None:
     Raises:
         StoreError: They cannot be written.
     """
-    from splitbrain.reports.html.hunt_page import render_hunt
-
     stories = {}
     for finding in report.findings:
         run = finding.reduced or finding.run

@@ -9,7 +9,6 @@ import argparse
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.evidence import NightGap
@@ -22,9 +21,10 @@ from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.campaigns.tally import SURPRISE_CODE, pick_most_urgent
 from splitbrain.harness.interfaces.arguments import add_store
 from splitbrain.harness.publishing import overview, records
-
-if TYPE_CHECKING:
-    from splitbrain.reports.night import NightSummary
+from splitbrain.reports.ci import night as formats
+from splitbrain.reports.html.night_page import render_night
+from splitbrain.reports.night import DETAIL_MAX, NightSummary, describe_place, format_frequency
+from splitbrain.reports.text import sanitize
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -59,8 +59,6 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[NightGap], opti
 def _summarize_night(
     night: str, made: Sequence[Run], gaps: Sequence[NightGap], options: argparse.Namespace
 ) -> NightSummary:
-    from splitbrain.reports.night import NightSummary
-
     store: Path = options.store
     if options.keep:
         overview.prune(store, options.keep, options.known, made)
@@ -84,8 +82,6 @@ def _summarize_night(
 
 
 def _print_summary(summary: NightSummary) -> None:
-    from splitbrain.reports.night import DETAIL_MAX, describe_place, format_frequency
-    from splitbrain.reports.text import sanitize
 
     sys.stdout.write(f"{summary.headline}\n{summary.lead}\n")
     failed = sum(combination.failed for combination in summary.combinations())
@@ -107,8 +103,6 @@ def _print_summary(summary: NightSummary) -> None:
 
 def _write_summary(summary: NightSummary, options: argparse.Namespace) -> None:
     """Write the night's pages, the page of all runs, and the annotations for a CI service."""
-    from splitbrain.reports.ci import night as formats
-    from splitbrain.reports.html.night_page import render_night
 
     folder = Run(options.store / overview.NIGHTS)
     contents = {

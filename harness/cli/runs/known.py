@@ -8,8 +8,11 @@ from pathlib import Path
 
 from splitbrain.harness.archive.marks import KNOWN
 from splitbrain.harness.archive.store import default_store
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.interfaces.arguments import Parser, add_known, add_store
 from splitbrain.harness.publishing import overview
+from splitbrain.reports.night import describe_place
+from splitbrain.reports.text import sanitize
 
 
 def build_parser() -> Parser:
@@ -28,9 +31,6 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """List or mark; returns 0."""
-    from splitbrain.harness.base.words import format_count
-    from splitbrain.reports.night import describe_place
-    from splitbrain.reports.text import sanitize
 
     parser = build_parser()
     args = parser.parse_args(argv)

@@ -350,7 +350,7 @@ def test_the_store_supports_membership_changes() -> None:
 def test_a_registered_nemesis_must_be_a_fault(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("splitbrain.harness.base.registry.load", lambda group, name: 7)
     with pytest.raises(PlanError, match="registered as 7"):
-        find_fault("strange")
+        find_fault("kill")
 
 
 def test_faults_that_change_the_same_link_setting_exclude_each_other() -> None:
