@@ -17,6 +17,7 @@ INSTEAD = {
     r"tangles?|knots?": "cycle, or strongly connected component",
     r"strands?": "process timeline",
     r"dealers?": "balancer",
+    r"scenes?": "cluster view",
     r"workbench": "worker context",
     r"how-manieth": "nth",
     r"cannot be had": "is not available",
