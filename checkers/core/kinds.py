@@ -114,7 +114,7 @@ COMMON_KINDS: Final = (
         one="request for a free lock was refused",
         many="requests for a free lock were refused",
         severity=86,
-        cause="lost write",
+        cause="lost write",  # an acquire is a write, so it finds the lock held only if a release was lost
     ),
     AnomalyKind(
         name="refused-its-holder",
@@ -122,7 +122,7 @@ COMMON_KINDS: Final = (
         one="holder could not release its lock",
         many="holders could not release their lock",
         severity=85,
-        cause="lost write",
+        cause="lost write",  # the holder's acquire was lost
     ),
     AnomalyKind(
         name="aborted-read",
@@ -170,7 +170,7 @@ COMMON_KINDS: Final = (
         one="element overtook an older one",
         many="elements overtook older ones",
         severity=54,
-        cause="lost write",
+        cause="lost write",  # a replica that lags lacks the newest elements, and never only an older one
     ),
     AnomalyKind(
         name="lifo-violation",
@@ -178,7 +178,7 @@ COMMON_KINDS: Final = (
         one="element came out in the wrong order",
         many="elements came out in the wrong order",
         severity=53,
-        cause="stale read",
+        cause="stale read",  # a replica that lags lacks the newest element, and so returns an older one
     ),
     AnomalyKind(
         name="token-repeated",

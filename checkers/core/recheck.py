@@ -72,7 +72,7 @@ def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds
     if not can_finish(history, checker, seconds):
         return Rechecked(missing=f"not re-checked: {TOO_LONG}")
     run = partial(_recheck_here, history, verdict, checker)
-    if ends_by_itself(_unwrap(checker), history.header):
+    if not needs_process(history, checker):
         return run(Budget(seconds))
     from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
 
@@ -82,6 +82,11 @@ def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds
         return Rechecked(missing=f"not re-checked: {TOO_LONG}")
     except ProcessError as error:
         return Rechecked(missing=f"not re-checked: {error}")
+
+
+def needs_process(history: History, checker: Checker) -> bool:
+    """Whether a checker's verifier runs in a process of its own, because it may not end by itself."""
+    return not ends_by_itself(_unwrap(checker), history.header)
 
 
 def can_finish(history: History, checker: Checker, seconds: float) -> bool:

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from splitbrain.checkers import models
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import Header, History, Operations
@@ -57,10 +58,11 @@ class Activity:
     @classmethod
     def before(cls, header: Header) -> Activity:
         """Create the activity before the first operation of a history."""
-        initial = header.initial
-        if initial is None and header.model in ("counter", "counter-bounds", "eventual-counter"):
-            initial = 0
-        return cls(initial=initial, starts_full=header.model == "bank")
+        if not models.is_model(header.model):
+            return cls(initial=header.initial)
+        declared = models.model(header.model)
+        initial = declared.untouched if header.initial is None else header.initial
+        return cls(initial=initial, starts_full=declared.begins_full)
 
     @classmethod
     def of(cls, history: History) -> Activity:

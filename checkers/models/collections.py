@@ -277,6 +277,7 @@ def _choose_counter_checkers(header: Header, functions: Collection[str]) -> list
 COUNTER: Final = Model(
     name="counter",
     fs=("increment", "add", "read"),
+    untouched=0,
     step=_step_counter,
     initial=lambda value: value or 0,
     is_read_only=lambda call: call.f == "read",
@@ -291,6 +292,7 @@ COUNTER: Final = Model(
 COUNTER_BOUNDS: Final = Model(
     name="counter-bounds",
     fs=COUNTER.fs,
+    untouched=0,
     checkers=import_checkers("datatypes.counter:CounterBounds"),
     summary="a counter whose reads lie between the least and the most that it can be: add, read",
     has_stateless_processes=True,
@@ -298,6 +300,7 @@ COUNTER_BOUNDS: Final = Model(
 EVENTUAL_COUNTER: Final = Model(
     name="eventual-counter",
     fs=COUNTER.fs,
+    untouched=0,
     checkers=import_checkers("eventual.checker:Eventual"),
     summary="a counter whose reads may lag, and whose final reads have the sum: add, read",
     has_stateless_processes=True,

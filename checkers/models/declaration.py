@@ -126,6 +126,9 @@ class Model:
         levels: The isolation levels of a model that has only a few, the strongest first. Its checkers know them by
             these names only.
         begins_empty: Whether its checkers assume an empty initial state, so that `--initial` is refused.
+        untouched: What a read of an untouched object returns if the header has no `initial`, such as a counter's 0. A
+            history whose reads return nothing else has not shown that any write arrived.
+        begins_full: Whether its objects hold data from the beginning, as a bank does.
         has_stateless_processes: Whether no process holds anything between its operations, such as a stream or a lock.
             Then a history with many equal times can be proven wrong without trying every order of them.
     """
@@ -153,6 +156,8 @@ class Model:
     is_transactional: bool = False
     levels: tuple[str, ...] = ()
     begins_empty: bool = False
+    untouched: Any = None
+    begins_full: bool = False
     has_stateless_processes: bool = False
 
     def __post_init__(self) -> None:

@@ -21,6 +21,7 @@ BANK: Final = Model(
     fs=("transfer", "read"),
     checkers=import_checkers("transactions.bank:Bank"),
     summary="accounts whose balances keep their total: transfer, and read of all balances",
+    begins_full=True,
     has_stateless_processes=True,
 )
 COMMENTS: Final = Model(

@@ -27,7 +27,7 @@ from splitbrain.harness.history.reader import follow_latest
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.judging import suites
-from splitbrain.harness.judging.options import CheckOptions, refuse_conflicting_options
+from splitbrain.harness.judging.options import CheckOptions, parse_session_definition
 from splitbrain.harness.judging.outcome import build_unjudged_result
 from splitbrain.harness.judging.whole_history import judge_file
 from splitbrain.harness.plan.flags import format_flag
@@ -166,7 +166,8 @@ def _check(options: CheckOptions, progress: Progress) -> CheckResult:
         BudgetError: Time ran out while reading the history.
     """
     path = options.path
-    refuse_conflicting_options(options)
+    if options.sessions:
+        parse_session_definition(options.sessions)  # refuses a mistake before anything is read
     run = open_run(path) if (path / "plan.json").is_file() else None
     try:
         if run is not None:

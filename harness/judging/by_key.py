@@ -34,7 +34,7 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.parts import Part, Parts
-from splitbrain.harness.judging.verifying import is_refuted, verify_verdicts
+from splitbrain.harness.judging.verifying import verify_verdicts
 from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Answer, Verdict, pick_worst_answer
 
 PART_EVENTS: Final = 40_000
@@ -286,6 +286,7 @@ def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
         reason=_merge_reasons(verdicts, undecided_keys),
         certificate=certificate,
         not_rechecked=_merge_rechecks(deciding),
+        is_refuted=any(verdict.is_refuted for verdict in verdicts),
         kinds=tuple(kind for verdict in deciding for kind in verdict.kinds),
         undecided_keys=tuple(undecided_keys[:UNDECIDED_KEYS_MAX]),
     )
@@ -304,7 +305,7 @@ def _merge_rechecks(verdicts: Sequence[Verdict]) -> str:
 
 def _merge_reasons(verdicts: Sequence[Verdict], undecided_keys: Sequence[Any]) -> str:
     """Say which keys are undecided in all parts together, with one part's reason for it. Append all other reasons."""
-    reasons = [verdict.reason for verdict in verdicts if is_refuted(verdict)][:1]  # first, for `is_refuted`
+    reasons = [verdict.reason for verdict in verdicts if verdict.is_refuted][:1]
     if undecided_keys:
         names = ", ".join(map(format_key, undecided_keys[:KEYS_NAMED_MAX]))
         if len(undecided_keys) > KEYS_NAMED_MAX:

@@ -27,11 +27,13 @@ def choose_checkers(history: History, options: CheckOptions) -> list[Checker]:
         UsageError, PlanError: The history has no model, or the options do not suit it.
     """
     header = history.header
-    checkers = [apply_process_options(checker, options, header) for checker in create_checkers(history, options)]
+    checkers = [
+        apply_process_options(checker, options, header) for checker in choose_unwrapped_checkers(history, options)
+    ]
     return [adapt_to_event_order(checker, header) for checker in checkers]
 
 
-def create_checkers(history: History, options: CheckOptions) -> list[Checker]:
+def choose_unwrapped_checkers(history: History, options: CheckOptions) -> list[Checker]:
     """Return the checkers as `choose_checkers` does, but without the wrappers that say how they run."""
     checkers = _create_checkers(history, options)
     if options.sessions:

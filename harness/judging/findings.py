@@ -32,7 +32,7 @@ def with_findings(result: Result, promises: RunPromises | None = None) -> Result
     findings = count_findings(result)
     symptoms = count_symptoms(result, findings)
     if promises is not None:
-        faults = promises.name_faults({fault.kind: fault.facts for fault in result.faults if fault.proven})
+        faults = promises.match_faults({fault.kind: fault.facts for fault in result.faults if fault.proven})
         findings = [_explain(finding, promises, faults) for finding in findings]
         symptoms = [_explain(symptom, promises, faults) for symptom in symptoms]
     # An anomaly that the settings allow must not hide a bug.
@@ -83,7 +83,7 @@ def _has_bug(result: Result) -> bool:
 
 def _describe_unpromised(result: Result, promises: RunPromises) -> Iterator[str]:
     """Yield a sentence for each broken guarantee that is not promised."""
-    faults = promises.name_faults({fault.kind: fault.facts for fault in result.faults})
+    faults = promises.match_faults({fault.kind: fault.facts for fault in result.faults})
     for guarantee in _list_broken_guarantees(result.verdicts):
         if guarantee == TRANSACTIONS:
             guarantee = result.plan.get("level") or TRANSACTIONS

@@ -141,9 +141,8 @@ def with_failure(result: Result, failure: Failure | None) -> Result:
     """
     if failure is None:
         return result
-    outcome = failure.outcome
     reason = escape_unencodable(failure.reason)
-    if outcome == "infrastructure" and result.outcome == "violation":
+    if failure.outcome == "infrastructure" and result.outcome == "violation":
         headline = f"{result.headline} Then the run failed."
         return msgspec.structs.replace(result, headline=headline, reason=reason)
-    return msgspec.structs.replace(result, outcome=outcome, headline="The run failed.", reason=reason)
+    return msgspec.structs.replace(result, outcome=failure.outcome, headline="The run failed.", reason=reason)

@@ -34,7 +34,7 @@ from splitbrain.harness.history.parts import PART_MEMORY_PER_BYTE, Parts, estima
 from splitbrain.harness.history.reader import find_history_file, find_run_folder
 from splitbrain.harness.judging import outcome
 from splitbrain.harness.judging.by_key import ONE_BY_ONE, Keyed, PartResult, can_divide, check_parts, merge_verdicts
-from splitbrain.harness.judging.choosing import create_checkers
+from splitbrain.harness.judging.choosing import choose_unwrapped_checkers
 from splitbrain.harness.judging.findings import with_findings
 from splitbrain.harness.judging.loading import read_within
 from splitbrain.harness.judging.options import CheckOptions
@@ -44,7 +44,7 @@ from splitbrain.harness.verdicts.verdict import Verdict
 PART_BYTES: Final = 4 << 20
 """The usual size of a part. Larger ones save no time."""
 PARTS_IN_MEMORY: Final = 4
-"""If the memory is small, it has room for this many usual parts. So one that is larger than usual still fits."""
+"""Parts are sized so that this many fit into `--memory`. So one that is larger than usual still fits."""
 WITNESS_PARTS_MAX: Final = 10
 """The report gets the operations of the broken keys from at most this many parts."""
 _RUN_EVIDENCE: Final = CheckerInfo("the evidence of the run", role="measure")
@@ -85,7 +85,7 @@ def judge_long_file(
         if not is_run and find_run_folder(options.path) is not None:
             raise NeedsWholeFileError("it lies in the run folder of another tool; --convert-to writes it to one file")
         reader = read_within(budget, path, BlockReader, path, options.header_fields())
-        checkers = checkers or create_checkers(_build_sample(reader), options)
+        checkers = checkers or choose_unwrapped_checkers(_build_sample(reader), options)
         if not any(can_divide(checker, reader.header) for checker in checkers):
             names = ", ".join(checker.info.name for checker in checkers)
             raise NeedsWholeFileError(f"none of its checkers ({names}) judges each key by itself")

@@ -1,4 +1,4 @@
-"""The options of `splitbrain check`, and the combinations of them that are refused."""
+"""The options of `splitbrain check`."""
 
 from __future__ import annotations
 
@@ -105,12 +105,6 @@ class CheckOptions:
 
         default_s = planned_s or max(BUDGET_S, self._measure_history() // BYTES_PER_S)
         return Budget(self.budget or default_s, mebibytes=self.memory, listener=progress)
-
-
-def refuse_conflicting_options(options: CheckOptions) -> None:
-    """Raise UsageError for mistakes in the options that show before anything is read."""
-    if options.sessions:
-        parse_session_definition(options.sessions)
 
 
 def parse_session_definition(words: Sequence[str]) -> Definition:

@@ -197,7 +197,7 @@ def _count_fault_hits(faults: Sequence[FaultWindow], planned_kinds: Sequence[str
 
 
 def _list_fault_evidence(
-    faults: Sequence[FaultWindow], measures: Sequence[Mapping[str, Any]] = ()
+    faults: Sequence[FaultWindow], measures: Sequence[Mapping[str, Any]]
 ) -> tuple[FaultEvidence, ...]:
     """`measures` has one entry for each fault, or none at all; see `availability.measure_faults`."""
     evidence = []

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
-from splitbrain.checkers.core.recheck import SelfVerifying, can_finish, recheck, skip_recheck
+from splitbrain.checkers.core.recheck import SelfVerifying, can_finish, needs_process, recheck, skip_recheck
 from splitbrain.harness.history import History
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.harness.verdicts.verdict import Verdict, withdraw_answer
@@ -17,10 +17,11 @@ QUICK_S: Final = 1.0
 """Quick verification may take as long as reading and judging did, plus this."""
 OVERRUN: Final = 4
 """A verifier that confirms all or nothing may take this many times longer, so that its work is not thrown away."""
+OWN_PROCESS_MIN_S: Final = 10.0
+"""The least time for a verifier in a process of its own. On a busy machine, its start alone exceeds QUICK_S."""
 REFUTED: Final = (
     "A checker's proof failed verification. This is a bug in splitbrain: please report it and attach the history."
 )
-_REFUTED_BECAUSE: Final = "its certificate was refuted: "
 
 
 def verify_certificates(
@@ -39,20 +40,15 @@ def verify_certificates(
     """
     verdicts = verify_verdicts(history, result.verdicts, checkers, budget, verify)
     result = msgspec.structs.replace(result, verdicts=tuple(verdicts))
-    if any(map(is_refuted, verdicts)) and all(verdict.answer != "invalid" for verdict in verdicts):
+    if any(verdict.is_refuted for verdict in verdicts) and all(verdict.answer != "invalid" for verdict in verdicts):
         result = msgspec.structs.replace(result, outcome="inconclusive", headline=REFUTED, reason=REFUTED)
     return result
-
-
-def is_refuted(verdict: Verdict) -> bool:
-    """Whether a verdict was withdrawn because its verifier refuted it."""
-    return verdict.reason.startswith(_REFUTED_BECAUSE)
 
 
 def verify_verdicts(
     history: History, verdicts: Sequence[Verdict], checkers: Sequence[Checker], budget: Budget, verify: str
 ) -> list[Verdict]:
-    """Return the verdicts as their verifiers leave them. The arguments are as for `verify_certificates`."""
+    """Verify each verdict, and withdraw the refuted ones. The arguments are as for `verify_certificates`."""
     checkers_by_name = {checker.info.name: checker for checker in checkers}
     limit_s = budget.limit_s(RECHECK_ENDS)
     allowed_s = limit_s
@@ -74,8 +70,11 @@ def verify_verdicts(
             seconds = allowed_s - spent_s
             if checker is not None and checker.info.verifier_events_per_s and can_finish(history, checker, seconds):
                 seconds = min(OVERRUN * seconds, limit_s - spent_s)
+            if checker is not None and needs_process(history, checker):
+                seconds = min(max(seconds, OWN_PROCESS_MIN_S), limit_s - spent_s)
             problem, not_rechecked = recheck(history, verdict, checker, seconds)
         if problem:
-            verdict = withdraw_answer(verdict, f"{_REFUTED_BECAUSE}{problem}")
+            verdict = withdraw_answer(verdict, f"its certificate was refuted: {problem}")
+            verdict = msgspec.structs.replace(verdict, is_refuted=True)
         verified.append(msgspec.structs.replace(verdict, not_rechecked=not_rechecked))
     return verified

@@ -64,7 +64,7 @@ class RunPromises:
         """The guarantees of the table, with all that they imply."""
         return {implied for name in self.table.guarantees for implied in list_implied(name)}
 
-    def name_faults(self, kinds: Mapping[str, FaultFacts]) -> Faults:
+    def match_faults(self, kinds: Mapping[str, FaultFacts]) -> Faults:
         """Return the names by which the table knows these kinds of faults. The other methods take such names.
 
         A kind that the table does not mention counts as those that do the same: `stop` as `kill`, and a plug-in's

@@ -46,7 +46,7 @@ class Break:
         reason: Why, as the rest of a sentence: "with --read serializable, …".
         faults: Kinds of fault that can cause it, separated by spaces; "" if none is needed. "pause+power" needs both.
         anomalies: The kinds of anomalies that it explains, separated by spaces. By default, those whose cause is a
-            stale read; and if it gives up durability, also those whose cause is a lost write.
+            stale read or something missing at the end; and if it gives up durability, also a lost write.
         options: By option, the values that allow it. Other options do not matter.
     """
 
@@ -166,6 +166,10 @@ class PromiseTable:
             if exception.applies(configuration, faults, guarantee) and (kind is None or exception.explains(kind)):
                 return Promise(holds=False, reason=exception.reason)
         return Promise(holds=True, reason="no setting gives it up under these faults")
+
+    def survives_kills(self, configuration: Configuration) -> bool:
+        """Whether durability is promised in this configuration if servers are killed."""
+        return self.promise(configuration, frozenset({"kill"}), "durability").holds
 
 
 def _parse_faults(combination: str) -> Faults:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.base import output
-from splitbrain.harness.verdicts.verdict import Anomaly, Outcome, Verdict, flatten_verdicts
+from splitbrain.harness.verdicts.verdict import Anomaly, Outcome, flatten_verdicts
 
 if TYPE_CHECKING:
     from splitbrain.harness.archive.store import Run
@@ -72,14 +72,6 @@ class FinishedRun:
             if verdict.answer == "invalid":
                 anomalies += verdict.anomalies
         return sorted(anomalies, key=simplest_first)
-
-    def malfunctions(self) -> list[Verdict]:
-        """Return the verdicts about failures other than broken guarantees: crashes, and malformed answers."""
-        guarantee_checkers = {checker.info.name for checker in self.test.checkers}
-        invalid = [verdict for verdict in self.result.verdicts if verdict.answer == "invalid"]
-        crashes = [verdict for verdict in invalid if verdict.checker not in guarantee_checkers]
-        malformed = [verdict for verdict in self.result.verdicts if verdict.counts.get("malformed_answers")]
-        return crashes + malformed
 
     def assert_valid(self) -> None:
         """Raise AssertionError unless the run is valid: it tested something, and every guarantee held."""

@@ -98,7 +98,7 @@ def find_promised(test: ResolvedTest, faults: Collection[str] | None = None) -> 
     if promises is None:
         return judged
     kinds = test.plan.nemesis if faults is None else faults
-    names = promises.name_faults({kind: find_facts(kind) for kind in kinds})
+    names = promises.match_faults({kind: find_facts(kind) for kind in kinds})
     promised = set()
     for name in judged:
         guarantee = find_covering([name], promises.guarantees)
@@ -122,7 +122,7 @@ def may_kill_all(test: ResolvedTest) -> bool:
     promises = promises_of(test.plan, test.system)
     if promises is None or "durability" not in promises.guarantees:
         return False
-    return promises.table.promise(promises.settings, frozenset({"kill"}), "durability").holds
+    return promises.table.survives_kills(promises.settings)
 
 
 # ── --promises and --level ───────────────────────────────────────────────────────────────────────────────────────────

@@ -124,10 +124,14 @@ def count_symptoms(result: Result, findings: Sequence[Finding]) -> list[Finding]
 
 
 def merge_symptoms(result: Result) -> list[Finding]:
-    """Return the findings as a reader is told them: with the symptoms, before or instead of what they stand for."""
+    """Return the findings for reports. A symptom replaces the anomaly that it stands for, or comes before it.
+
+    If a symptom explains 3 of 5 anomalies of a kind, it comes first, and the other 2 stay under their own name.
+    """
     remaining = {finding.kind.name: finding for finding in result.findings or count_findings(result)}
     leading: list[Finding] = []
     merged_names = set()
+    # A result that was never given its findings has no `symptoms`, so the lengths may differ.
     for (_, symptom), finding in zip(list_symptoms(result), result.symptoms, strict=False):
         if symptom.kind.name in merged_names:
             continue  # another checker has found it too

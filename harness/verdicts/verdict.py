@@ -206,6 +206,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
         certificate: For "valid": JSON data that the verifier replays (per key a linearization, ...); may be large.
         not_rechecked: How much of the certificate was re-checked ("re-checked 12 of 40 keys"), or why nothing was; ""
             if all of it was, or if there is nothing to re-check.
+        is_refuted: Whether the answer was withdrawn, because the verifier refuted its certificate.
         parts: Verdicts of the parts of a composed checker.
         role: What the answer means for the outcome: "guarantee", "advisory", "measure" or "coverage".
         guarantees: The answer for each guarantee that was judged, the most general one first.
@@ -227,6 +228,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     reason: str = ""
     certificate: dict[str, Any] = msgspec.field(default_factory=dict)
     not_rechecked: str = ""
+    is_refuted: bool = False
     parts: tuple[Verdict, ...] = ()
     role: Role = "guarantee"
     guarantees: dict[str, Answer] = msgspec.field(default_factory=dict)

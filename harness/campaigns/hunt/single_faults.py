@@ -197,6 +197,7 @@ def find_injection_points(plan: Plan, warm_up_s: float = 0.0) -> list[InjectionP
 
 def with_reference_fault(plan: Plan) -> Plan:
     """Return the plan of the reference run, whose only fault never triggers."""
+    # The kind does not matter, but the simulation must have it.
     never = PlannedFault(kind="kill", after=Trigger(SENT, count=UNREACHABLE_COUNT), target=THERE)
     return with_faults(plan, (never,))
 

@@ -34,7 +34,7 @@ from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.verdicts.result import Result
 
 SUMMARY_CODES: Final = (SURPRISE_CODE, INCONCLUSIVE_CODE, FAILED_CODE)
-"""The exit codes that the summary of a named night decides anew, with the marks and the earlier nights."""
+"""The exit codes that the summary of a named night recomputes, from the known findings and the earlier nights."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -55,21 +55,23 @@ class NightCase(Case[None]):
         finished = context.execute(resolve(self.plan, base_image=self.base_image))
         return self.compare(finished.result, context.conclude(finished, is_worth_keeping=True))
 
-    def compare(self, judged: Result, result: CaseResult[None]) -> CaseResult[None]:
+    def compare(self, result: Result, case_result: CaseResult[None]) -> CaseResult[None]:
         """Say in the case's result whether the run is evidence, and whether it is a surprise."""
         if self.expect == "shows":  # only a run that shows the anomaly is evidence
-            shown = [finding.kind.name for finding in (*judged.findings, *judged.symptoms)]
-            result = replace(result, is_decided=any(name in shown for name in self.finds))
-        if self.expect == "holds" or result.outcome != "violation":
-            return result
-        findings = judged.findings
+            shown = [finding.kind.name for finding in (*result.findings, *result.symptoms)]
+            case_result = replace(case_result, is_decided=any(name in shown for name in self.finds))
+        if self.expect == "holds" or case_result.outcome != "violation":
+            return case_result
+        findings = result.findings
         not_excused = [finding.kind.name for finding in findings if finding.promised is not False]
         unexpected = [name for name in not_excused if name not in self.finds]
         if unexpected:  # the run's headline may name another anomaly
-            result = replace(result, reason=f"Unexpected: {', '.join(unexpected)}. {result.reason}".rstrip())
+            case_result = replace(
+                case_result, reason=f"Unexpected: {', '.join(unexpected)}. {case_result.reason}".rstrip()
+            )
         # A configuration that is broken on purpose often shows more than the anomaly that it is known for.
         is_allowed = self.expect == "shows" or (bool(findings) and not unexpected)
-        return replace(result, is_surprising=not is_allowed)
+        return replace(case_result, is_surprising=not is_allowed)
 
     def complete_record(self, record: Record) -> Record:
         # A summary also covers the other runs of its day. What their commands expected must not change its verdict.

@@ -29,10 +29,10 @@ import msgspec
 
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.archive.record import Expect
-from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, UsageError, suggest_name
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration, find_combination
+from splitbrain.harness.judging.findings import list_installed_kinds
 from splitbrain.harness.plan import Plan, read_plan
 from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.resolve import Test, resolve
@@ -105,9 +105,7 @@ def _list_anomalies(test: Test) -> Iterator[str]:
     for checker in test.checkers:
         yield from (kind.name for kind in checker.info.kinds)
     yield from (kind.name for kind in COMMON_KINDS)
-    for name in registry.names("checkers"):
-        checker = registry.load("checkers", name)()
-        yield from (kind.name for kind in checker.info.kinds)
+    yield from (kind.name for kind in list_installed_kinds())
 
 
 def read_night(path: Path) -> NightFile:

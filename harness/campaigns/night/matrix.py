@@ -12,7 +12,7 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration
-from splitbrain.harness.faults.catalogue import system_faults, usable_faults
+from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
 from splitbrain.harness.interfaces.environment_kind import Environment, find_environment
 from splitbrain.harness.interfaces.options import prefix_clashing
 from splitbrain.harness.interfaces.protocols import Tunable
@@ -49,14 +49,14 @@ class RowCase(NightCase):
 
     promised: tuple[str, ...]
 
-    def compare(self, judged: Result, result: CaseResult[None]) -> CaseResult[None]:
-        result = replace(super().compare(judged, result), is_decided=self._is_decided(judged))
+    def compare(self, result: Result, case_result: CaseResult[None]) -> CaseResult[None]:
+        case_result = replace(super().compare(result, case_result), is_decided=self._is_decided(result))
         # No row allows answers that do not fit their requests.
-        if any(verdict.counts.get("malformed_answers") for verdict in judged.verdicts):
-            return replace(result, is_surprising=True)
-        if result.is_decided and result.outcome not in DECIDED:
-            return replace(result, reason=f"It counts, because the promises of its row held. {result.reason}")
-        return result
+        if any(verdict.counts.get("malformed_answers") for verdict in result.verdicts):
+            return replace(case_result, is_surprising=True)
+        if case_result.is_decided and case_result.outcome not in DECIDED:
+            return replace(case_result, reason=f"It counts, because the promises of its row held. {case_result.reason}")
+        return case_result
 
     def _is_decided(self, result: Result) -> bool:
         if result.outcome in FAILED:
@@ -104,7 +104,8 @@ def build_configuration(cell: Cell, plan: Plan, runs: int | None) -> NightConfig
     case = RowCase(name=cell.describe(), plan=plan, expect="holds" if promises_all else "may break", promised=promised)
     targets: tuple[str, ...] = ()
     if cell.faults:
-        targets = POWER_TARGETS if "power" in cell.faults else TARGETS
+        loses_unsynced = any(find_fault(name).facts.loses_unsynced for name in cell.faults)
+        targets = POWER_TARGETS if loses_unsynced else TARGETS
     default_runs = SIMULATED_RUNS if case.is_simulated else 1
     return NightConfiguration(case, runs or default_runs, targets=targets)
 

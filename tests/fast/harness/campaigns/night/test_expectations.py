@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.archive import index
+from splitbrain.harness.campaigns.night.file import WrittenConfiguration
 from splitbrain.harness.cli import main
 from tests.support.campaigns import make_cases_here
 
@@ -64,3 +65,8 @@ def test_what_another_command_expects_does_not_fail_a_summary():
     words = "run -w session --replication async --read follower --nemesis none --time-limit 0.5 --seed 1 --runs 1"
     assert main(words.split()) == 1
     assert main(["runs", "summary", "store", "--store", "merged"]) == 0
+
+
+def test_finds_may_name_an_anomaly_that_only_the_judge_reports():
+    written = WrittenConfiguration({"options": {}}, "shows", ("conflicting-updates",))
+    assert written.resolve(runs=1).case.finds == ("conflicting-updates",)

@@ -117,4 +117,4 @@ def test_a_misspelled_fact_is_refused():
 )
 def test_a_table_of_promises_takes_a_new_fault_for_one_that_does_the_same(system, like, counts_as):
     promises = promises_of(Plan(system=system), registry.load("systems", system))
-    assert promises.name_faults({"mine": find_facts(like)}) == {counts_as}
+    assert promises.match_faults({"mine": find_facts(like)}) == {counts_as}
