@@ -12,7 +12,7 @@ import msgspec
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.verdicts.verdict import Anomaly, Answer, Verdict, flatten_verdicts
+from splitbrain.harness.verdicts.verdict import CHECKER_FAILURES, Anomaly, Answer, Verdict, flatten_verdicts
 
 
 def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
@@ -68,4 +68,4 @@ def build_failure_verdict(info: CheckerInfo, error: Exception) -> Verdict:
     reason = f"the checker failed with {type(error).__name__}"
     if message:
         reason += f": {message}"
-    return build_unknown_verdict(info, f"{reason}.")
+    return msgspec.structs.replace(build_unknown_verdict(info, f"{reason}."), counts={CHECKER_FAILURES: 1})

@@ -42,6 +42,9 @@ Cause = Literal["stale read", "lost write", "missing at the end", "corruption"]
 Witness = Literal["lost change", "missed change", "other"]
 """What the operations of an anomaly are: a change that is gone or was missed, and then a read without it."""
 
+CHECKER_FAILURES: Final = "checker_failures"
+"""The name in `Verdict.counts` that is 1 if the checker raised an error, or its process failed."""
+
 
 class AnomalyKind(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """What all anomalies of one name have in common: what can cause them, and how reports speak of them.

@@ -6,9 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.checkers.durability.checker import Durability
 from splitbrain.harness.archive import index
 from splitbrain.harness.campaigns.night.file import WrittenConfiguration
 from splitbrain.harness.cli import main
+from splitbrain.harness.verdicts.verdict import Verdict
 from tests.support.campaigns import make_cases_here
 
 PLAN = "plan = { seed = 1, nodes = 3, time_limit_s = 0.5, quiet_s = 0.2, nemesis = [] }"
@@ -70,3 +72,20 @@ def test_what_another_command_expects_does_not_fail_a_summary():
 def test_finds_may_name_an_anomaly_that_only_the_judge_reports():
     written = WrittenConfiguration({"options": {}}, "shows", ("conflicting-updates",))
     assert written.resolve(runs=1).case.finds == ("conflicting-updates",)
+
+
+def test_a_run_that_stops_at_an_allowed_anomaly_is_no_evidence(capsys):
+    assert run_night(WEAK, "stop_on_violation = true") == 2
+    assert "Turn off stop_on_violation" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("how", ["raises", "names no anomaly"])
+def test_an_allowed_anomaly_does_not_hide_a_checker_that_fails(how, monkeypatch):
+    def check(self, history, budget):
+        if how == "raises":
+            raise RuntimeError("a mistake")
+        return Verdict(checker="durability", answer="invalid", summary="Something is wrong.")
+
+    checkers = 'checkers = ["read-your-writes", "durability"]'
+    monkeypatch.setattr(Durability, "check", check)
+    assert run_night(WEAK, checkers) == 2
