@@ -498,8 +498,12 @@ class Controller:
     def _build_client_generator(self, script: FaultScript) -> Generator:
         plan = self.plan
         if plan.operations is not None:
-            listed = clients(build_main_script(plan.operations, plan.concurrency))
-            if self.workload.roles(plan).readers:
+            has_readers = bool(self.workload.roles(plan).readers)
+            # Without a start, timed faults before the first operation delay all operations. Stored plans that were
+            # shrunk repeat only with that delay, so a start is given only where the script would never begin.
+            needs_start = has_readers or not all(fault.is_timed for fault in script.faults)
+            listed = clients(build_main_script(plan.operations, plan.concurrency, 0 if needs_start else None))
+            if has_readers:
                 # Drawn readers go on until the time limit. Healing must not begin earlier just because they are listed.
                 return either(listed, sleep(plan.time_limit_s))
             return listed

@@ -33,7 +33,8 @@ class ClientScript(msgspec.Struct, frozen=True):
     Attributes:
         queues: For each worker, its operations in order.
         cursors: For each worker, the index of its next operation in its queue.
-        start_ns: When the phase began; None until the script is first asked.
+        start_ns: The time from which `at_s` counts. None is the time at which the first operation that is taken was
+            asked for. Beside a generator that stays pending, a future operation is never taken, so it must be given.
     """
 
     queues: tuple[tuple[_QueuedOp, ...], ...]
@@ -41,13 +42,13 @@ class ClientScript(msgspec.Struct, frozen=True):
     start_ns: int | None = None
 
     @classmethod
-    def of(cls, ops: Sequence[PlannedOp], workers: int) -> ClientScript:
+    def of(cls, ops: Sequence[PlannedOp], workers: int, start_ns: int | None = None) -> ClientScript:
         """Build the script, leaving out the operations of workers that do not exist."""
         queues: list[list[_QueuedOp]] = [[] for _ in range(workers)]
         for position, op in enumerate(ops):
             if op.worker < workers:
                 queues[op.worker].append(_QueuedOp(at_ns=round(op.at_s * SECOND_NS), position=position, planned=op))
-        return cls(queues=tuple(tuple(sorted(queue)) for queue in queues), cursors=(0,) * workers)
+        return cls(queues=tuple(tuple(sorted(queue)) for queue in queues), cursors=(0,) * workers, start_ns=start_ns)
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
         """Emit the earliest operation of any free worker."""
@@ -83,9 +84,9 @@ class ClientScript(msgspec.Struct, frozen=True):
         return self
 
 
-def build_main_script(ops: Sequence[PlannedOp], workers: int) -> Generator:
-    """Return the generator of the listed operations of the main phase."""
-    return ClientScript.of([op for op in ops if op.phase == "main"], workers)
+def build_main_script(ops: Sequence[PlannedOp], workers: int, start_ns: int | None) -> Generator:
+    """Return the generator of the listed operations of the main phase. See `ClientScript` for `start_ns`."""
+    return ClientScript.of([op for op in ops if op.phase == "main"], workers, start_ns)
 
 
 def build_final_script(ops: Sequence[PlannedOp], workers: int) -> Generator:

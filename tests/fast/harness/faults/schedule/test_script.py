@@ -2,6 +2,7 @@
 
 import pytest
 
+from splitbrain import run_plan
 from splitbrain.harness.faults.schedule.operations import ClientScript
 from splitbrain.harness.faults.schedule.sampling import draw_faults
 from splitbrain.harness.faults.schedule.script import TRIGGERED, FaultScript
@@ -175,3 +176,15 @@ def test_a_fault_without_a_target_waits_as_long_as_an_election_may_take(refusals
     events = play(build_script(KILLS[:2], elect_s=1.0), {}, [1] * refusals)
     assert [at_s for at_s, f in events if f == "start-kill"] == [1.0, 3.0, 3.5, 4.0]
     assert sum(f == "stop-kill" for _, f in events) == stops
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [{}, {"workload": "session"}, {"faults": [{"kind": "kill", "at_s": 0.05, "duration_s": 0.01}]}],
+    ids=["episodes", "episodes without readers", "an earlier fault"],
+)
+def test_a_run_sends_a_first_operation_that_is_listed_for_later(fields):
+    write = {"at_s": 0.1, "f": "write", "key": "k", "value": 1}
+    finished = run_plan({"nodes": 3, "seed": 1, "time_limit_s": 4, "quiet_s": 0.2, "operations": [write], **fields})
+    assert [op.time for op in finished.history.events if op.f == "write" and op.type == "invoke"] == [100_000_000]
+    assert "--rate" not in finished.result.reason
