@@ -40,7 +40,12 @@ class _InterruptiblePool(ProcessPoolExecutor):
     """A pool whose tasks can be interrupted."""
 
     def submit(self, task: Callable[P, T], /, *args: P.args, **settings: P.kwargs) -> Future[T]:
-        return super().submit(_run_task, task, *args, **settings)  # type: ignore[arg-type]  # the task's own arguments
+        # This may start a worker, which inherits the mask. So Ctrl-C waits until the worker has its handler.
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+        try:
+            return super().submit(_run_task, task, *args, **settings)  # type: ignore[arg-type]  # the task's arguments
+        finally:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
 @contextmanager
@@ -100,6 +105,7 @@ def _initialize(parent: int) -> None:
     shutdown.repeat_lost_interrupts(_handle_signal)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, _handle_signal)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})  # see `submit`
 
 
 def end_with_parent(parent: int) -> None:

@@ -1,10 +1,12 @@
 """Workers exit with their parent. `test_hunt_is_ended.py` covers a whole search."""
 
 import os
+import signal
 import subprocess
 import sys
 import time
 from functools import partial
+from multiprocessing import active_children
 from pathlib import Path
 
 import pytest
@@ -34,6 +36,16 @@ def test_leaving_a_pool_cancels_the_queued_tasks() -> None:
         raise KeyboardInterrupt
     assert any(future.cancelled() for future in others)
     assert all(future.done() for future in others)
+
+
+def test_ctrl_c_does_not_break_a_worker_that_is_starting(capfd: pytest.CaptureFixture[str]) -> None:
+    earlier = set(active_children())
+    with open_pool(1) as pool:
+        future = pool.submit(pow, 2, 10)
+        (worker,) = set(active_children()) - earlier
+        os.kill(worker.pid, signal.SIGINT)
+        assert isinstance(future.exception(), KeyboardInterrupt)
+    assert "Traceback" not in capfd.readouterr().err
 
 
 ABANDONS_POOL = """
