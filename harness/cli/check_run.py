@@ -26,6 +26,7 @@ from splitbrain.harness.judging.whole_history import judge_by_options
 from splitbrain.harness.publishing import keep, records, stories
 from splitbrain.harness.runs.read_back import read_and_judge
 from splitbrain.harness.runs.resolve import Test, find_system, resolve_stored
+from splitbrain.harness.verdicts.fault_facts import require_facts
 from splitbrain.harness.verdicts.result import Result
 
 if TYPE_CHECKING:
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 
 def check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
     """Judge a stored run by its plan, or by the options if they change what its history means."""
+    require_facts(run.path, run.plan().nemesis)
     if not options.meaning_arguments():
         if not options.fits_into_memory():
             return _check_long_run_as_planned(run, options, progress)

@@ -11,7 +11,7 @@ registry.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from types import MappingProxyType
 from typing import Final, Literal
@@ -19,7 +19,7 @@ from typing import Final, Literal
 import msgspec
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.base.errors import PlanError, UsageError
 
 FAULTS_FILE: Final = "faults.json"
 
@@ -138,3 +138,20 @@ def read_facts(folder: Path) -> dict[str, FaultFacts]:
         return msgspec.json.decode(file.read_bytes(), type=dict[str, FaultFacts])
     except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
         return {}
+
+
+def require_facts(folder: Path, kinds: Iterable[str]) -> None:
+    """Refuse to judge a run without the facts of its faults. What they excuse would count as a violation.
+
+    Raises:
+        UsageError: Neither the run directory nor the registry has the facts of one of these kinds.
+    """
+    stored = read_facts(folder)
+    for kind in kinds:
+        if find_facts(kind, stored) is UNKNOWN:
+            file = folder / FAULTS_FILE
+            state = "damaged" if file.exists() else "missing"
+            raise UsageError(
+                f"{file} is {state}, and the fault {kind!r} is not installed, so the run cannot be judged."
+                " Restore the file, or add --plugin FILE."
+            )

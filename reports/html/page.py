@@ -19,6 +19,7 @@ from splitbrain.harness.base.words import format_count, format_number
 from splitbrain.harness.history import History
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.verdicts.anomalies import NumberedAnomaly, list_anomalies, sort_worst_first
+from splitbrain.harness.verdicts.fault_facts import name_fault
 from splitbrain.harness.verdicts.result import FaultEvidence, Gap, Result
 from splitbrain.harness.verdicts.states import choose_lattice, find_level_states
 from splitbrain.harness.verdicts.verdict import Anomaly, Outcome, Verdict
@@ -45,7 +46,6 @@ from splitbrain.reports.text import (
     PARAGRAPH_LIMIT,
     TEXT_LIMIT,
     TITLE_LIMIT,
-    WORD_LIMIT,
     format_duration,
     format_moment,
     format_name,
@@ -232,7 +232,8 @@ def _summarize_load(result: Result, shrunk: Mapping[str, Any]) -> str:
 
 
 def _summarize_fault_kinds(faults: Sequence[FaultEvidence]) -> str:
-    kinds = Counter(sanitize(fault.kind, WORD_LIMIT) for fault in faults)
+    facts = {fault.kind: fault.facts for fault in faults}
+    kinds = Counter(sanitize(name_fault(fault.kind, facts), LABEL_LIMIT) for fault in faults)
     text = ", ".join(format_count(count, kind) for kind, count in kinds.most_common(FAULT_KINDS_MAX))
     if all(fault.roles == ("leader",) for fault in faults):
         text += " of the leader"

@@ -55,12 +55,19 @@ def test_the_fault_of_the_guide_is_judged_and_shown_also_without_its_file(tmp_pa
     capsys.readouterr()
     assert main(["show", str(run.path), "--format", "terminal"]) == 0
     assert "1 flipped bit" in capsys.readouterr().out
+    assert "1 flipped bit, all proven" in run.file("report.html").read_text()
     (fault,) = run.result().faults
     assert describe_fault_start(fault).endswith(" is killed, and a bit flips.")
     assert describe_fault_end(fault) == "n1 is started."
 
-    run.file(FAULTS_FILE).unlink()  # now nothing excuses the exit
-    assert main(["check", str(run.path)]) == 1
+    run.write(FAULTS_FILE, b'{"bitrot": {"eff')
+    assert main(["check", str(run.path)]) == 254
+    assert "faults.json is damaged, and the fault 'bitrot' is not installed" in capsys.readouterr().err
+    run.file(FAULTS_FILE).unlink()
+    assert main(["check", str(run.path)]) == 254
+    assert "faults.json is missing" in capsys.readouterr().err
+    assert run.file("verdict.json").read_bytes() == stored_verdict
+    assert main(["check", str(run.path), "--plugin", str(EXAMPLE)]) == 0
 
 
 def test_an_older_run_gets_its_facts_from_the_registry(tmp_path):
