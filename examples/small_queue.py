@@ -11,11 +11,11 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any
 
-from splitbrain import AnomalyKind, Budget, Checker, Header, History, Op
+from splitbrain import IMPOSSIBLE, UNKNOWN, AnomalyKind, Budget, Call, Checker, Header, History, Model, Op
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.models import IMPOSSIBLE, UNKNOWN, Call, Decision, Model, blame_calls
+from splitbrain.checkers.models import Decision, blame_calls
 
 
 def step(queue: tuple[Any, ...], call: Call) -> Any:

@@ -16,7 +16,7 @@ TYPE_CHECKING = False  # importing `typing` would cost every command several mil
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
-    from splitbrain.checkers.models import Model
+    from splitbrain.checkers.models import IMPOSSIBLE, UNKNOWN, Call, Model
     from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind
     from splitbrain.harness.history import Header, History
     from splitbrain.harness.history.op import Op
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 else:
     _HOMES = {
-        "checkers.models": ("Model",),
+        "checkers.models": ("IMPOSSIBLE", "UNKNOWN", "Call", "Model"),
         "checkers.core.protocol": ("Budget", "Checker", "CheckerInfo"),
         "harness.faults.fault": ("Evidence", "FaultContext", "FaultKind"),
         "harness.verdicts.fault_facts": ("Verbs",),
@@ -64,9 +64,12 @@ else:
 
 
 __all__ = [
+    "IMPOSSIBLE",
+    "UNKNOWN",
     "Anomaly",
     "AnomalyKind",
     "Budget",
+    "Call",
     "Checker",
     "CheckerInfo",
     "Evidence",

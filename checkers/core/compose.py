@@ -18,7 +18,12 @@ from collections.abc import Sequence
 
 from splitbrain.checkers.core.protocol import CHECKERS_END, Budget, Checker
 from splitbrain.checkers.core.proven_anomalies import collecting_proven
-from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts, with_proven
+from splitbrain.checkers.core.verdict_facts import (
+    accept_verdict,
+    build_failure_verdict,
+    build_unknown_verdict,
+    with_proven,
+)
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import HistoryError
@@ -68,7 +73,7 @@ def check_here(history: History, checker: Checker, budget: Budget) -> Verdict:
     with collecting_proven() as anomalies:
         try:
             with deadline_after(budget.limit_s(CHECKERS_END)):
-                return with_facts(checker.check(history, budget), info)
+                return accept_verdict(checker.check(history, budget), info)
         except TimeIsUp:
             reason = f"it was still running long after its budget of {budget.seconds:g} s, and was stopped."
             return with_proven(build_unknown_verdict(info, reason), info, anomalies)

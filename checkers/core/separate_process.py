@@ -40,7 +40,12 @@ import cloudpickle
 
 from splitbrain.checkers.core.protocol import CHECKERS_END, SEARCH_ENDS, Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.proven_anomalies import collecting_proven
-from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts, with_proven
+from splitbrain.checkers.core.verdict_facts import (
+    accept_verdict,
+    build_failure_verdict,
+    build_unknown_verdict,
+    with_proven,
+)
 from splitbrain.harness.base import clock, output
 from splitbrain.harness.base.child_process import ChildProcess
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
@@ -98,7 +103,7 @@ def _check_in_child(history: History, checker: Checker, budget: Budget) -> Verdi
     with collecting_proven() as anomalies:
         try:
             with deadline_after(budget.limit_s(SEARCH_ENDS)):  # before the process is killed
-                return with_facts(checker.check(history, budget), info)
+                return accept_verdict(checker.check(history, budget), info)
         except MemoryError:
             if not anomalies:
                 raise
@@ -120,6 +125,8 @@ def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float)
         TimeIsUp: The process was killed at the hard limit.
         ProcessError: The function cannot be copied, needs too much memory, or ends the process.
     """
+    if _is_serving:  # the limits of the outer call hold, and a new process would have to start within them
+        return function(budget)
     task = _pickle_task(function)
     process = _take_process()
     try:
@@ -224,6 +231,8 @@ class _CheckerProcess(ChildProcess):
         raise TimeIsUp
 
 
+_is_serving = False
+"""Whether this is the other process."""
 _idle: list[_CheckerProcess] = []
 os.register_at_fork(after_in_child=_idle.clear)  # they belong to the parent
 
@@ -276,6 +285,8 @@ class _ParentsModules:
 
 def serve(connection: Connection, _argument: str) -> None:
     """Run one task after another."""
+    global _is_serving
+    _is_serving = True
     output.guard_streams()
     modules = _ParentsModules()
     sys.meta_path.append(modules)

@@ -6,13 +6,28 @@ It also builds the verdicts of checkers that did not finish.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import get_args
 
 import msgspec
 
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.harness.base import plugin_files
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.verdicts.verdict import CHECKER_FAILURES, Anomaly, Answer, Verdict, flatten_verdicts
+
+
+def accept_verdict(returned: object, info: CheckerInfo) -> Verdict:
+    """Complete what a checker returned. If that is malformed or contradicts itself, the verdict is "unknown"."""
+    if not isinstance(returned, Verdict):
+        mistake = f"returned {type(returned).__name__}, not a Verdict"
+    elif returned.answer not in get_args(Answer):
+        mistake = f'answered {returned.answer!r}, not "valid", "invalid" or "unknown"'
+    elif returned.answer == "valid" and returned.anomalies:
+        mistake = 'answered "valid", but lists anomalies'
+    else:
+        return with_facts(returned, info)
+    return _build_bug_verdict(info, f"the checker {mistake}. That is a bug in the checker {info.name}.")
 
 
 def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
@@ -68,4 +83,10 @@ def build_failure_verdict(info: CheckerInfo, error: Exception) -> Verdict:
     reason = f"the checker failed with {type(error).__name__}"
     if message:
         reason += f": {message}"
-    return msgspec.structs.replace(build_unknown_verdict(info, f"{reason}."), counts={CHECKER_FAILURES: 1})
+    if place := plugin_files.locate_error(error):
+        reason += f" ({place})"
+    return _build_bug_verdict(info, f"{reason}.")
+
+
+def _build_bug_verdict(info: CheckerInfo, reason: str) -> Verdict:
+    return msgspec.structs.replace(build_unknown_verdict(info, reason), counts={CHECKER_FAILURES: 1})

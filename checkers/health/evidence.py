@@ -234,7 +234,9 @@ def _need_enough_successes(run: RecordedRun) -> Iterator[Gap]:
     if np.any(main & ~run.need_a_server):
         detail += " Consumer operations are not counted."
     has_tried_enough = tried >= 2 * SUCCESSES_MIN
-    advice = FIX_ERRORS if has_tried_enough else "Raise --time-limit or --rate."
+    advice = "Raise --time-limit or --rate." if run.plan.operations is None else "List more operations."
+    if has_tried_enough:
+        advice = FIX_ERRORS
     yield Gap(detail, advice)
 
 
@@ -374,10 +376,10 @@ def _need_proven_faults(run: RecordedRun) -> Iterator[Gap]:
     faults = [fault for fault in run.faults if not fault.hit_nothing]
     proven_kinds = {fault.kind for fault in faults if fault.injected_proven}
     unproven_by_event = {
-        "took effect": [fault for fault in faults if not fault.injected_proven],
-        "was lifted": [fault for fault in faults if not fault.lifted_proven],
+        ("start", "took effect"): [fault for fault in faults if not fault.injected_proven],
+        ("stop", "was lifted"): [fault for fault in faults if not fault.lifted_proven],
     }
-    for event, unproven in unproven_by_event.items():
+    for (verb, event), unproven in unproven_by_event.items():
         if not unproven:
             continue
         are_few = len(unproven) <= UNPROVEN_SHARE_MAX * len(faults)
@@ -387,7 +389,17 @@ def _need_proven_faults(run: RecordedRun) -> Iterator[Gap]:
         names = unproven[0].id
         if len(unproven) > 1:
             names += f" and {len(unproven) - 1} more"
-        yield Gap(f"There is no evidence that {names} {event}.", 'See "Faults" in report.html.')
+        error = _find_error(run, unproven[0], verb)
+        why = f" ({error})" if error else ""
+        yield Gap(f"There is no evidence that {names} {event}{why}.", 'See "Faults" in report.html.')
+
+
+def _find_error(run: RecordedRun, fault: FaultWindow, verb: str) -> str:
+    """Return the error that ended the "start" or the "stop" of a fault; "" if there is none."""
+    for op in run.history.fault_events:
+        if op.type == "info" and op.f == f"{verb}-{fault.kind}" and op.error and fault.overlaps(op.index, op.index):
+            return op.error
+    return ""
 
 
 def _need_unrefuted_faults(run: RecordedRun) -> Iterator[Gap]:
@@ -414,7 +426,9 @@ def _need_affected_traffic(run: RecordedRun) -> Iterator[Gap]:
 
 def _need_operations_during_faults(run: RecordedRun) -> Iterator[Gap]:
     if run.faults and not run.during_faults:
-        yield Gap("No operation ran during a fault.", "Raise --rate or --duration.")
+        is_listed = run.plan.operations is not None
+        advice = "List an operation whose at_s lies within a fault." if is_listed else "Raise --rate or --duration."
+        yield Gap("No operation ran during a fault.", advice)
 
 
 def _describe_faults(run: RecordedRun) -> str:

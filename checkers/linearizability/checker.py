@@ -37,6 +37,7 @@ from splitbrain.checkers.linearizability.wrong_gets import find_wrong_gets
 from splitbrain.checkers.linearizability.zone_arrays import ZoneAnalysis
 from splitbrain.checkers.linearizability.zones import decide
 from splitbrain.checkers.models import Call, Decision, Model
+from splitbrain.checkers.models.declaration import get_key
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
@@ -129,6 +130,8 @@ class Linearizability:
         declared = _find_sequential_model(self.model or header.model or "register")
         if declared is None:
             return True
+        if not models.is_built_in(declared):
+            return declared.key is get_key  # a function of its own may join several keys into one object
 
         def object_for(key: str) -> object:
             call = Call(

@@ -13,7 +13,9 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
+import shlex
 import sys
+import traceback
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from types import ModuleType
@@ -53,6 +55,23 @@ def list_files() -> list[Path]:
     names = os.environ.get(VARIABLE, "").split(os.pathsep)
     files = [Path(os.path.realpath(name)) for name in names if name]
     return list(dict.fromkeys(files))
+
+
+def add_to_command(command: str) -> str:
+    """Append `--plugin FILE` for each file in use, so that a printed command works when it is pasted."""
+    options = [f"--plugin {shlex.quote(str(file))}" for file in list_files()]
+    return " ".join([command, *options])
+
+
+def locate_error(error: BaseException) -> str:
+    """Return the last line of a plug-in file in an error's traceback, as in "mine.py, line 7"; "" if there is none."""
+    files = list_files()
+    place = ""
+    for frame, line in traceback.walk_tb(error.__traceback__):
+        file = Path(frame.f_code.co_filename)
+        if file in files:
+            place = f"{file.name}, line {line}"
+    return place
 
 
 def read_group(file: Path, group: str) -> dict[str, Any]:

@@ -49,7 +49,7 @@ def load(group: str, name: str) -> Any:
     entries = _entries(group)
     noun = group.removesuffix("s")
     if name not in entries:
-        raise PlanError(f"There is no {noun} {name!r}.{suggest_name(name, names(group))}")
+        raise PlanError(f"There is no {noun} {name!r}.{advise_on_name(group, name)}")
     entry = entries[name]
     try:
         return entry.load()
@@ -61,6 +61,11 @@ def load(group: str, name: str) -> Any:
                 raise MissingDriverError(f"The {noun} {name!r} needs the driver {package}: {advice}.") from error
         reason = f"{type(error).__name__}: {error}"
         raise PlanError(f"The {noun} {name!r} ({entry.value}) cannot be loaded: {reason}.") from error
+
+
+def advise_on_name(group: str, name: str) -> str:
+    """Return advice to append to an error about a name that a group lacks."""
+    return f"{suggest_name(name, names(group))} For one of your own, add --plugin FILE."
 
 
 def check_files() -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from splitbrain.harness.base import registry, system_files
-from splitbrain.harness.base.errors import UsageError, suggest_name
+from splitbrain.harness.base.errors import UsageError
 
 NICKNAMES: Final = {"k8s": "kubernetes", "mongo": "mongodb", "pg": "postgres", "zk": "zookeeper"}
 SWITCHES: Final = frozenset(
@@ -141,7 +141,7 @@ def _suggest_system(word: str) -> str:
     name = NICKNAMES.get(name, name)
     if name in systems:
         return f" Did you mean {name + separator + version!r}?"
-    return suggest_name(name, systems)
+    return registry.advise_on_name("systems", name)
 
 
 def _require_file(path: Path) -> None:

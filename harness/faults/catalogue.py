@@ -33,10 +33,6 @@ def find_fault(name: str) -> FaultKind:
     Raises:
         PlanError: There is none, or something else is registered under this name.
     """
-    known = registry.names("faults")
-    if name not in known:
-        advice = "For a fault of your own, add --plugin FILE."
-        raise PlanError(f"There is no fault {name!r}.{suggest_name(name, known)} {advice}")
     kind = registry.load("faults", name)
     if not isinstance(kind, FaultKind):
         raise PlanError(f"The fault {name!r} is registered as {kind!r}, which is not a FaultKind.")

@@ -461,9 +461,10 @@ def find_functions(model: str) -> Functions:
     if model in MODELS:
         return MODELS[model]
     try:
-        return dict.fromkeys(registry.load("models", model).fs, _UNCONSTRAINED)
+        declared = registry.load("models", model)
     except PlanError:  # the unknown model is reported when the history is judged
         return {}
+    return dict.fromkeys(getattr(declared, "fs", ()), _UNCONSTRAINED)  # and so is one that is no `Model`
 
 
 # ── events, one after another ────────────────────────────────────────────────────────────────────────────────────────

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import FIRST_COMPLETED, Executor, Future, wait
+from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Executor, Future, wait
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
@@ -35,7 +35,14 @@ from splitbrain.harness.history.fault_effects import assess_faults
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.parts import Part, Parts
 from splitbrain.harness.judging.verifying import verify_verdicts
-from splitbrain.harness.verdicts.verdict import UNDECIDED_KEYS_MAX, Anomaly, Answer, Verdict, pick_worst_answer
+from splitbrain.harness.verdicts.verdict import (
+    CHECKER_FAILURES,
+    UNDECIDED_KEYS_MAX,
+    Anomaly,
+    Answer,
+    Verdict,
+    pick_worst_answer,
+)
 
 PART_EVENTS: Final = 40_000
 """The usual size of a part of a history that is in memory. Judging it takes far longer than sending it."""
@@ -72,7 +79,7 @@ def can_divide(checker: Checker, header: Header) -> bool:
     """Whether a checker can judge a history with this header part by part."""
     if header.order == "session":  # the keys share the order of each session
         return False
-    return isinstance(checker, Keyed) and ends_by_itself(checker, header) and checker.divides(header)
+    return isinstance(checker, Keyed) and checker.divides(header)
 
 
 class Pool(NamedTuple):
@@ -192,7 +199,7 @@ def _run_round(
             part_bytes = parts.count_bytes(number)
             share = min(1.0, pool.size * part_bytes / waiting_bytes) if waiting else 1.0
             waiting_bytes -= part_bytes
-            running[pool.executor.submit(task.run, parts.read(number), share * budget.left_s())] = number
+            running[_submit(pool, task, parts.read(number), share * budget.left_s())] = number
         done, _ = wait(running, timeout=WAIT_S, return_when=FIRST_COMPLETED)
         for future in done:
             results[running.pop(future)] = _get_result(future, info)
@@ -206,10 +213,23 @@ def _run_round(
     return results
 
 
+def _submit(pool: Pool, task: _PartTask, part: Part, seconds: float) -> Future[PartResult]:
+    """Hand a part to a worker. A pool that has lost a worker takes no more, and then the future has that error."""
+    try:
+        return pool.executor.submit(task.run, part, seconds)
+    except BrokenExecutor as error:
+        refused: Future[PartResult] = Future()
+        refused.set_exception(error)
+        return refused
+
+
 def _get_result(future: Future[PartResult], info: CheckerInfo) -> PartResult:
     """Return the result from an executor, even if the executor itself fails."""
     try:
         return future.result()
+    except BrokenExecutor:
+        reason = "a worker was killed, perhaps because the machine ran out of memory: lower --jobs or --memory."
+        return PartResult(build_unknown_verdict(info, reason))
     except Exception as error:
         return PartResult(build_failure_verdict(info, error))
 
@@ -230,7 +250,7 @@ class _PartTask:
         """Check and re-check a part. The clocks of two machines differ, so its time counts from now."""
         budget = Budget(seconds, mebibytes=self.mebibytes)
         judge_part = partial(self._judge, part)
-        if not self.mebibytes:
+        if not self.mebibytes and ends_by_itself(self.checker, part.header):
             return judge_part(budget)
         try:
             return call_isolated(judge_part, budget, PROCESS_ENDS)
@@ -274,8 +294,7 @@ def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
     if answer == "valid" and entries:
         certificate = {**verdicts[0].certificate, "keys": entries}
 
-    # A part without counts is one on which the checker failed.
-    failure = next((verdict for verdict in deciding if not verdict.counts), None)
+    failure = next((verdict for verdict in deciding if not was_judged(verdict)), None)
     verdict = Verdict(
         checker=checker.info.name,
         answer=answer,
@@ -291,6 +310,11 @@ def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
         undecided_keys=tuple(undecided_keys[:UNDECIDED_KEYS_MAX]),
     )
     return with_facts(verdict, checker.info)
+
+
+def was_judged(verdict: Verdict) -> bool:
+    """Whether the checker got to the end of a part. Only then has it counted something."""
+    return bool(verdict.counts) and CHECKER_FAILURES not in verdict.counts
 
 
 def _merge_rechecks(verdicts: Sequence[Verdict]) -> str:

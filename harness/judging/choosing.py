@@ -8,6 +8,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
+from splitbrain.checkers.core.compose import ends_by_itself
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.untimed import adapt_to_event_order
 from splitbrain.checkers.models import is_model
@@ -46,7 +47,8 @@ def apply_process_options(checker: Checker, options: CheckOptions, header: Heade
     if options.pool is not None:
         from splitbrain.harness.judging.by_key import Divided, Keyed, can_divide
 
-        if isinstance(checker, Keyed) and can_divide(checker, header):
+        # A checker that may never end is moved to another process as a whole, and a pool cannot go with it.
+        if isinstance(checker, Keyed) and can_divide(checker, header) and ends_by_itself(checker, header):
             return Divided(checker, options.pool, options.verify)
     if options.memory:
         from splitbrain.checkers.core.separate_process import Isolated
@@ -73,7 +75,8 @@ def _describe_missing_model(history: History, functions: set[str]) -> str:
     """Say why a history has no model, and which ones the user can choose."""
     all_models = ", ".join(suites.list_models())
     if history.header.model:
-        return f"its header says {history.header.model!r}; give --model, one of {all_models}"
+        advice = f"give --model, one of {all_models}. For one of your own, add --plugin FILE"
+        return f"its header says {history.header.model!r}; {advice}"
     named_functions = sorted(function for function in functions if function)
     left_open = f"its operations ({', '.join(named_functions)}) leave it open"
     guess = guess_model(history.events)

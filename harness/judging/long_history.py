@@ -33,7 +33,15 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.parts import PART_MEMORY_PER_BYTE, Parts, estimate_mebibytes
 from splitbrain.harness.history.reader import find_history_file, find_run_folder
 from splitbrain.harness.judging import outcome
-from splitbrain.harness.judging.by_key import ONE_BY_ONE, Keyed, PartResult, can_divide, check_parts, merge_verdicts
+from splitbrain.harness.judging.by_key import (
+    ONE_BY_ONE,
+    Keyed,
+    PartResult,
+    can_divide,
+    check_parts,
+    merge_verdicts,
+    was_judged,
+)
 from splitbrain.harness.judging.choosing import choose_unwrapped_checkers
 from splitbrain.harness.judging.findings import with_findings
 from splitbrain.harness.judging.loading import read_within
@@ -156,7 +164,7 @@ def _judge_parts(
         verdicts.append(build_unknown_verdict(_RUN_EVIDENCE, needs_whole))
     verdicts.append(with_facts(sum_up_counts(tally.events), Statistics.info))
 
-    was_all_judged = all(result.verdict.counts for result in part_results)
+    was_all_judged = all(was_judged(result.verdict) for result in part_results)
     why_untested = _explain_untested(parts, {f for f, _ in tally.events}) if was_all_judged else ""
     decision = outcome.decide_outcome(verdicts, why_untested)
     only_faults = History(parts.header, parts.fault_events, reader.truncated)

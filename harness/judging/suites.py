@@ -60,7 +60,10 @@ def create_checkers(names: Sequence[str]) -> list[Checker]:
 def _create_registered(name: str) -> Checker:
     from splitbrain.checkers.core.protocol import CheckerInfo
 
-    checker: Checker = registry.load("checkers", name)()
+    create = registry.load("checkers", name)
+    if not callable(create):
+        raise PlanError(f"What is registered as the checker {name!r} is not a class or a function that returns one.")
+    checker: Checker = create()
     if not isinstance(getattr(checker, "info", None), CheckerInfo):
         raise PlanError(f"The checker {name!r} does not describe itself: give it `info = CheckerInfo({name!r})`.")
     return checker

@@ -16,7 +16,7 @@ from splitbrain.checkers import sessions
 from splitbrain.checkers.core.compose import check_here
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import commands
+from splitbrain.harness.base import commands, plugin_files
 from splitbrain.harness.base.errors import InfrastructureError, StoreError
 from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.history import History
@@ -94,7 +94,7 @@ def write_history_page(
     Raises:
         StoreError: The page cannot be written.
     """
-    commands = (("Judge it again", f"splitbrain check {shlex.join(arguments)}"),)
+    commands = (("Judge it again", plugin_files.add_to_command(f"splitbrain check {shlex.join(arguments)}")),)
     trouble = "" if history else "The history does not fit into --memory, so there is nothing to draw."
     content = Content(result, story, history, trouble, levels=judge_levels(result, history), commands=commands)
     save_page(page, render_html(content).encode(errors="backslashreplace"))
@@ -157,17 +157,17 @@ def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[
         folder = folder.relative_to(Path.cwd())
     path = shlex.quote(str(folder))
     can_shrink = result.outcome == "violation" and not is_shrunk
-    shrink_command = f"splitbrain shrink {path}"
+    shrink_command = plugin_files.add_to_command(f"splitbrain shrink {path}")
 
     if result.repeat:
-        yield "The same run", result.repeat
+        yield "The same run", plugin_files.add_to_command(result.repeat)
     if _is_simulated(result):
         if can_shrink:
             yield "Reduce it to the operations and faults that matter, and get a test for your suite", shrink_command
-        yield "Repeat it, and check that it is identical", f"splitbrain replay {path}"
+        yield "Repeat it, and check that it is identical", plugin_files.add_to_command(f"splitbrain replay {path}")
     elif can_shrink:
         yield "Repeat it, and reduce it to the faults that it needs", shrink_command
-    yield "Judge it again, without running", f"splitbrain check {path}"
+    yield "Judge it again, without running", plugin_files.add_to_command(f"splitbrain check {path}")
 
 
 def current_versions(system: System) -> dict[str, str]:

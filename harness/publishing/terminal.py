@@ -22,6 +22,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
+from splitbrain.harness.base import plugin_files
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster
@@ -70,7 +71,7 @@ class _Display(Observer):
         self._quiet = quiet
 
     def on_start(self, environment: Environment) -> None:
-        header = [f"repeat  {repeat_command(self._test.plan)}", f"run     {self._folder}"]
+        header = [f"repeat  {plugin_files.add_to_command(repeat_command(self._test.plan))}", f"run     {self._folder}"]
         self.panel = LivePanel(self._plan, environment.now_ns, header=header, quiet=self._quiet)
         self._cleanup.enter_context(self.panel)
         dump_on_quit = dumping_open_operations(self.panel.under_way, self._plan.concurrency, self.panel.say)

@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from splitbrain.harness.base import plugin_files
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history.circumstances import PHASES
 from splitbrain.harness.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
@@ -76,7 +77,7 @@ def _render_paragraphs(result: Result, story: Story | None) -> Iterator[str]:
         yield _render_coverage(result)
     if result.repeat:
         yield "### Repeat it"
-        yield _render_code(sanitize(result.repeat, limit=4000), "sh")
+        yield _render_code(sanitize(plugin_files.add_to_command(result.repeat), limit=4000), "sh")
     if result.plan:
         plan = sanitize(format_json(result.plan), limit=20000)
         yield _render_details("Plan", _render_code(plan, "json"))

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
+from splitbrain.harness.base import plugin_files
 from splitbrain.harness.verdicts.hunt import HuntFinding, HuntReport, name_anomalies
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import render_page
@@ -49,7 +50,7 @@ def _describe_round(findings: list[HuntFinding], stories: Mapping[str, Story], f
         "picture": draw_story(story) if story else None,
         "link": _link(first.run, folder),
         "reduced_link": _link(first.reduced, folder),
-        "command": f"splitbrain run {shlex.quote(first.plan)}",
+        "command": plugin_files.add_to_command(f"splitbrain run {shlex.quote(first.plan)}"),
     }
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from splitbrain.harness.base import plugin_files
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.verdicts.hunt import HuntFinding, HuntReport, name_anomalies
 from splitbrain.reports.terminal.console import make_console
@@ -41,7 +42,7 @@ def format_summary(report: HuntReport) -> str:
         folder = shlex.quote(str(Path(report.page).parent))
         lines.append(_label("next", f"splitbrain show {folder}"))
         if not report.findings[0].tried:
-            lines.append(_label("", f"splitbrain shrink {folder}"))
+            lines.append(_label("", plugin_files.add_to_command(f"splitbrain shrink {folder}")))
     return "".join(f"{line}\n" for line in lines)
 
 
@@ -65,7 +66,7 @@ def _describe_round(findings: list[HuntFinding]) -> Iterator[str]:
     headline = first.story_headline or first.headline
     yield from _wrap_all("finding", [headline, discovery, f"Anomalies: {name_anomalies(findings)}."])
     yield from _wrap_all("", first.tried)
-    yield _label("again", f"splitbrain run {shlex.quote(first.plan)}")
+    yield _label("again", plugin_files.add_to_command(f"splitbrain run {shlex.quote(first.plan)}"))
 
 
 def _label(label: str, text: str) -> str:

@@ -25,6 +25,7 @@ from rich.console import Console
 from rich.text import Text
 
 from splitbrain.harness.archive.store import Run, default_store
+from splitbrain.harness.base.plugin_files import add_to_command
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.fail_over import find_fail_over
 from splitbrain.harness.interfaces.upgrades import parse_version
@@ -474,17 +475,19 @@ class _ReportWriter:
 
         next_steps = [_Suggestion(f"splitbrain show{argument} --web", "the page")]
         if result.outcome == "violation" and not self._story.tried:
-            next_steps.append(_Suggestion(f"splitbrain shrink{argument}", "smaller"))
+            next_steps.append(_Suggestion(add_to_command(f"splitbrain shrink{argument}"), "smaller"))
         if fail_over := self._find_untried_fail_over():
             system = shlex.quote(sanitize(str(result.plan["system"]), limit=100))
-            next_steps.append(_Suggestion(f"splitbrain run {system} --faults {fail_over}", "change the leader"))
+            next_steps.append(
+                _Suggestion(add_to_command(f"splitbrain run {system} --faults {fail_over}"), "change the leader")
+            )
 
         if environment_traits(result.plan.get("on")).is_simulated:
-            repetitions = [_Suggestion(f"splitbrain replay {path}")]
+            repetitions = [_Suggestion(add_to_command(f"splitbrain replay {path}"))]
         else:
-            repetitions = [_Suggestion(f"splitbrain run {path}/plan.json")]
+            repetitions = [_Suggestion(add_to_command(f"splitbrain run {path}/plan.json"))]
         if with_recheck and self._run.history_path.exists():
-            repetitions.append(_Suggestion(f"splitbrain check {path}"))
+            repetitions.append(_Suggestion(add_to_command(f"splitbrain check {path}")))
         return self._pack_commands("next", next_steps) + self._pack_commands("again", repetitions)
 
     def _find_untried_fail_over(self) -> str:

@@ -29,7 +29,7 @@ import msgspec
 
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.archive.record import Expect
-from splitbrain.harness.base.errors import PlanError, UsageError, suggest_name
+from splitbrain.harness.base.errors import PlanError, UsageError, find_meant
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration, find_combination
 from splitbrain.harness.judging.findings import list_installed_kinds
@@ -93,7 +93,8 @@ class WrittenConfiguration:
         test = resolve(self.fields)
         for name in self.finds:
             if name not in _list_anomalies(test):
-                advice = suggest_name(name, set(_list_anomalies(test)))
+                meant = find_meant(name, set(_list_anomalies(test)))
+                advice = f" Did you mean {meant!r}?" if meant else " docs/reference/checkers.md lists the anomalies."
                 raise PlanError(f"`finds` of this night names {name!r}, which no checker reports.{advice}")
         plan = reopen(test.plan, self.fields["options"])
         case = NightCase(name=", ".join(find_combination(plan)), plan=plan, expect=self.expect, finds=self.finds)

@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from splitbrain.harness.base import system_files
+from splitbrain.harness.base import plugin_files, system_files
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Client, Nemesis
@@ -86,6 +86,8 @@ class Worker:
                     completion = _check_completion(op, await invoke(op))
                 except (Exception, SystemExit) as error:  # whatever a client raises, the outcome is unknown
                     description = f"{type(error).__name__}: {error}"
+                    if place := plugin_files.locate_error(error):
+                        description += f", in {place}"
                     completion = op.info(description[:MAX_ERROR_CHARACTERS])
                     self._supervisor.problem(f"{op.f} raised {description}")
                     system_files.report_mistake(error)

@@ -1,6 +1,7 @@
 """A check that is divided by key gives the same answer, counts and anomalies as a check of the whole history."""
 
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
 
 import msgspec
@@ -193,3 +194,13 @@ def test_a_missing_temporary_folder_is_explained(tmp_path, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "gone"))
     with pytest.raises(StoreError, match="Set TMPDIR"):
         Parts(Header(), count=2)
+
+
+def test_a_pool_that_has_lost_a_worker_points_to_the_memory():
+    class BrokenPool(Executor):
+        def submit(self, *_):
+            raise BrokenProcessPool
+
+    verdict, _ = judge_divided(build_registers(4), Linearizability(), Pool(BrokenPool(), 2)).verdicts
+    assert verdict.answer == "unknown"
+    assert verdict.reason.startswith("a worker was killed, perhaps because the machine ran out of memory")

@@ -74,6 +74,7 @@ def test_a_plan_is_a_night_of_one_run() -> None:
         ("[[configurations]]\nfinds = ['stale-read']\n", 'add expect = "shows"'),
         ("[[configurations]]\nexpect = 'shows'\nfinds = 'stale-read'\n", "must be a list"),
         ("[[configurations]]\nexpect = 'shows'\nfinds = ['stale-red']\n", "Did you mean 'stale-read'"),
+        ("[[configurations]]\nexpect = 'shows'\nfinds = ['zzz']\n", "reports. docs/reference/checkers.md lists"),
         ("plan = { expect = 'holds' }\n[[configurations]]\n", "belong to one of the"),
         ("= 3", "does not describe a night"),
     ],
