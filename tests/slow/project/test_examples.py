@@ -13,7 +13,7 @@ from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.plan import Plan, read_plan
 from tests.support import ROOT
 
-PROGRAMS = sorted((ROOT / "examples").glob("*.py"))
+PROGRAMS = sorted(path for path in (ROOT / "examples").glob("*.py") if "__main__" in path.read_text())
 
 
 def test_there_are_programs() -> None:
