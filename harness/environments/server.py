@@ -182,9 +182,30 @@ def give_folder(folder: str, user: str) -> None:
 
 
 def read_stat(pid: int | str) -> ProcessStatus | None:
-    """Read /proc/PID/stat; None if there is no such process."""
+    """Read /proc/PID/stat; None if there is no such process.
+
+    A process whose main thread has ended looks like a zombie there. It gets the state of a thread that lives.
+    """
+    status = _read_thread_stat(pid)
+    if status is None or status.state not in ENDED_STATES:
+        return status
+    thread = _read_thread_stat(find_living_thread(int(pid)))
+    return status if thread is None else status._replace(state=thread.state)
+
+
+def find_living_thread(pid: int) -> int:
+    """The id of a process's oldest thread that has not ended; `pid` if there is none. It works in /proc like a pid."""
+    with contextlib.suppress(OSError):
+        for thread in os.listdir(f"{PROC}/{pid}/task"):  # noqa: PTH208 (faster than pathlib)
+            status = _read_thread_stat(thread)
+            if status is not None and status.state not in ENDED_STATES:
+                return int(thread)
+    return pid
+
+
+def _read_thread_stat(thread: int | str) -> ProcessStatus | None:
     try:
-        with open(f"{PROC}/{pid}/stat", "rb", buffering=0) as file:  # noqa: PTH123 (several times as fast as pathlib)
+        with open(f"{PROC}/{thread}/stat", "rb", buffering=0) as file:  # noqa: PTH123 (several times as fast as pathlib)
             line = file.read(STAT_BYTES)
     except OSError:
         return None

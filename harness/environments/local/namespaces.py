@@ -6,7 +6,7 @@
 
 The switch has its own namespace because this machine's packet filter may drop bridged traffic, as Docker's rules do.
 Link faults work as on Docker (`docker/network.py`), with the commands running in each node's namespace. This machine
-can always reach every node.
+can always reach every node. The addresses come from a range that this machine has no route to.
 
 Limits: needs root or a user namespace, `ip`, `iptables-restore` and bash, and up to 250 nodes.
 """
@@ -14,16 +14,19 @@ Limits: needs root or a user namespace, `ip`, `iptables-restore` and bash, and u
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 import subprocess
 import sys
 from collections.abc import Sequence
 from concurrent.futures import Executor
 from functools import partial
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
 
 from splitbrain.harness.base import commands
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.base.workers import end_with_parent
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
@@ -44,6 +47,12 @@ KILL_ALL: Final = 'for name do kill -KILL $(ip netns pids "$name"); done'
 """Kills what runs in network namespaces. `splitbrain cleanup` cannot see those that belong to a user namespace."""
 PREPARE: Final = 'mount -t tmpfs none /run && mkdir /run/netns && ip link set lo up && exec "$@"'
 """`ip netns` and `iptables` write below /run, which belongs to the real root."""
+ADDRESS_RANGES: Final = ("10.192.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "198.18.0.0/15")
+"""Where a run looks for a free subnet, in this order. The last is reserved for tests of networks (RFC 2544)."""
+SUBNET_PREFIX: Final = 24
+SUBNET_SIZE: Final = 256
+WIDEST_PREFIX: Final = 8
+"""A wider route is a default route, or a part of one: a VPN adds 0.0.0.0/1 and 128.0.0.0/1."""
 
 
 def why_no_namespaces() -> str:
@@ -84,21 +93,50 @@ def enter_user_namespace() -> None:
     os.execvpe(words[0], words, {**os.environ, "XDG_STATE_HOME": state, "PATH": path})  # noqa: S606 (this program)
 
 
+def list_routes() -> list[IPv4Network]:
+    """The destinations in all routing tables of this machine, which include its own addresses. No default routes."""
+    routes = json.loads(commands.check(["ip", "-4", "-json", "route", "show", "table", "all"]) or "[]")
+    networks = [IPv4Network(route["dst"], strict=False) for route in routes if route["dst"] != "default"]
+    return [network for network in networks if network.prefixlen >= WIDEST_PREFIX]
+
+
+def choose_subnet(routes: Sequence[IPv4Network], start: int) -> IPv4Network:
+    """Find a subnet that overlaps no route.
+
+    Args:
+        start: Any number. It says where in each range the search begins.
+
+    Raises:
+        InfrastructureError: There is none.
+    """
+    for addresses in map(IPv4Network, ADDRESS_RANGES):
+        count = addresses.num_addresses // SUBNET_SIZE
+        for step in range(count):
+            first_address = addresses[(start + step) % count * SUBNET_SIZE]
+            subnet = IPv4Network((first_address, SUBNET_PREFIX))
+            if not any(subnet.overlaps(route) for route in routes):
+                return subnet
+    raise InfrastructureError(
+        f"The nodes need addresses, but this machine has routes to all of {', '.join(ADDRESS_RANGES)}."
+        " Run as an ordinary user, who gets a separate network, or remove a route."
+    )
+
+
 class NodeNamespaces:
     """The network namespaces of one run. `up` creates them, and the ledger removes them.
 
     Attributes:
-        addresses: The IP address of each node.
+        addresses: The IP address of each node; known after `up`.
     """
 
     def __init__(self, run_id: str, nodes: Sequence[str], folder: Path) -> None:
         digest = hashlib.sha256(run_id.encode()).digest()
-        # The run's id determines the names of the links and the subnet, so that concurrent runs rarely collide.
+        # The run's id determines the names of the links and the first subnet to try, so concurrent runs rarely collide.
         self._token = digest.hex()[:6]
         self._run_id = run_id
         self._folder = folder
-        self._subnet = f"10.{200 + digest[0] % 50}.{digest[1]}"
-        self.addresses = {node: f"{self._subnet}.{number}" for number, node in enumerate(nodes, 1)}
+        self._nodes = nodes
+        self.addresses: dict[str, str] = {}
         self._listeners: list[subprocess.Popen[bytes]] = []
         self._watchdog = commands.start_watchdog(KILL_ALL, *map(self.namespace, nodes))
 
@@ -108,11 +146,13 @@ class NodeNamespaces:
         Raises:
             InfrastructureError: A command failed. The ledger lists what was created so far.
         """
+        subnet = choose_subnet(list_routes(), start=int(self._token, 16))
+        self.addresses = {node: str(subnet[number]) for number, node in enumerate(self._nodes, 1)}
         switch = self.namespace("switch")
         self._create_namespace(ledger, switch)
         commands.check(["ip", "-n", switch, "link", "add", "bridge", "type", "bridge"])
         commands.check(["ip", "-n", switch, "link", "set", "bridge", "up"])
-        self._connect_to_switch(ledger, None, f"{self._subnet}.254")
+        self._connect_to_switch(ledger, None, str(subnet[-2]))
         for node, address in self.addresses.items():
             self._create_namespace(ledger, self.namespace(node))
             self._connect_to_switch(ledger, node, address)
@@ -120,7 +160,7 @@ class NodeNamespaces:
 
     def listen(self) -> None:
         """Start a probe listener on each node. They die with the calling thread; see `workers.end_with_parent`."""
-        for node in self.addresses:
+        for node in self._nodes:
             heard_folder = self.heard_folder(node)
             heard_folder.mkdir(parents=True)
             command = [sys.executable, "-I", "-S", str(LISTENER), str(PROBE_PORT), str(heard_folder)]
@@ -170,7 +210,7 @@ class NodeNamespaces:
         if node is not None:
             commands.check(["ip", "link", "set", plug, "netns", self.namespace(node)])
             in_namespace = ["-n", self.namespace(node)]
-        commands.check(["ip", *in_namespace, "address", "add", f"{address}/24", "dev", plug])
+        commands.check(["ip", *in_namespace, "address", "add", f"{address}/{SUBNET_PREFIX}", "dev", plug])
         commands.check(["ip", *in_namespace, "link", "set", plug, "up"])
 
     def _create_chains(self, node: str) -> None:

@@ -2,8 +2,9 @@
 
     <folder>/data/   <folder>/files/   <folder>/<program>.log
 
-Each program runs under a keeper process, as on SSH machines (`harness/environments/server.py`). It dies with the
-harness, even if the harness is killed. For crash points, the keeper runs under a tracer (`file_calls.py`).
+Each program runs under a keeper process, as on SSH machines (`harness/environments/server.py`). All keepers of a
+node share a pid namespace (`machine.py`), which ends with the harness, even if the harness is killed.
+For crash points, the keeper runs under a tracer (`file_calls.py`).
 
 Limits: Linux.
 """
@@ -18,6 +19,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any
 
@@ -32,6 +34,7 @@ from splitbrain.harness.environments.installed import (
     expand_search_path,
     list_executables,
 )
+from splitbrain.harness.environments.local.machine import Machine, can_make_machines
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.harness.interfaces.product_protocol import Start
 from splitbrain.harness.interfaces.protocols import ProcessState
@@ -57,6 +60,7 @@ class LocalNode(SupervisedNode):
     Attributes:
         logs: Each program's log file.
         keepers: The parent process of each program that was started.
+        machine: Its pid namespace, from its first command on; None where there can be none.
         paused: The programs that the harness has paused.
         pausing: Held while processes are stopped or continued.
     """
@@ -87,6 +91,7 @@ class LocalNode(SupervisedNode):
             self.host_folders.append(volume.parent_folder)
         self.logs = {program: folder / f"{program}.log" for program in system.programs}
         self.keepers: dict[str, subprocess.Popen[bytes]] = {}
+        self.machine: Machine | None = None
         self.paused: set[str] = set()
         self.pausing = asyncio.Lock()
         self._folder = folder
@@ -100,20 +105,33 @@ class LocalNode(SupervisedNode):
         data.mkdir(exist_ok=True)
         for log in self.logs.values():
             log.touch(mode=0o600)
+        if server.has_other_users():  # any server may give up root
+            self._let_other_users_in()
 
     def end_all(self) -> None:
-        """Kill every program and reap its keeper."""
+        """Kill every process of the node, and reap the keepers."""
+        if self.machine is not None:
+            self.machine.end()
+            return
         for program, keeper in self.keepers.items():
             _end(keeper)
             if keeper.returncode < 0:  # the keeper itself was killed
-                server.kill_orphans(self.logs[program])
+                self._kill_orphans(program)
+
+    def _kill_orphans(self, program: str) -> None:
+        """Kill what is left of a program whose keeper was killed."""
+        if self.machine is None:
+            server.kill_orphans(self.logs[program])
+            return
+        with suppress(TimeoutError):  # one that waits for a hung disk dies later
+            server.signal_all(self.machine.init.pid, signal.SIGKILL)
 
     def list_processes(self, program: str = "") -> list[int]:
-        """The pids of a program's processes; of all programs for ""."""
+        """The ids under which /proc shows the memory and files of a program's processes; of all programs for ""."""
         pids: list[int] = []
         for name, keeper in list(self.keepers.items()):
             if program in ("", name) and keeper.returncode is None:
-                pids += server.find_descendants(keeper.pid)
+                pids += map(server.find_living_thread, server.find_descendants(keeper.pid))
         return pids
 
     def ask_tracer(self, verb: str, question: bytes) -> str:
@@ -220,7 +238,7 @@ class LocalNode(SupervisedNode):
         if code is None:
             return None
         if code < 0:  # the keeper itself was killed, so nothing supervises its program any more
-            await asyncio.to_thread(server.kill_orphans, self.logs[program])
+            await asyncio.to_thread(self._kill_orphans, program)
         return ProgramExit(code=code, log=server.read_tail(self.logs[program]))
 
     async def _write_to_log(self, program: str, line: str) -> None:
@@ -235,7 +253,9 @@ class LocalNode(SupervisedNode):
     ) -> subprocess.Popen[bytes]:
         """Start a keeper. It dies with the calling thread, so this must be the event loop's."""
         python = [sys.executable, "-I", "-S"]
-        harness = str(os.getpid())
+        if self.machine is None and can_make_machines():
+            self.machine = Machine()
+        harness = str(os.getpid()) if self.machine is None else "0"  # it has no pid in the node's namespace
         if is_traced:
             # The tracer watches the harness, and the keeper ends with the tracer.
             tracer = [*python, file_calls.__file__, "run", self._tracer_state, self.data, NUMBERS, harness]
@@ -245,6 +265,8 @@ class LocalNode(SupervisedNode):
         with tempfile.TemporaryFile() as description:
             description.write(build_command(self.system, self, start, words).to_json())
             description.seek(0)
+            if self.machine is not None:
+                return self.machine.spawn(keeper, description, output)
             return subprocess.Popen(  # noqa: S603 - our own program
                 keeper, stdin=description, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
             )

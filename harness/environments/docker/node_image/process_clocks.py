@@ -335,7 +335,7 @@ def _all_threads_in(pid: int, letters: str) -> bool:
             state = _read(pid, f"task/{thread}/stat").rpartition(")")[2].split()[0]
         except ClockError:
             continue  # it has ended meanwhile, as the threads of a server with one for each request do
-        if state not in letters:
+        if state not in letters and state != "Z":  # a main thread that has ended stays a zombie
             return False
     return True
 

@@ -1,0 +1,100 @@
+"""Gives a node a process table of its own: a pid namespace, as a container has.
+
+No process can leave the namespace, whatever it does to its parent, session or user. It sees and can signal only the
+processes of its node. When the namespace's first process ends, the kernel kills all others. That process is a `cat`
+which reads a pipe from the harness, so it ends with the harness, even after a SIGKILL.
+
+Limits: needs root or a user namespace, and `unshare`. Without them, programs start as ordinary processes, and only
+their keepers end them (`harness/environments/server.py`).
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import secrets
+import signal
+import subprocess
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cache, partial
+from pathlib import Path
+from typing import IO, Final
+
+from splitbrain.harness.base import commands
+from splitbrain.harness.base.errors import InfrastructureError
+
+CLONE_NEWPID: Final = 0x20000000
+OWN_PROC: Final = ("--mount-proc", "--propagation", "slave")
+"""Options of `unshare`: a /proc that shows the node's processes. Disks that the harness mounts later still appear."""
+KERNEL_SETTINGS: Final = Path("/proc/sys/kernel")
+
+
+@cache
+def can_make_machines() -> bool:
+    """Whether this process may make a pid namespace, and mount a /proc for it."""
+    if os.geteuid() != 0 or commands.find_program("unshare") is None:
+        return False
+    return commands.run(["unshare", "--pid", "--fork", *OWN_PROC, "true"]).returncode == 0
+
+
+class Machine:
+    """The pid namespace of one node. Each command in it has a mount namespace of its own.
+
+    Attributes:
+        init: The first process. It adopts every process whose keeper was killed.
+
+    Raises:
+        InfrastructureError: The kernel refuses the namespace.
+    """
+
+    def __init__(self) -> None:
+        # `unshare` puts the future children of the calling thread into the namespace. So one thread starts them all.
+        self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="machine")
+        self._children: list[subprocess.Popen[bytes]] = []
+        try:
+            self.init = self._thread.submit(_start_init).result()
+        except (OSError, subprocess.SubprocessError) as error:
+            self._thread.shutdown()
+            raise InfrastructureError(f"A node's pid namespace cannot be made: {error}.") from error
+
+    def spawn(self, command: Sequence[str], stdin: IO[bytes], output: IO[bytes]) -> subprocess.Popen[bytes]:
+        """Start a command in a new session. Its `pid` is that of this machine, and it sees 0 as its parent's."""
+        words = [commands.find_program("unshare") or "unshare", *OWN_PROC, *command]
+        start = partial(subprocess.Popen, words, stdin=stdin, stdout=output, stderr=output, start_new_session=True)
+        child = self._thread.submit(start).result()
+        self._children = [other for other in self._children if other.returncode is None]
+        self._children.append(child)
+        return child
+
+    def end(self) -> None:
+        """Kill every process of the node. Returns when none is left."""
+        self.init.kill()
+        for child in self._children:  # the first process cannot end before these are reaped
+            child.wait()
+        self.init.communicate()
+        self._thread.shutdown()
+
+
+def _start_init() -> subprocess.Popen[bytes]:
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWPID) != 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    return subprocess.Popen(  # noqa: S603 - a fixed command
+        [commands.find_program("cat") or "cat"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        start_new_session=True,
+        preexec_fn=_prepare_init,
+    )
+
+
+def _prepare_init() -> None:
+    """Runs in the first process, before it executes `cat`."""
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps what it adopts
+    # Nodes share /tmp, where servers name files after their pid. So each node counts from a random number.
+    with suppress(OSError):
+        pid_max = int((KERNEL_SETTINGS / "pid_max").read_bytes())
+        (KERNEL_SETTINGS / "ns_last_pid").write_bytes(b"%d" % secrets.randbelow(pid_max))
