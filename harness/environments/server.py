@@ -12,12 +12,14 @@
     python3 server.py attend PID        run a command to its end, or until the parent process PID ends (0: any)
     python3 server.py missing           print the first executable that is not installed
     python3 server.py own FOLDER USER   give a folder to a user
+    python3 server.py ask ID SIGNAL     in the background, ask the server in a container to exit
 
 `start`, `run` and `attend` read a `ServerCommand` as JSON from stdin, and `missing` the arguments of `find_missing`.
 
 A keeper process starts the program and stays the ancestor of all that the program starts: Linux gives it every
 descendant that loses its parent. So a database that puts each connection into a process, session or user of its own is
 signalled as a whole. When the program's first process ends, the keeper kills the others, as a container would.
+During a stop it waits for them instead (`ask_to_exit`).
 
 Every verb but `run`, `attend` and `note` is idempotent, and returns once /proc shows the new state. The pid file also
 has the keeper's start time, so that a process that reuses the pid is never signalled.
@@ -36,6 +38,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time  # noqa: TID251 - runs on a node, where there is no harness
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
@@ -66,15 +69,26 @@ ENDED_STATES = "ZXx"
 """State letters of /proc/PID/stat."""
 CLEAN_SCANS = 2
 """One scan may miss a process that was just forked or adopted, so `signal_all` needs this many in a row."""
+SHELLS = ("sh", "ash", "bash", "dash", "ksh", "zsh")
+STOP_POLL_S = 0.05
+LINGER_S = 1.0
+"""How long the processes that a stopped server leaves behind may take to end by themselves, before they are asked."""
 
 
 class ProcessStatus(NamedTuple):
-    """Some fields of /proc/PID/stat. `started` is in clock ticks since boot."""
+    """Some fields of /proc/PID/stat.
+
+    Attributes:
+        started: In clock ticks since boot.
+        blocked, caught: Sets of signals. Bit 0 stands for signal 1.
+    """
 
     state: str
     parent: int
     session: int
     started: str
+    blocked: int
+    caught: int
 
 
 class ServerCommand(NamedTuple):
@@ -213,7 +227,14 @@ def _read_thread_stat(thread: int | str) -> ProcessStatus | None:
     fields = line.rpartition(b")")[2].decode().split()
     if not fields:
         return None
-    return ProcessStatus(state=fields[0], parent=int(fields[1]), session=int(fields[3]), started=fields[19])
+    return ProcessStatus(
+        state=fields[0],
+        parent=int(fields[1]),
+        session=int(fields[3]),
+        started=fields[19],
+        blocked=int(fields[29]),
+        caught=int(fields[31]),
+    )
 
 
 def find_descendants(keeper: int) -> dict[int, str]:
@@ -351,7 +372,18 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
     except (OSError, subprocess.SubprocessError) as error:
         os.write(1, f"{command.words[0]} cannot be started: {error}\n".encode())
         return CANNOT_START
-    signal.signal(signal.SIGTERM, lambda *_: _signal_group(first.pid, signal.Signals[command.stop_signal]))
+    # The stop runs on a thread, because the processes that end must be reaped meanwhile.
+    list_family = partial(find_descendants, os.getpid())
+    stop = threading.Thread(target=ask_to_exit, args=(list_family, signal.Signals[command.stop_signal]), daemon=True)
+    is_stopping = False
+
+    def begin_stop(*_: object) -> None:
+        nonlocal is_stopping
+        if not is_stopping:
+            is_stopping = True
+            stop.start()
+
+    signal.signal(signal.SIGTERM, begin_stop)
     started()
 
     # Reap every descendant, until none is left.
@@ -362,6 +394,9 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
         except ChildProcessError:
             return code
         if ended != first.pid:
+            has_outlived_first = is_stopping and first.returncode is not None
+            if has_outlived_first and os.WIFSIGNALED(status) and os.WTERMSIG(status) == signal.SIGKILL:
+                code = 128 + signal.SIGKILL  # the program as a whole did not exit when asked
             continue
         if os.WIFSIGNALED(status):
             code = 128 + os.WTERMSIG(status)  # as a shell reports it
@@ -369,15 +404,10 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
             code = os.WEXITSTATUS(status)
         first.returncode = code
         others = find_descendants(os.getpid())
-        if others:
+        if others and not is_stopping:
             os.write(1, f"The server's first process ended, so the {len(others)} others are killed.\n".encode())
             with contextlib.suppress(TimeoutError):  # one that waits for a hung disk dies later
                 signal_all(os.getpid(), signal.SIGKILL)
-
-
-def _signal_group(leader: int, signal_number: signal.Signals) -> None:
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(leader, signal_number)
 
 
 def keep_while_parent_lives(parent: int, command: ServerCommand) -> int:
@@ -408,6 +438,115 @@ def read_tail(log: Path) -> str:
             return file.read(TAIL_BYTES).decode(errors="replace")
     except OSError:
         return ""
+
+
+# ── asking a program to exit ─────────────────────────────────────────────────────────────────────────────────────────
+
+
+def ask_to_exit(list_family: Callable[[], Iterable[int]], stop_signal: signal.Signals) -> None:
+    """Send the stop signal to the server among a program's processes, and later to what it leaves behind.
+
+    In `sh -c "./server | tee log"`, the shell would die of the signal without passing it on, and `tee` would take the
+    server's output with it. So the server is asked first, and the others only if they outlive it. Each process is
+    asked once, because many servers take a second signal as an order to give up.
+
+    Args:
+        list_family: Returns the pids of the program's living processes.
+    """
+    remaining = set(list_family())  # a process that the server starts in order to shut down is left alone
+    while remaining:
+        servers = find_servers(remaining, stop_signal)
+        if not servers:  # only shells are left, which may have started their next command by now
+            send_signal(list_family(), stop_signal)
+            return
+        send_signal(servers, stop_signal)
+        while not servers.isdisjoint(list_family()):
+            time.sleep(STOP_POLL_S)
+        patience_s = LINGER_S
+        while patience_s > 0 and not remaining.isdisjoint(list_family()):
+            time.sleep(STOP_POLL_S)
+            patience_s -= STOP_POLL_S
+        remaining.intersection_update(list_family())
+
+
+def find_servers(pids: Iterable[int], stop_signal: signal.Signals) -> set[int]:
+    """Choose the topmost processes that handle the signal. If none does, choose the topmost that are not shells."""
+    statuses = {pid: status for pid in pids if (status := read_stat(pid))}
+    handlers = set()
+    programs = set()
+    for pid, status in statuses.items():
+        if _is_shell(pid):
+            # A shell catches SIGINT for its own purposes, but SIGTERM only for a `trap`.
+            is_handled = _has_signal(status.caught, signal.SIGTERM)
+        else:
+            programs.add(pid)
+            is_handled = _has_signal(status.caught | status.blocked, stop_signal)  # signalfd needs it blocked
+        if is_handled:
+            handlers.add(pid)
+    candidates = handlers or programs
+    return {pid for pid in candidates if not any(is_descendant(pid, other) for other in candidates)}
+
+
+def _is_shell(pid: int) -> bool:
+    try:
+        words = (PROC / str(pid) / "cmdline").read_bytes().split(b"\0")
+    except OSError:
+        return False
+    return Path(os.fsdecode(words[0])).name in SHELLS
+
+
+def _has_signal(signals: int, signal_number: signal.Signals) -> bool:
+    return bool(signals >> (signal_number - 1) & 1)
+
+
+def list_container(container: str) -> dict[int, ProcessStatus]:
+    """The living processes whose control group is named after a container's id."""
+    statuses = {}
+    for process in PROC.glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            status = read_stat(process.name)
+            if status and status.state not in ENDED_STATES and container in (process / "cgroup").read_text():
+                statuses[int(process.name)] = status
+    return statuses
+
+
+def ask_container_to_exit(container: str, stop_signal: signal.Signals) -> None:
+    """As `ask_to_exit`, for a container that shares our processes.
+
+    The engine kills all its processes when the first one ends. So if that is only a shell around the server, it is
+    held back until the others are gone.
+    """
+    statuses = list_container(container)
+    if not statuses:
+        return
+    first = min(statuses, key=lambda pid: (int(statuses[pid].started), pid))
+    if not _is_shell(first) or first in find_servers(statuses, stop_signal):
+        ask_to_exit(partial(list_container, container), stop_signal)
+        return
+
+    def list_others() -> set[int]:
+        return list_container(container).keys() - {first}
+
+    send_signal([first], signal.SIGSTOP)
+    ask_to_exit(list_others, stop_signal)
+    while list_others():
+        time.sleep(STOP_POLL_S)
+    send_signal([first], signal.SIGCONT)
+    time.sleep(LINGER_S)  # it usually exits now, with the server's status
+    send_signal(list_container(container), stop_signal)
+
+
+def run_in_background(work: Callable[[], object]) -> None:
+    """Do the work in a process that outlives this one, and the connection that started it."""
+    if os.fork() != 0:
+        return
+    try:
+        os.setsid()
+        for descriptor in (0, 1, 2):
+            os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
+        work()
+    finally:
+        os._exit(0)
 
 
 # ── programs in the background ───────────────────────────────────────────────────────────────────────────────────────
@@ -508,6 +647,9 @@ def main(verb: str, arguments: Sequence[str]) -> int:
         return keep_with_timeout(float(arguments[0]), _read_command())
     if verb == "missing":
         sys.stdout.write(find_missing(**json.load(sys.stdin.buffer)))
+    elif verb == "ask":
+        container, signal_name = arguments
+        run_in_background(partial(ask_container_to_exit, container, signal.Signals[signal_name]))
     elif verb == "own":
         give_folder(*arguments)
     elif verb == "note":

@@ -19,6 +19,7 @@ import docker.errors
 from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError, SetupError
+from splitbrain.harness.environments import server
 from splitbrain.harness.environments.docker.containers import (
     NodeContainer,
     ProductContainerSpec,
@@ -30,7 +31,7 @@ from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGI
 from splitbrain.harness.environments.docker.host import ContainerOnHost
 from splitbrain.harness.environments.docker.kept_log import KeptLog
 from splitbrain.harness.environments.docker.loopback import Endpoint
-from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_CALLS, TRACER_STATE
+from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_CALLS, PYTHON, TRACER_STATE
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import DATA, Volume
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
@@ -43,6 +44,7 @@ from splitbrain.harness.plan.script import NUMBERS
 FILES: Final = "/splitbrain"
 """Where a product's container has the files of `Start.files`."""
 STOP_S: Final = 5
+SERVER_SCRIPT: Final = Path(server.__file__)
 TRIAL_S: Final = 60
 PAUSE_TRIES: Final = 20
 EXEC_POLL_S: Final = 0.005
@@ -246,7 +248,7 @@ class DockerNode(SupervisedNode):
         if action == "kill":
             await self._call_engine(program, action, lambda api, container: api.kill(container))
         elif action == "stop":
-            await self._call_engine(program, action, lambda api, container: api.stop(container, timeout=STOP_S))
+            await self._stop(program, STOP_S)
         elif action == "pause":
             await self._freeze(program)
         elif action == "resume" and await self._read_state(program) == "paused":
@@ -379,6 +381,21 @@ class DockerNode(SupervisedNode):
             raise InfrastructureError(
                 f"{self.name}: the engine could not inspect it: {format_error(error)}."
             ) from error
+
+    async def _stop(self, program: str, limit_s: float) -> None:
+        """Ask a program to exit, and kill it after `limit_s`. The engine's own stop would signal only its shell."""
+        if await self._read_state(program) == "stopped":
+            return
+        await self._signal(program, "resume")
+        container = str(self.containers[program].id)
+        ask = [*PYTHON, "-", "ask", container, self.programs[program].start.stop_signal]
+        await self._control.check(self.name, ask, stdin=SERVER_SCRIPT.read_bytes())
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + limit_s
+        while (await self._inspect(program))["State"]["Running"]:
+            if loop.time() > deadline_s:
+                await self._signal(program, "kill")
+            await asyncio.sleep(server.STOP_POLL_S)
 
     async def _freeze(self, program: str) -> None:
         """Pause a container. Retries, because the kernel cannot freeze it while a process waits for the disk."""

@@ -133,3 +133,47 @@ def test_the_newest_of_several_installed_versions_is_found_first(tmp_path: Path)
     assert server.find_missing(["serve", f"{tmp_path}/*/bin/serve"], search_path) == ""
     assert server.find_missing(["sh", "serve"], []) == "serve"
     assert server.find_missing([f"{tmp_path}/*.jar"], search_path) == f"{tmp_path}/*.jar"
+
+
+SAVING_SERVER = """
+import os, pathlib, signal, sys, time
+def save(*_):
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)  # a second signal would end it
+    if "in-a-child" in sys.argv and os.fork():
+        os._exit(3)
+    time.sleep(0.3)
+    print("saving", flush=True)
+    pathlib.Path(sys.argv[1], "saved").touch()
+    os._exit(3)
+signal.signal(signal.SIGTERM, save)
+pathlib.Path(sys.argv[1], "ready").touch()
+time.sleep(600)
+"""
+
+
+@pytest.mark.parametrize(
+    ("script", "status"),
+    [
+        ("{server}; exit $?", 3),
+        ("sh -c '{server}; exit $?'; exit $?", 3),
+        ("setsid {server}; exit $?", 3),
+        ("{server} | cat", 0),
+        ("exec {server} in-a-child", 3),
+        ("sleep 600 & {server}; exit $?", 3),
+    ],
+)
+def test_a_stop_reaches_the_server_behind_a_shell_and_waits_for_it(script: str, status: int, tmp_path: Path) -> None:
+    (tmp_path / "server.py").write_text(SAVING_SERVER)
+    with attend("sh", "-c", script.format(server=f"{sys.executable} -S {tmp_path}/server.py {tmp_path}")) as keeper:
+        try:
+            eventually((tmp_path / "ready").exists)
+            keeper.terminate()
+            assert keeper.wait(120) == status
+        finally:
+            server.signal_all(keeper.pid, signal.SIGKILL)
+    assert (tmp_path / "saved").exists()
+
+
+def test_a_stop_ends_every_process_of_a_server_that_handles_no_signal(keeper: subprocess.Popen[bytes]) -> None:
+    keeper.terminate()
+    assert keeper.wait(120) == 128 + signal.SIGTERM
