@@ -52,12 +52,14 @@ class RunPromises:
         settings: The value of each of its options, by the system's own names.
         judged: The guarantees by which the run's workload is judged. Others do not count against a stronger one: a
             session that stays with the primary reads its own writes, whatever standbys answer.
+        covers_all_faults: Whether the table also speaks of the faults that it does not mention, as `--promises` does.
     """
 
     system: str
     table: PromiseTable
     settings: Mapping[str, Setting]
     judged: Collection[str] = ()
+    covers_all_faults: bool = False
 
     @property
     def guarantees(self) -> set[str]:
@@ -110,7 +112,7 @@ class RunPromises:
         mentioned_faults = frozenset().union(*self.table.faults)
         relevant_faults = mentioned_faults & frozenset(faults)
         promise = self._look_up(self._configuration, relevant_faults, guarantee, kind)
-        if promise.holds and set(faults) - mentioned_faults:
+        if promise.holds and set(faults) - mentioned_faults and not self.covers_all_faults:
             # The run had a fault that the table does not mention. Trust only a promise that holds under all faults.
             promise = self._look_up(self._configuration, mentioned_faults, guarantee, kind)
             if not promise.holds:

@@ -17,7 +17,7 @@ from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.judging import suites
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.promises.explain import RunPromises
-from splitbrain.harness.promises.table import PromiseTable
+from splitbrain.harness.promises.table import Break, PromiseTable
 from splitbrain.harness.verdicts.fault_facts import find_facts
 from splitbrain.harness.verdicts.guarantees import (
     EVENTUAL,
@@ -67,7 +67,9 @@ def promises_of(plan: Plan, system: System) -> RunPromises | None:
         judged = ()
     defaults = {option.name: option.default for option in system.options}
     settings = defaults | unprefix_options(plan.options, system.name)
-    return RunPromises(system=system.name, table=table, settings=settings, judged=judged)
+    return RunPromises(
+        system=system.name, table=table, settings=settings, judged=judged, covers_all_faults=bool(plan.promises)
+    )
 
 
 def find_judged(test: ResolvedTest) -> frozenset[str]:
@@ -129,12 +131,17 @@ def may_kill_all(test: ResolvedTest) -> bool:
 
 
 def _build_table(names: Sequence[str]) -> PromiseTable:
-    """Build the table of a system that promises exactly these guarantees, under all faults."""
-
+    """Build the table of a system that promises exactly these guarantees, and under `power` only with durability."""
     guarantees = [TRANSACTIONS if is_isolation_level(name) else name for name in names]
     levels = [name for name in names if is_isolation_level(name)]
     isolation = levels[0] if levels else STRICT.name
-    return PromiseTable({}, guarantees=guarantees, isolation=isolation)
+    breaks = []
+    if "durability" not in names:
+        given_up = " ".join([*guarantees, "durability"])
+        breaks.append(
+            Break(given_up, "a power failure may lose data, and --promises has no durability", faults="power")
+        )
+    return PromiseTable({}, *breaks, guarantees=guarantees, isolation=isolation)
 
 
 def check_names(plan: Plan) -> None:
