@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from splitbrain.harness.environments.server import ServerCommand
-from splitbrain.harness.interfaces.product_protocol import Node, Start
+from splitbrain.harness.environments.supervised import SupervisedNode
+from splitbrain.harness.interfaces.product_protocol import Start
 from splitbrain.harness.interfaces.system import System
 
 
@@ -14,7 +15,7 @@ def expand_search_path(system: System) -> list[str]:
     return [folder.replace("{version}", system.version) for folder in system.search_path]
 
 
-def build_command(system: System, node: Node, start: Start, words: Sequence[str]) -> ServerCommand:
+def build_command(system: System, node: SupervisedNode, start: Start, words: Sequence[str]) -> ServerCommand:
     """Describe a command for a keeper on `node`, with the user, variables and working directory of `start`."""
     return ServerCommand(
         words=list(words),
@@ -23,6 +24,7 @@ def build_command(system: System, node: Node, start: Start, words: Sequence[str]
         folder=start.working_directory or node.files,
         search_path=expand_search_path(system),
         stop_signal=start.stop_signal,
+        boot_id=node.boot_id,
     )
 
 

@@ -51,6 +51,13 @@ PROC = Path("/proc")
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 CLONE_NEWUSER = 0x10000000
+CLONE_NEWNS = 0x20000
+CLONE_NEWUTS = 0x4000000
+MS_BIND = 0x1000
+MS_REC = 0x4000
+MS_SLAVE = 0x80000
+BOOT_ID = "/proc/sys/kernel/random/boot_id"
+DOMAIN_NAME = "/proc/sys/kernel/domainname"
 TRIES = 500
 PAUSE_S = 0.01
 """A wait with a limit polls TRIES times with this pause, which makes five seconds."""
@@ -101,6 +108,7 @@ class ServerCommand(NamedTuple):
         folder: The working directory.
         search_path: Folders to search before PATH; they may be globs.
         stop_signal: The name of the signal that asks it to shut down.
+        boot_id: What it reads as the id of the machine's boot, which needs root; "" for the kernel's own.
     """
 
     words: Sequence[str]
@@ -109,6 +117,7 @@ class ServerCommand(NamedTuple):
     folder: str
     search_path: Sequence[str]
     stop_signal: str = "SIGTERM"
+    boot_id: str = ""
 
     def to_json(self) -> bytes:
         return json.dumps(self._asdict()).encode()
@@ -184,6 +193,22 @@ def switch_user(user: str) -> None:
     (PROC / "self/setgroups").write_text("deny")
     (PROC / "self/uid_map").write_text(f"{uid} 0 1")
     (PROC / "self/gid_map").write_text(f"{gid} 0 1")
+
+
+def set_boot_id(boot_id: str) -> None:
+    """Give this process and its future children another boot id.
+
+    The kernel has only one, so another file is mounted over it. libmdbx believes only a file of /proc, and the NIS
+    domain name is one whose text can be chosen for each namespace.
+    """
+    libc = ctypes.CDLL(None, use_errno=True)
+    if (
+        libc.unshare(CLONE_NEWNS | CLONE_NEWUTS) != 0
+        or libc.mount(None, b"/", None, MS_REC | MS_SLAVE, None) != 0  # or the whole machine would see the mount
+        or libc.setdomainname(boot_id.encode(), len(boot_id)) != 0
+        or libc.mount(DOMAIN_NAME.encode(), BOOT_ID.encode(), None, MS_BIND, None) != 0
+    ):
+        raise OSError(ctypes.get_errno(), "the boot id cannot be changed")
 
 
 def give_folder(folder: str, user: str) -> None:
@@ -360,6 +385,8 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
     environment = {**os.environ, **command.environment}
     environment["PATH"] = extend_path(environment.get("PATH", os.defpath), command.search_path)
     try:
+        if command.boot_id:
+            set_boot_id(command.boot_id)
         first = subprocess.Popen(  # noqa: S603 - the system's own command line
             command.words,
             stdin=subprocess.DEVNULL,

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import secrets
 import shutil
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
@@ -110,6 +111,7 @@ class SupervisedNode(ABC):
         exits: Every exit that the harness had not asked for.
         host_folders: The folders of this machine that hold the node's data, disk and logs, as far as they are known.
         clock_environment: Variables that give the programs a clock that can be shifted (`faketime_clocks.py`).
+        boot_id: What its programs read as the boot id since a power failure; "" for the kernel's own.
         watch_s: How often to poll for programs that have exited, in seconds.
     """
 
@@ -138,6 +140,7 @@ class SupervisedNode(ABC):
         self.exits: list[ServerExit] = []
         self.host_folders: Sequence[Path] = ()
         self.clock_environment: Mapping[str, str] = {}
+        self.boot_id = ""
         self._full_disk = ""
         self.system = system
         self._options = options
@@ -180,6 +183,11 @@ class SupervisedNode(ABC):
     async def kill(self, program: str = "") -> None:
         """Kill every process of the programs."""
         await self._end(program, "kill")
+
+    async def power_off(self) -> None:
+        """Kill every program. They start again on a machine that has booted anew."""
+        await self.kill()
+        self.boot_id = _make_boot_id()
 
     async def stop(self, program: str = "") -> bool:
         """Ask the programs to exit, and kill them after a few seconds. Returns whether one had to be killed."""
@@ -468,6 +476,12 @@ class SupervisedNode(ABC):
         if program_exit is None or self._is_declared_normal(program_exit):
             return ""
         return f"{self.name}: {_describe_exit(program, program_exit)}"
+
+
+def _make_boot_id() -> str:
+    """Return a random UUID of version 4, as the kernel does."""
+    digits = secrets.token_hex(16)
+    return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-8{digits[17:20]}-{digits[20:]}"
 
 
 def _describe_exit(program: SupervisedProgram, program_exit: ProgramExit) -> str:

@@ -63,7 +63,7 @@ class DockerDisks:
         """Kill the server, and drop what it had not synced; returns the bytes lost."""
         if node in self._broken:  # else a test write would sync what is about to be lost
             await self.mend_disk(node)
-        await self._nodes[node].kill()
+        await self._nodes[node].power_off()
         return await self._threads.run(self._get_volume(node).lose_power)
 
     def breakages(self) -> frozenset[str]:

@@ -20,6 +20,7 @@ from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError, SetupError
 from splitbrain.harness.environments import server
+from splitbrain.harness.environments.docker import boot
 from splitbrain.harness.environments.docker.containers import (
     NodeContainer,
     ProductContainerSpec,
@@ -289,7 +290,7 @@ class DockerNode(SupervisedNode):
             self._client.api.remove_container(old, force=True, v=True)
         container.id = self._create_container(program, start, start.command, is_lasting=True)
         try:
-            self._client.api.start(container.id)
+            self._start_container(container.id)
         except ENGINE_ERRORS as error:
             title = self.programs[program].title
             raise SetupError(f"{self.name}: {title} cannot be started: {format_error(error)}.") from error
@@ -307,7 +308,7 @@ class DockerNode(SupervisedNode):
             node=self._helper,
             image=image or self._context.image,
             mounts={self.data: self._volume},
-            command=command,
+            command=boot.wait_for_boot(self.boot_id, command) if self.boot_id else command,
             start=start,
             limits=self.containers[program].limits,
             program=program if is_lasting else "",
@@ -319,12 +320,18 @@ class DockerNode(SupervisedNode):
                 f"{self.name}: cannot create the server's container: {format_error(error)}."
             ) from error
 
+    def _start_container(self, container: str) -> None:
+        self._client.api.start(container)
+        if self.boot_id:
+            pid = int(self._client.api.inspect_container(container)["State"]["Pid"])
+            boot.set_boot_id(ContainerOnHost(node=self.name, container=container, pid=pid), self.boot_id)
+
     def _run_once(self, program: str, start: Start, command: Sequence[str], timeout_s: float, image: str = "") -> str:
         """Run one command to completion in a container of its own."""
         api = self._client.api
         container = self._create_container(program, start, command, image=image)
         try:
-            api.start(container)
+            self._start_container(container)
             status = int(api.wait(container, timeout=int(timeout_s))["StatusCode"])
             output = str(api.logs(container).decode(errors="replace"))
         except ENGINE_ERRORS as error:

@@ -32,7 +32,7 @@ class LocalDisks:
         self._volumes = volumes
 
     async def power_off(self, node: str) -> int:
-        await self._nodes[node].kill()
+        await self._nodes[node].power_off()
         power_loss = asyncio.ensure_future(asyncio.to_thread(self._volumes[node].lose_power))
         try:
             return await asyncio.shield(power_loss)

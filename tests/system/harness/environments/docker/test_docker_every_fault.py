@@ -14,6 +14,7 @@ import pytest
 
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
+from splitbrain.harness.environments.server import BOOT_ID
 from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import BreaksDisks, DriftsClocks, LimitsProcesses, LinkShape, ShapesLinks
@@ -170,6 +171,18 @@ def test_power_loss_discards_only_unsynced_data(breakable: Up) -> None:
     left = engine("exec", breakable.container("n1"), "sh", "-c", f"cd {DATA} && cat log other 2>/dev/null || :")
     assert left.rstrip("\0") == "kept"  # the log's length may have been written already, its content not
     breakable.do(breakable.processes.start("n1"))
+
+
+def test_a_node_has_a_new_boot_id_after_a_power_failure_and_not_after_a_kill(breakable: Up) -> None:
+    node = breakable.cluster.by_name["n1"]
+    first = breakable.do(node.run("cat", BOOT_ID))
+    breakable.do(breakable.cluster.disks.power_off("n1"))
+    second = breakable.do(node.run("cat", BOOT_ID))  # in a container of its own
+    assert second != first
+    for _ in range(2):
+        breakable.do(node.restart())
+        breakable.do(wait_for_server(breakable.cluster, "n1"))
+        assert breakable.do(node.run("cat", BOOT_ID)) == second
 
 
 def test_a_disk_becomes_read_only_under_a_program_that_writes(breakable: Up) -> None:

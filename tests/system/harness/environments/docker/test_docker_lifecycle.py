@@ -17,8 +17,9 @@ from splitbrain.harness import cli
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.leftovers import remove_leftovers
+from splitbrain.harness.products import Start
 from tests.support import ROOT
-from tests.support.containers import NODES, Up, engine, made_by, made_for
+from tests.support.containers import NODES, Up, engine, eventually, made_by, made_for
 from tests.support.counting_system import CountingSystem, read_greeting
 
 pytestmark = pytest.mark.docker
@@ -234,3 +235,36 @@ def test_a_server_is_resumed_though_programs_were_just_entering_its_container(up
 
     up.do(scenario())
     assert up.do(read_greeting(up.cluster, "n1")) is not None
+
+
+SAVING_SERVER = """
+import os, signal, time
+def save(*_):
+    if os.fork() == 0:
+        time.sleep(0.5)
+        print("saved", flush=True)
+    os._exit(0)
+signal.signal(signal.SIGTERM, save)
+print("ready", flush=True)
+time.sleep(600)
+"""
+
+
+class BehindShell(CountingSystem):
+    """On SIGTERM, it leaves the saving to a child."""
+
+    def start(self, node, cluster, options):
+        return Start(["sh", "-c", 'python3 -c "$1"; exit $?', "server", SAVING_SERVER])
+
+
+def test_a_stop_reaches_the_server_behind_a_shell_and_waits_for_all_its_processes() -> None:
+    run_id = f"test-stop-{os.getpid()}"
+    server = f"splitbrain-{run_id}-n1-server"
+
+    async def scenario() -> None:
+        async with DockerEnvironment(None).cluster(BehindShell(), ("n1",), {}, run_id) as cluster:
+            assert eventually(lambda: "ready" in engine("logs", server))
+            assert not await cluster.processes.stop("n1")
+            assert engine("logs", server).split() == ["ready", "saved"]
+
+    asyncio.run(scenario())

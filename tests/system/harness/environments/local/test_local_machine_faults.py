@@ -157,6 +157,23 @@ def test_a_power_failure_loses_what_was_not_synced_and_leaves_no_disk_behind() -
 
 
 @pytest.mark.volume
+def test_a_node_has_a_new_boot_id_after_a_power_failure_and_not_after_a_kill() -> None:
+    async def test(cluster: Cluster) -> None:
+        node = cluster.by_name["n1"]
+        first = await node.run("cat", server.BOOT_ID)
+        await cluster.disks.power_off("n1")
+        await node.start()
+        second = await node.run("cat", server.BOOT_ID)
+        assert second != first
+        assert await node.run("stat", "--file-system", "--format=%T", server.BOOT_ID) == "proc\n"
+        await node.restart()
+        assert await node.run("cat", server.BOOT_ID) == second
+        assert await cluster.by_name["n2"].run("cat", server.BOOT_ID) == first
+
+    with_cluster(test, "disks")
+
+
+@pytest.mark.volume
 def test_a_disk_comes_back_although_another_mount_namespace_holds_it() -> None:
     with ledger.Ledger("test-held") as run:
         volume = plan_volumes(run, ["n1"])["n1"]

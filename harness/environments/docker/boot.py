@@ -1,0 +1,38 @@
+"""Gives the containers of a node another boot id after a power failure, in the way of `server.set_boot_id`.
+
+The engine refuses to mount anything over /proc. So the container's command waits until this machine has done that from
+outside. It needs root on the engine's machine, as a power failure does anyway.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from splitbrain.harness.environments.docker.host import ContainerOnHost, run_on_host
+from splitbrain.harness.environments.docker.node_image import TOOLS_FOLDER
+from splitbrain.harness.environments.server import BOOT_ID, DOMAIN_NAME
+
+BUSYBOX: Final = f"{TOOLS_FOLDER}/busybox"
+WAIT_FOR_BOOT: Final = f"""
+until read -r current <{BOOT_ID} && [ "$current" = "$1" ]; do {BUSYBOX} usleep 10000; done
+name=$2
+shift 2
+case $name in */*) exec "$name" "$@" ;; esac
+IFS=:
+for folder in $PATH; do [ -x "$folder/$name" ] && exec -a "$name" "$folder/$name" "$@"; done
+exec "$name" "$@"
+"""
+"""It searches the PATH itself, because busybox would prefer its own commands to those of the image."""
+
+
+def wait_for_boot(boot_id: str, command: Sequence[str]) -> list[str]:
+    """Return a command line that becomes `command` once its container has this boot id."""
+    return [BUSYBOX, "sh", "-c", WAIT_FOR_BOOT, "boot", boot_id, *command]
+
+
+def set_boot_id(container: ContainerOnHost, boot_id: str) -> None:
+    """Give a running container a boot id. Blocks, and raises InfrastructureError if it fails."""
+    nsenter = ["nsenter", "--target", str(container.pid)]
+    run_on_host(container.node, [*nsenter, "--uts", "sh", "-c", f'echo "$1" >{DOMAIN_NAME}', "boot", boot_id])
+    run_on_host(container.node, [*nsenter, "--mount", "--pid", BUSYBOX, "mount", "-o", "bind", DOMAIN_NAME, BOOT_ID])
