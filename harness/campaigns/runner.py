@@ -164,7 +164,7 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
         if folder is not None:
             _index_summary(campaign, folder, result)
         if manifest_folder is not None:
-            manifests.write_manifest(manifest_folder, _complete_manifest(manifest, result))
+            manifests.write_manifest(manifest_folder, _complete_manifest(manifest, campaign, result))
     if result.total.runs and not campaign.night:  # a night's summary writes this page, with its own marks
         overview.refresh(store, after_batch=True)
     return result
@@ -180,9 +180,10 @@ def _index_summary(campaign: Campaign, folder: Run, result: CampaignResult) -> N
     result.made.append(folder.name_in_store)
 
 
-def _complete_manifest(manifest: manifests.Manifest, result: CampaignResult) -> manifests.Manifest:
+def _complete_manifest(manifest: manifests.Manifest, campaign: Campaign, result: CampaignResult) -> manifests.Manifest:
     return msgspec.structs.replace(
         manifest,
+        provisional_codes=campaign.provisional_codes,
         made=tuple(result.made),
         failed_runs=result.total.failed,
         is_complete=result.is_complete and not result.unindexed,

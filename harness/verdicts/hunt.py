@@ -11,6 +11,9 @@ import msgspec
 from splitbrain.harness.base.words import format_count, format_number
 from splitbrain.harness.verdicts.verdict import FAILED
 
+NOT_PROMISED: Final = "not promised"
+NOT_RECOVERED: Final = "not recovered"
+"""The outcomes that only the rounds of a hunt have; see `HuntReport.outcomes`."""
 MUCH_LEFT: Final = 0.25
 """If more than this share of the faults has hardly had its turn, the report suggests a longer hunt."""
 REPEATS: Final = 2
@@ -113,13 +116,15 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         title: "etcd on docker".
         server: The command of the user's own server, without passwords; "" for any other system.
-        outcome: "violation" with a finding; else "harness" if a round failed; else "valid" if half are decided.
+        outcome: "violation" with a finding; else "harness" if a round failed; else "valid" if half are decided and
+            every cluster recovered.
         seed: The seed of the first round; each further round has the next one.
         seconds: How long the search took, without reducing its findings.
         ending: Why it ended, as a sentence; "" if it simply reached its limit.
         ended_at_finding: Whether a finding ended it. What it had not tried yet is then of no interest.
         rounds, decided: How many rounds ended, and how many of them are evidence.
         outcomes: The rounds by outcome. A violation of what the system does not promise counts as "not promised".
+            A round without a finding whose cluster did not serve again after its faults counts as "not recovered".
         operations, faults: Client operations, and faults that took effect, in all rounds.
         first_finding_s: The `found_s` of the first finding; None without one.
         learned: What the hunt found out about the system, as sentences.
@@ -166,11 +171,15 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             failed = sum(self.outcomes.get(outcome, 0) for outcome in FAILED)
             rest = f"; nothing found in {format_count(self.decided, 'decided round')}" if self.decided else ""
             return f"{format_number(failed)} of {format_count(self.rounds, 'round')} failed{rest}"
+        if unrecovered := self.outcomes.get(NOT_RECOVERED):
+            return f"The cluster did not recover in {format_number(unrecovered)} of {format_count(self.rounds, 'round')}"
         if not self.decided:
             return "No round reached a verdict"
         if self.outcome == "untested":
             return f"Only {self.decided} of {format_count(self.rounds, 'round')} reached a verdict"
         nothing = f"Nothing found in {format_count(self.decided, 'decided round')}"
+        if self.decided < self.rounds:
+            nothing += f"; {format_number(self.rounds - self.decided)} more reached no verdict"
         return f"{nothing}; {self.describe_reach()}" if self.faults_noun else nothing
 
     @property

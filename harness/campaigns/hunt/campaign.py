@@ -3,6 +3,9 @@
 It keeps only the first round with each finding, and the first with each reason to prove nothing. All others are only
 counted, so neither memory nor disk use grows with the rounds that find nothing.
 
+The time limit never cuts off a round on a real cluster. Such a round is late mostly because its cluster does not
+recover, which is what a hunt looks for. Each of its phases has a deadline of its own.
+
 On a real cluster, each round uses the results of all finished rounds. A simulated round uses only those of the first
 round, and of the rounds that began at least `LAG` rounds before it. So the same seed gives the same rounds, however
 many run at the same time.
@@ -29,7 +32,7 @@ from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.hunt import single_faults
 from splitbrain.harness.campaigns.hunt.record import make_hunt_record
-from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts, is_new_problem, name_problem
+from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts, is_new_problem, name_outcome, name_problem
 from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
@@ -38,7 +41,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.publishing.records import read_story
 from splitbrain.harness.runs.promises import uses_data_folder
-from splitbrain.harness.verdicts.hunt import Column, HuntCell, HuntFinding, HuntProblem, HuntReport, HuntRow
+from splitbrain.harness.verdicts.hunt import NOT_PROMISED, NOT_RECOVERED, Column, HuntCell, HuntFinding, HuntProblem, HuntReport, HuntRow
 from splitbrain.harness.verdicts.verdict import FAILED, are_enough_decided
 
 DEFAULT_LIMIT_S: Final = 300.0
@@ -48,7 +51,7 @@ LAG: Final = 256
 TWICE_EVERY: Final = 20
 """Every nth simulated round is repeated, to check that the simulation is deterministic."""
 GRACE_S: Final = 3.0
-"""How long after the time limit a round may still end by itself."""
+"""How long after the time limit a simulated round may still end by itself."""
 OVERHEAD_GUESS_S: Final = 6.0
 """What a real round takes besides its main phase, until one has ended."""
 SHORTEST_SHARE: Final = 0.35
@@ -57,7 +60,6 @@ FAILURES_AT_FIRST: Final = 3
 """The hunt gives up if its first rounds all fail: something is wrong with the commands, or with the machine."""
 FAILURES_IN_A_ROW: Final = 20
 """Once a round has worked, it gives up only after this many failed rounds in a row."""
-NOT_PROMISED: Final = "not promised"
 PAGE: Final = "hunt.html"
 
 
@@ -255,7 +257,7 @@ class Hunt(Campaign):
                 return drawn
 
     def is_late(self) -> bool:
-        return self._elapsed_s() > self._limit_s + GRACE_S
+        return self._is_simulated and self._elapsed_s() > self._limit_s + GRACE_S
 
     def _elapsed_s(self) -> float:
         return 0.0 if self._began_ns is None else (clock.monotonic_ns() - self._began_ns) / 1e9
@@ -264,6 +266,8 @@ class Hunt(Campaign):
         hunting = "hunting"
         if self._limit_s < math.inf:
             hunting += f" for {self._limit_s:g} s"
+        if self._elapsed_s() > self._limit_s:
+            return f"the time is up; finishing {format_count(len(self._began_s), 'round')}"
         if not total.runs:
             text = f"{hunting}: the first round is running"
             if not self._is_simulated:
@@ -283,9 +287,10 @@ class Hunt(Campaign):
     # ── results ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def wants_run(self, _case: Round, result: CaseResult[RoundFacts]) -> bool:
-        if result.outcome not in DECIDED:
-            return is_new_problem(result.outcome, result.reason, self._problems)
         facts = result.facts or RoundFacts()
+        outcome = name_outcome(result.outcome, facts)
+        if outcome not in (*DECIDED, NOT_PROMISED):
+            return is_new_problem(outcome, result.reason, self._problems)
         return any(broken.anomaly not in self.findings for broken in facts.broken)
 
     def add(self, case: Round, result: CaseResult[RoundFacts]) -> None:
@@ -295,9 +300,9 @@ class Hunt(Campaign):
         if result.outcome == "valid":
             self._update_overhead(seconds - began_s - case.plan.time_limit_s)
 
-        outcome: str = result.outcome
-        if outcome == "violation" and not facts.broken:
-            outcome = NOT_PROMISED
+        outcome = name_outcome(result.outcome, facts)
+        if outcome == NOT_RECOVERED:
+            self.provisional_codes = ()  # no other shard makes up for it
         self._outcomes[outcome] += 1
         self._operations += facts.operations
         self._faults += facts.faults
@@ -351,11 +356,11 @@ class Hunt(Campaign):
                     cell.findings += 1
 
     def _add_problem(self, case: Round, result: CaseResult[RoundFacts], outcome: str) -> None:
-        name = name_problem(result.outcome, result.reason)
+        name = name_problem(outcome, result.reason)
         earlier = self._problems.get(name)
         if earlier is not None:
             self._problems[name] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
-        elif is_new_problem(result.outcome, result.reason, self._problems):
+        elif is_new_problem(outcome, result.reason, self._problems):
             reason = result.reason
             if outcome == NOT_PROMISED:
                 reason = f"The round broke only guarantees that are not promised with {case.draw.describe()}."
@@ -425,7 +430,7 @@ class Hunt(Campaign):
             rows=self._list_rows(columns),
             faults_noun=faults_noun,
             blind_spots=tuple(self.swarm.describe_blind_spots()),
-            problems=tuple(self._problems.values()),
+            problems=tuple(sorted(self._problems.values(), key=lambda problem: problem.outcome != NOT_RECOVERED)),
             repeated=self._repeated,
             page=str(folder.file(PAGE)),
         )
@@ -458,6 +463,8 @@ class Hunt(Campaign):
             return "violation"
         if any(total.outcomes[outcome] for outcome in FAILED):
             return "harness"
+        if self._outcomes[NOT_RECOVERED]:
+            return "untested"
         return "valid" if are_enough_decided(total.decided, total.runs) else "untested"
 
     def _list_rows(self, columns: Sequence[Column]) -> tuple[HuntRow, ...]:

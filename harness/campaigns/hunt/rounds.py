@@ -11,18 +11,19 @@ from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
-from splitbrain.harness.history.op import INTERRUPTED, Op
+from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, Op
 from splitbrain.harness.history.profile import Profile, learn_profile
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation, PlannedFault
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
-from splitbrain.harness.verdicts.hunt import Column
+from splitbrain.harness.verdicts.hunt import NOT_PROMISED, NOT_RECOVERED, Column
 from splitbrain.harness.verdicts.verdict import FAILED, Anomaly
 
 PROBLEMS_MAX: Final = 10
-"""For how many different reasons a hunt keeps a round that proves nothing."""
+"""For how many different reasons a hunt keeps a round that proves nothing. A cluster that did not recover is kept
+even beyond that."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -73,6 +74,7 @@ class RoundFacts:
         profile, file_operations: What it measured of the system.
         supported: The `f` values that the clients understand; None if they have not said.
         was_false_alarm: Whether it ended early at a violation that the checkers did not confirm.
+        has_recovered: False if the cluster did not serve again after the faults, in whole or in part.
         difference: How the repetition of a simulated round differed; "" if it didn't, or if there was none.
     """
 
@@ -85,6 +87,7 @@ class RoundFacts:
     file_operations: tuple[FileOperation, ...] = ()
     supported: frozenset[str] | None = None
     was_false_alarm: bool = False
+    has_recovered: bool = True
     difference: str = ""
 
 
@@ -127,6 +130,7 @@ class Round(Case[RoundFacts]):
         difference = ""
         if self.twice and outcome not in FAILED:
             difference = _describe_difference(finished, context)
+        why_not_recovered = _explain_failed_recovery(finished, events)
         facts = RoundFacts(
             broken=_find_broken_promises(finished),
             happened=frozenset(effective_faults),
@@ -137,12 +141,15 @@ class Round(Case[RoundFacts]):
             file_operations=finished.file_operations,
             supported=test.system.find_operations(),
             was_false_alarm=was_stopped and outcome != "violation",
+            has_recovered=not why_not_recovered,
             difference=difference,
         )
 
         has_new_anomaly = any(broken.anomaly not in self.known for broken in facts.broken)
-        proves_nothing = outcome not in DECIDED and not finished.result.interrupted
-        has_new_problem = proves_nothing and is_new_problem(outcome, finished.result.reason, self.problems)
+        reason = why_not_recovered or finished.result.reason
+        round_outcome = name_outcome(outcome, facts)
+        proves_nothing = round_outcome not in (*DECIDED, NOT_PROMISED) and not finished.result.interrupted
+        has_new_problem = proves_nothing and is_new_problem(round_outcome, reason, self.problems)
         is_worth_keeping = has_new_anomaly or has_new_problem or outcome in FAILED
         result = context.conclude(finished, facts, is_worth_keeping=is_worth_keeping)
         if facts.broken:
@@ -151,7 +158,28 @@ class Round(Case[RoundFacts]):
             reason = f"Two equal runs differ: {facts.difference}"
             return replace(result, outcome="harness", reason=reason, is_decided=False, is_surprising=False)
         # An allowed anomaly may have hidden a real one, so a round with one does not count as decided.
-        return replace(result, is_decided=outcome == "valid", is_surprising=False)
+        return replace(result, reason=reason, is_decided=round_outcome == "valid", is_surprising=False)
+
+
+def name_outcome(outcome: str, facts: RoundFacts) -> str:
+    """Return what a hunt calls a round whose run had this outcome, as in `HuntReport.outcomes`."""
+    if facts.broken or outcome in FAILED:
+        return outcome
+    if not facts.has_recovered:
+        return NOT_RECOVERED
+    return NOT_PROMISED if outcome == "violation" else outcome
+
+
+def _explain_failed_recovery(finished: FinishedRun, events: Sequence[Op]) -> str:
+    """Say what shows that the cluster did not recover, and what to do; "" if it did, or never got the time."""
+    result = finished.result
+    if result.interrupted or result.outcome in FAILED or all(op.f != FINAL_READS for op in events):
+        return ""
+    for claim in result.claims:
+        for gap in claim.gaps:
+            if claim.name == "recovery" and not gap.is_tolerated:
+                return " ".join(filter(None, (gap.detail, result.truncated, gap.advice)))
+    return ""
 
 
 def name_problem(outcome: str, reason: str) -> str:
@@ -161,7 +189,8 @@ def name_problem(outcome: str, reason: str) -> str:
 
 def is_new_problem(outcome: str, reason: str, known: Collection[str]) -> bool:
     """Whether a round that proves nothing is the first with its reason, and the hunt has room for one more."""
-    return name_problem(outcome, reason) not in known and len(known) < PROBLEMS_MAX
+    has_room = len(known) < PROBLEMS_MAX or outcome == NOT_RECOVERED
+    return has_room and name_problem(outcome, reason) not in known
 
 
 def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:

@@ -15,7 +15,7 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import LAG, Hunt, HuntOptions
-from splitbrain.harness.campaigns.hunt.rounds import BrokenPromise, RoundFacts, describe_effective_crashes
+from splitbrain.harness.campaigns.hunt.rounds import PROBLEMS_MAX, BrokenPromise, RoundFacts, describe_effective_crashes
 from splitbrain.harness.campaigns.options import Shard
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
@@ -255,6 +255,31 @@ def test_the_headline_of_a_hunt_that_fails_names_its_failed_rounds(tmp_path):
     assert report.headline == "1 of 4 rounds failed; nothing found in 3 decided rounds"
 
 
+def test_the_headline_counts_the_rounds_without_a_verdict(tmp_path):
+    untested = CaseResult(outcome="untested", reason="No fault took effect.")
+    report = run_hunt(Hunt(STORE, HuntOptions(rounds=4)), {2: untested}, tmp_path)
+    assert report.outcome == "valid"
+    assert report.headline.startswith("Nothing found in 3 decided rounds; 1 more reached no verdict")
+
+
+@pytest.mark.parametrize("outcome", ["untested", "violation"])
+def test_one_cluster_that_did_not_recover_is_kept_and_the_hunt_is_not_valid(outcome, tmp_path):
+    """Other problems have used up the room by then. The violation is of something that is not promised."""
+    results = {
+        number: CaseResult(outcome="untested", reason="x" * number, is_worth_keeping=True)
+        for number in range(1, PROBLEMS_MAX + 1)
+    }
+    facts = RoundFacts(has_recovered=False)
+    results[30] = CaseResult(outcome=outcome, reason="It is dead.", facts=facts, is_worth_keeping=True)
+    hunt = Hunt(STORE, HuntOptions(rounds=30))
+    report = run_hunt(hunt, results, tmp_path)
+    assert report.outcome == "untested"
+    assert report.headline == "The cluster did not recover in 1 of 30 rounds"
+    assert report.problems[0].round == 30
+    assert (Path(report.problems[0].run) / "plan.json").exists()
+    assert hunt.provisional_codes == ()
+
+
 def test_a_finding_names_only_the_crashes_that_took_effect():
     point = Trigger("rename", file="dump", when="after")
     faults = tuple(PlannedFault(kind=kind, target="all", after=point) for kind in ("kill", "power"))
@@ -289,9 +314,21 @@ def test_no_real_round_begins_that_would_not_end_within_the_time_limit(monkeypat
     lengths = [case.plan.time_limit_s for case in draw_rounds(hunt, take_time)]
     assert 55 < now_s[0] <= 60
     assert lengths[-1] < lengths[0]
-    assert not hunt.is_late()
-    now_s[0] = 64
-    assert hunt.is_late()
+
+
+def test_the_time_limit_cuts_off_simulated_rounds_but_no_real_one(monkeypatch):
+    now_s = [0.0]
+    monkeypatch.setattr(campaign.clock, "monotonic_ns", lambda: round(now_s[0] * 1e9))
+    simulated = Hunt(STORE, HuntOptions(time_limit_s=60))
+    real = Hunt(own_server_fields("db"), HuntOptions(time_limit_s=60))
+    assert simulated.next_case()
+    assert real.next_case()
+    now_s[0] = 62
+    assert not simulated.is_late()
+    now_s[0] = 600
+    assert simulated.is_late()
+    assert not real.is_late()
+    assert real.next_case() is None
 
 
 def test_a_hunt_says_that_it_had_no_time_for_another_round(monkeypatch, tmp_path):
