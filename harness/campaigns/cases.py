@@ -145,6 +145,14 @@ class WorkerContext:
             limit = _search_limit_s(finished.plan)
             return execute(finished.test, Path(folder), [self.watchdog], record=record, processor_limit_s=limit)
 
+    def execute_aside(self, test: Test) -> FinishedRun:
+        """Make another run for comparison, which is not kept. Return it even if it was interrupted."""
+        with tempfile.TemporaryDirectory(prefix=f"{self.run.run_id}-", dir=self.run.path) as folder:
+            try:
+                return execute(test, Path(folder), [self.watchdog])
+            except RunInterrupted as interruption:
+                return interruption.finished
+
     def conclude(
         self, finished: FinishedRun, facts: Facts | None = None, *, is_worth_keeping: bool
     ) -> CaseResult[Facts]:

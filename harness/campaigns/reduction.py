@@ -54,7 +54,7 @@ from splitbrain.harness.shrink.suspects import (
 from splitbrain.harness.verdicts.anomalies import list_anomalies
 from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.story import Story
-from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults
+from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults, read_experiments
 
 REAL_LIMIT_S: Final = 300.0
 SIMULATED_LIMIT_S: Final = 60.0
@@ -154,6 +154,7 @@ def _build_tried(sentences: tuple[str, ...], faults: Sequence[str]) -> Experimen
 
 def _annotate(run: Run, tried: ExperimentResults) -> ReducedFinding:
     """Store what was tried with a run, and write its reports again."""
+    tried = msgspec.structs.replace(tried, instruments=read_experiments(run).instruments)
     run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
     result = run.result()
     return ReducedFinding(run=run, result=result, story=write_reports(run, result))
@@ -288,6 +289,8 @@ def _store_best_trial(trials: _TrialCampaign, store: Path) -> ReducedFinding:
         original_ids = [fault.window.id for fault in best.faults]
         _annotate(trials.finding, _build_tried(sentences, original_ids))
     reduced_run = _copy_run(trials.failing[best], store)
+    instruments = read_experiments(trials.finding).instruments
+    reduced_run.write(EXPERIMENTS_FILE, msgspec.json.encode(ExperimentResults(instruments=instruments)))
     reduced_ids = [fault.fault for fault in reduced_run.result().faults]
     return _annotate(reduced_run, _build_tried(sentences, reduced_ids))
 

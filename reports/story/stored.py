@@ -31,15 +31,17 @@ EXPERIMENTS_FILE: Final = "tried.json"
 
 
 class ExperimentResults(msgspec.Struct, frozen=True, kw_only=True):
-    """What the reduction of a finding has learned by repeating the run. It is stored in EXPERIMENTS_FILE.
+    """What was learned about a finding by repeating its run. It is stored in EXPERIMENTS_FILE.
 
     Attributes:
         sentences: What the experiments showed.
         faults: The ids of the faults that were enough to repeat the failure; None if it was not repeated.
+        instruments: Whether it repeats without the tracer or the library that ran in its servers, in words.
     """
 
     sentences: tuple[str, ...] = ()
     faults: tuple[str, ...] | None = None
+    instruments: str = ""
 
 
 class RunContents(NamedTuple):
@@ -87,12 +89,15 @@ def read_run_contents(
         events += find_seen_leaders(history.fault_events)
         events.sort(key=lambda event: event.time_ns)
 
-    experiments = _read_experiments(run)
+    experiments = read_experiments(run)
+    instruments = experiments.instruments
+    if not instruments and not environment.is_simulated and _was_traced(result):
+        instruments = "The servers ran with strace. It was not repeated without."
     sources = StorySources(
         history=history,
         events=events,
         lost_writes=_read_lost_writes(run, result),
-        tried=experiments.sentences,
+        tried=(*experiments.sentences, instruments) if instruments else experiments.sentences,
         needed_faults=experiments.faults,
     )
     return RunContents(
@@ -123,7 +128,12 @@ def _try_read_history(path: Path) -> tuple[History | None, str]:
         return None, reason
 
 
-def _read_experiments(run: Run) -> ExperimentResults:
+def _was_traced(result: Result) -> bool:
+    return bool(result.plan.get("watch_files")) or any(fault.crash_point for fault in result.faults)
+
+
+def read_experiments(run: Run) -> ExperimentResults:
+    """Read what repetitions of a run showed; nothing if the file is missing or damaged."""
     try:
         return msgspec.json.decode(run.read_optional(EXPERIMENTS_FILE), type=ExperimentResults)
     except msgspec.MsgspecError:

@@ -7,8 +7,11 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, Final
 
+import msgspec
+
 from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError, WorkerContext
+from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck, check_instruments
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, Op
@@ -20,6 +23,7 @@ from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.harness.verdicts.hunt import NOT_PROMISED, NOT_RECOVERED, Column
 from splitbrain.harness.verdicts.verdict import FAILED, Anomaly
+from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults
 
 PROBLEMS_MAX: Final = 10
 """For how many different reasons a hunt keeps a round that proves nothing. A cluster that did not recover is kept
@@ -75,6 +79,7 @@ class RoundFacts:
         supported: The `f` values that the clients understand; None if they have not said.
         was_false_alarm: Whether it ended early at a violation that the checkers did not confirm.
         has_recovered: False if the cluster did not serve again after the faults, in whole or in part.
+        blames_tracer: Whether the servers failed only because they were traced.
         difference: How the repetition of a simulated round differed; "" if it didn't, or if there was none.
     """
 
@@ -88,6 +93,7 @@ class RoundFacts:
     supported: frozenset[str] | None = None
     was_false_alarm: bool = False
     has_recovered: bool = True
+    blames_tracer: bool = False
     difference: str = ""
 
 
@@ -123,6 +129,15 @@ class Round(Case[RoundFacts]):
             facts = RoundFacts(supported=test.system.find_operations())
             return CaseResult(outcome="untested", reason=str(mistake), facts=facts)
 
+        new_anomalies = {broken.anomaly for broken in _find_broken_promises(finished)} - self.known
+        check = InstrumentCheck()
+        if new_anomalies:
+            check = check_instruments(finished, new_anomalies, context)
+        if check.sentence:
+            context.run.write(EXPERIMENTS_FILE, msgspec.json.encode(ExperimentResults(instruments=check.sentence)))
+        if check.blames_tracer:
+            finished = _as_untested(finished, check.sentence)
+
         outcome = finished.result.outcome
         events = finished.history.events if finished.history else ()
         effective_faults = _name_effective_faults(self.plan, events)
@@ -142,6 +157,7 @@ class Round(Case[RoundFacts]):
             supported=test.system.find_operations(),
             was_false_alarm=was_stopped and outcome != "violation",
             has_recovered=not why_not_recovered,
+            blames_tracer=check.blames_tracer,
             difference=difference,
         )
 
@@ -180,6 +196,13 @@ def _explain_failed_recovery(finished: FinishedRun, events: Sequence[Op]) -> str
             if claim.name == "recovery" and not gap.is_tolerated:
                 return " ".join(filter(None, (gap.detail, result.truncated, gap.advice)))
     return ""
+
+
+def _as_untested(finished: FinishedRun, reason: str) -> FinishedRun:
+    result = msgspec.structs.replace(
+        finished.result, outcome="untested", headline="This run proves nothing.", reason=reason
+    )
+    return replace(finished, result=result)
 
 
 def name_problem(outcome: str, reason: str) -> str:

@@ -165,6 +165,7 @@ class Swarm:
         self._crash_points = CrashPointCatalog()
         self._supported = self.test.system.find_operations()
         self._may_stop_early = True
+        self._is_tracer_harmful = False
         self._has_opened_clients = False
         self._undecided: Counter[str] = Counter()
         self._decided_workloads: set[str] = set()
@@ -474,10 +475,13 @@ class Swarm:
             self._has_opened_clients = True
         if facts.supported is not None:
             self._supported = facts.supported
-        if plan.watch_files and facts.operations:
+        if plan.watch_files and facts.operations and not facts.blames_tracer:
             self._crash_points.learn(facts.file_operations, draw.settings)
         if facts.was_false_alarm:
             self._may_stop_early = False
+        if facts.blames_tracer:
+            self._is_tracer_harmful = True
+            self._crash_kinds = []
         if is_decided:
             self._decided_workloads.add(plan.workload)
         else:
@@ -493,6 +497,8 @@ class Swarm:
             if "server" in self.plan.options:
                 reason = "nothing says that the system keeps its data: give your server {data}, or promise durability"
             sentences.append(f"Bugs in recovery from the disk cannot show, because {reason}.")
+        if self._is_tracer_harmful:
+            sentences.append("Not tested: crash points, because the servers fail when they are traced.")
         left_out = [kind for kind in KINDS if kind in self._available and kind not in self.plan.nemesis]
         if left_out:
             sentences.append(f"Not tested: {join_words(left_out)} faults. Add them to --nemesis.")

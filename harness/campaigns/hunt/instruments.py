@@ -1,0 +1,108 @@
+"""Repeats a round's finding without the instruments that ran inside its servers, because these can break a program.
+
+LeakSanitizer, for example, fails under a tracer. But a finding that does not repeat may also be rare, or need its crash
+point. So the tracer is blamed only if no guarantee was broken, and the servers fail again with the tracer alone.
+"""
+
+from __future__ import annotations
+
+import platform
+from collections.abc import Collection
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from splitbrain.harness.base.words import join_words
+from splitbrain.harness.campaigns.cases import WorkerContext
+from splitbrain.harness.environments.clock_methods import uses_faketime
+from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import THERE, PlannedFault
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.verdicts.verdict import FAILED
+
+TRACER: Final = "strace"
+FAKETIME: Final = "libfaketime"
+BREAKS_SERVERS: Final = f"The servers fail under {TRACER}, which looks for crash points, and not without it."
+
+
+class InstrumentCheck(NamedTuple):
+    """What the repetitions showed.
+
+    Attributes:
+        sentence: For the story; "" if the run had no instrument.
+        blames_tracer: Whether the finding is the tracer's doing.
+    """
+
+    sentence: str = ""
+    blames_tracer: bool = False
+
+
+def check_instruments(finished: FinishedRun, anomalies: Collection[str], context: WorkerContext) -> InstrumentCheck:
+    """Find out, with at most two more runs, whether any anomaly of these names repeats without instruments."""
+    if finished.test.environment.is_simulated:
+        return InstrumentCheck()
+    instruments = []
+    plain = finished.plan
+    if plain.traces_files:
+        instruments.append(TRACER)
+        plain = without_tracer(plain)
+    if any(map(_shifts_clocks, plain.nemesis)) and uses_faketime(plain.options, platform.machine()):
+        instruments.append(FAKETIME)
+        plain = without_faketime(plain)
+    if not instruments:
+        return InstrumentCheck()
+
+    def repeats(plan: Plan) -> bool | None:
+        """None means that there was no run, or that it did not reach its end."""
+        if finished.result.interrupted or context.cut_off_by:
+            return None
+        again = context.execute_aside(resolve(plan, base_image=finished.test.base_image))
+        if any(anomaly.name in anomalies for anomaly in again.anomalies()):
+            return True
+        return None if again.result.interrupted or again.result.outcome in FAILED else False
+
+    names = join_words(instruments)
+    repeats_without = repeats(plain)
+    if repeats_without is None:
+        return InstrumentCheck(f"The servers ran with {names}. No run without was completed.")
+    if repeats_without:
+        return InstrumentCheck(f"The servers ran with {names}. It repeats without.")
+    if TRACER in instruments and _have_only_servers_failed(finished) and repeats(replace(plain, watch_files=True)):
+        return InstrumentCheck(BREAKS_SERVERS, blames_tracer=True)
+    sentence = f"The servers ran with {names}. It did not repeat in one run without"
+    if plain.faults != finished.plan.faults or plain.nemesis != finished.plan.nemesis:
+        sentence += ", which lacked the crash points or clock faults that need it"
+    return InstrumentCheck(f"{sentence}.")
+
+
+def without_tracer(plan: Plan) -> Plan:
+    """Return the plan with a fault at a fixed time in place of each crash point."""
+    faults = None if plan.faults is None else tuple(map(_without_crash_point, plan.faults))
+    return replace(plan, faults=faults, watch_files=False)
+
+
+def without_faketime(plan: Plan) -> Plan:
+    """Return the plan without its clock faults, and without the episodes that have one."""
+    if plan.faults is None:
+        return replace(plan, nemesis=tuple(kind for kind in plan.nemesis if not _shifts_clocks(kind)))
+    episodes = {fault.episode for fault in plan.faults if _shifts_clocks(fault.kind)} - {""}
+    faults = [fault for fault in plan.faults if not _shifts_clocks(fault.kind) and fault.episode not in episodes]
+    return replace(plan, faults=tuple(faults))
+
+
+def _without_crash_point(fault: PlannedFault) -> PlannedFault:
+    if fault.after is None or not fault.after.is_file_call:
+        return fault
+    return replace(fault, after=None, target="one" if fault.target == THERE else fault.target)
+
+
+def _shifts_clocks(kind: str) -> bool:
+    return "clocks" in find_fault(kind).needs
+
+
+def _have_only_servers_failed(finished: FinishedRun) -> bool:
+    """Whether the run broke no guarantee about data, which no tracer could excuse."""
+    malfunctions = {verdict.checker for verdict in finished.malfunctions()}
+    return all(verdict.checker in malfunctions for verdict in finished.result.verdicts if verdict.answer == "invalid")

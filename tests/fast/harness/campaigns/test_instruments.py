@@ -1,0 +1,60 @@
+"""A finding that was made under an instrument says whether it repeats without, and only a proof blames the tracer."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace as Stub
+
+import pytest
+
+from splitbrain.harness.campaigns.hunt import instruments
+from splitbrain.harness.campaigns.hunt.instruments import check_instruments, without_faketime, without_tracer
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import THERE, PlannedFault, Trigger
+
+CRASH = PlannedFault(kind="kill", target=THERE, at_s=1.0, duration_s=0.5, after=Trigger(event="rename", file="dump"))
+TRACED = Plan(on="local", faults=(CRASH,))
+
+
+def finish(plan: Plan, checker: str) -> Stub:
+    """A run in which this checker found an anomaly; a valid one for "", and one that was cut short for "cut"."""
+    verdicts = [] if checker in ("", "cut") else [Stub(checker=checker, answer="invalid")]
+    return Stub(
+        plan=plan,
+        test=Stub(environment=Stub(is_simulated=False), base_image=None),
+        result=Stub(outcome="violation" if verdicts else "valid", verdicts=verdicts, interrupted=checker == "cut"),
+        anomalies=lambda: [Stub(name="found") for _ in verdicts],
+        malfunctions=lambda: verdicts if checker == "servers" else [],
+    )
+
+
+@pytest.mark.parametrize(
+    ("first", "untraced", "traced", "words", "blames_tracer"),
+    [
+        ("servers", "servers", "servers", "It repeats without", False),
+        ("servers", "", "servers", "fail under strace", True),
+        ("servers", "", "", "did not repeat", False),  # it needs the crash point
+        ("durability", "", "durability", "did not repeat", False),
+        ("servers", "cut", "servers", "No run without was completed", False),
+    ],
+)
+def test_the_tracer_is_blamed_only_for_servers_that_fail_with_it_and_not_without(
+    first: str, untraced: str, traced: str, words: str, blames_tracer: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(instruments, "resolve", lambda plan, base_image: plan)
+    context = Stub(cut_off_by="", execute_aside=lambda plan: finish(plan, traced if plan.traces_files else untraced))
+    check = check_instruments(finish(TRACED, first), {"found"}, context)
+    assert words in check.sentence
+    assert check.blames_tracer == blames_tracer
+
+
+def test_a_run_without_instruments_is_not_repeated() -> None:
+    assert check_instruments(finish(Plan(on="local"), "servers"), {"found"}, None).sentence == ""
+
+
+def test_without_the_tracer_a_crash_point_becomes_a_crash_at_its_time() -> None:
+    assert without_tracer(TRACED).faults == (PlannedFault(kind="kill", target="one", at_s=1.0, duration_s=0.5),)
+
+
+def test_without_libfaketime_an_episode_with_a_clock_fault_is_left_out_whole() -> None:
+    episode = tuple(PlannedFault(kind=kind, episode="clock-in-cut#1") for kind in ("partition", "clock"))
+    assert without_faketime(Plan(faults=(*episode, CRASH))).nemesis == ("kill",)
