@@ -266,4 +266,5 @@ DEFRAGMENT = sb.product_fault(
     product="etcd",
     summary="members defragment their database",
     inject=Etcd.defragment,
+    real_event="An operator runs `etcdctl defrag`.",
 )

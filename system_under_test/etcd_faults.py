@@ -61,4 +61,5 @@ DEFRAGMENT_CRASH = sb.product_fault(
     summary="a member is killed while it defragments",
     inject=crash_defragmentation,
     effect="restarts",
+    real_event="A member crashes during `etcdctl defrag`.",
 )

@@ -127,4 +127,5 @@ PAUSE_LOCK_HOLDER = dataclasses.replace(
     needs={*PAUSE.needs, f"system {LOCK.name}"},
     target="leader:holder",
     noun="",  # reports call it by its name
+    real_event="A client stalls while it holds a lock, in a long garbage collection.",
 )

@@ -87,4 +87,5 @@ LAST_REPLICA = FaultKind(
     target="leader",
     effect="kills",
     verbs=Verbs(start=("is cut off and then killed", "are cut off and then killed"), end=STARTS_AGAIN),
+    real_event="A leader loses touch with its followers, and then crashes.",
 )

@@ -269,6 +269,11 @@ def describe_faults() -> Blocks:
             rows.append([f"`{name}`", f"[{kind.system}](systems.md#{kind.system})", *list_fault_cells(kind)])
     yield format_table(["fault", "system", *FAULT_COLUMNS], rows)
 
+    yield "## Real events"
+    yield "A fault should do to a server what the real event does, and nothing more. These are the known differences."
+    rows = [[f"`{name}`", escape(kind.real_event), escape(kind.differs)] for name, kind in usable_faults().items()]
+    yield format_table(["fault", "the real event", "where ours differs"], rows)
+
     yield "## Facts"
     yield "Checkers and reports know a fault only by its facts, and never by its name."
     facts = inspect.getdoc(FaultFacts) or ""

@@ -281,18 +281,28 @@ def format_offsets(offsets: Offsets) -> str:
 
 _clock_fault = partial(FaultKind, needs={"clocks"}, slot="clock", effect="shifts clocks")
 
-CLOCK: Final = _clock_fault("let wall clocks jump", make=Jump, noun="clock jump")
+CLOCK: Final = _clock_fault(
+    "let wall clocks jump",
+    make=Jump,
+    noun="clock jump",
+    real_event="NTP or an operator sets the clock.",
+    differs="Only the server's processes see it. The times of files and the kernel's timers stay right.",
+)
 CLOCK_DRIFT: Final = _clock_fault(
     "let wall clocks run fast or slow",
     needs={"clocks", "rates"},
     make=partial(WrongRate, freezes=False),
     verbs=Verbs(start=("has a drifting clock", "have drifting clocks"), end=HAS_THE_RIGHT_TIME),
+    real_event="A clock runs fast or slow.",
+    differs="The drift is far larger than that of real hardware, so that it matters within seconds.",
 )
 CLOCK_FREEZE: Final = _clock_fault(
     "let wall clocks stand still",
     needs={"clocks", "rates"},
     make=partial(WrongRate, freezes=True),
     verbs=Verbs(start=("has its clock stopped", "have their clocks stopped"), end=HAS_THE_RIGHT_TIME),
+    real_event="The clock source of a virtual machine gets stuck.",
+    differs="Only the server's processes see it, and the kernel's timers go on.",
 )
 CLOCK_STROBE: Final = _clock_fault(
     "let wall clocks jump back and forth",
@@ -300,4 +310,6 @@ CLOCK_STROBE: Final = _clock_fault(
     verbs=Verbs(
         start=("has its clock set back and forth", "have their clocks set back and forth"), end=HAS_THE_RIGHT_TIME
     ),
+    real_event="Two time services disagree, and set the clock in turn.",
+    differs="It jumps far more often, and only for the server's processes.",
 )

@@ -118,7 +118,7 @@ def nodes_to_damage(nodes: Sequence[str], seed: int) -> tuple[str, ...]:
     return tuple(sorted(minority))
 
 
-def _disk_fault(summary: str, breakage: str, damage: Damage) -> FaultKind:
+def _disk_fault(summary: str, breakage: str, damage: Damage, real_event: str, differs: str) -> FaultKind:
     return FaultKind(
         summary,
         needs=NEEDS,
@@ -126,15 +126,53 @@ def _disk_fault(summary: str, breakage: str, damage: Damage) -> FaultKind:
         holds=True,
         uses={f"disk {breakage}"},
         damage=damage,
+        real_event=real_event,
+        differs=differs,
     )
 
 
-DISK_FULL: Final = _disk_fault("fill disks", "full", damage="while active")
-DISK_READ_ONLY: Final = _disk_fault("make disks refuse writes", "read-only", damage="while active")
-DISK_SLOW: Final = _disk_fault("make disks slow", "slow", damage="while active")
-DISK_HUNG: Final = _disk_fault("make disks answer nothing", "hung", damage="while active")
-DISK_ERROR: Final = _disk_fault("make fsync fail", "error", damage="permanent")
-DISK_LYING_FSYNC: Final = _disk_fault("make fsync do nothing", "lying-fsync", damage="permanent")
+DISK_FULL: Final = _disk_fault(
+    "fill disks",
+    "full",
+    damage="while active",
+    real_event="Something else fills the disk.",
+    differs="Only the data folder is affected, not the logs or /tmp.",
+)
+DISK_READ_ONLY: Final = _disk_fault(
+    "make disks refuse writes",
+    "read-only",
+    damage="while active",
+    real_event="After an error, the kernel makes a file system read-only.",
+    differs="To end it, the harness may have to kill the server and mount the disk again.",
+)
+DISK_SLOW: Final = _disk_fault(
+    "make disks slow",
+    "slow",
+    damage="while active",
+    real_event="A disk is overloaded or failing, or a cloud volume is throttled.",
+    differs="The bandwidth is limited evenly, and only for the server.",
+)
+DISK_HUNG: Final = _disk_fault(
+    "make disks answer nothing",
+    "hung",
+    damage="while active",
+    real_event="A disk or a network volume stops answering.",
+    differs="The file system is frozen: writes hang, but reads still work.",
+)
+DISK_ERROR: Final = _disk_fault(
+    "make fsync fail",
+    "error",
+    damage="permanent",
+    real_event="A disk cannot write, and fsync reports EIO.",
+    differs=("The data stays in the page cache, while Linux may drop it. Real servers run under strace meanwhile."),
+)
+DISK_LYING_FSYNC: Final = _disk_fault(
+    "make fsync do nothing",
+    "lying-fsync",
+    damage="permanent",
+    real_event="A disk confirms writes that are only in its volatile cache.",
+    differs="Nothing is lost unless the power fails too. Real servers run under strace meanwhile.",
+)
 CORRUPT: Final = FaultKind(
     "truncate files or flip bits in them",
     needs=NEEDS,
@@ -144,4 +182,6 @@ CORRUPT: Final = FaultKind(
     damage="permanent",
     noun="file corruption",
     verbs=Verbs(start=("is killed and has a file damaged", "are killed and have files damaged"), end=STARTS_AGAIN),
+    real_event="Bits rot on a disk, or a file system loses the end of a file.",
+    differs=("The server is killed first, and finds the damage when it starts. Only a minority of nodes is ever hit."),
 )

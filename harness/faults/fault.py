@@ -146,6 +146,8 @@ class FaultKind:
             a breakage, as in "disk full".
         is_instant: Whether it is a plain kill, power failure or cut, which the simulation can inject inside the very
             call that triggers it.
+        real_event: What it stands for in production, as a sentence.
+        differs: Where the injected fault does more or less than that; "" if no difference is known.
         effect, damage, loses_unsynced, noun, verbs: What checkers and reports know of it; see `FaultFacts`.
 
     Raises:
@@ -166,6 +168,8 @@ class FaultKind:
     loses_unsynced: bool = False
     noun: str = ""
     verbs: Verbs | None = None
+    real_event: str = ""
+    differs: str = ""
 
     def __post_init__(self) -> None:
         try:

@@ -347,19 +347,61 @@ def format_round_trips(measured: Mapping[Cut, RoundTrips]) -> str:
     return "; ".join(texts)
 
 
-def _shaping_kind(summary: str, field: str) -> FaultKind:
+ONLY_BETWEEN_NODES: Final = "Only packets between nodes are affected, not those of clients."
+
+
+def _shaping_kind(summary: str, field: str, real_event: str, differs: str = ONLY_BETWEEN_NODES) -> FaultKind:
     return FaultKind(
-        summary, needs={"net", "shapes"}, make=partial(ShapedLinks, field=field), slot="shape", effect="degrades"
+        summary,
+        needs={"net", "shapes"},
+        make=partial(ShapedLinks, field=field),
+        slot="shape",
+        effect="degrades",
+        real_event=real_event,
+        differs=differs,
     )
 
 
-PACKET: Final = _shaping_kind("disturb packets in one or two ways, drawn at random", field="")
-LATENCY: Final = _shaping_kind("delay packets", field="delay_ms")
-LOSS: Final = _shaping_kind("lose packets", field="loss")
-BANDWIDTH: Final = _shaping_kind("limit the bandwidth of links", field="rate_kbit")
-PACKET_REORDER: Final = _shaping_kind("let packets overtake others", field="reorder")
-PACKET_DUPLICATE: Final = _shaping_kind("deliver packets twice", field="duplicate")
-PACKET_CORRUPT: Final = _shaping_kind("damage packets on their way", field="corrupt")
+PACKET: Final = _shaping_kind(
+    "disturb packets in one or two ways, drawn at random",
+    field="",
+    real_event="A link is overloaded or faulty.",
+)
+LATENCY: Final = _shaping_kind(
+    "delay packets",
+    field="delay_ms",
+    real_event="Packets take a longer route, or wait in full queues.",
+)
+LOSS: Final = _shaping_kind(
+    "lose packets",
+    field="loss",
+    real_event="A congested or faulty link drops some packets.",
+    differs="Only packets between nodes are affected, not those of clients. Real losses often come in bursts.",
+)
+BANDWIDTH: Final = _shaping_kind(
+    "limit the bandwidth of links",
+    field="rate_kbit",
+    real_event="Other traffic takes most of a link.",
+)
+PACKET_REORDER: Final = _shaping_kind(
+    "let packets overtake others",
+    field="reorder",
+    real_event="Packets take routes of different lengths.",
+)
+PACKET_DUPLICATE: Final = _shaping_kind(
+    "deliver packets twice",
+    field="duplicate",
+    real_event="A loop or a retransmission below IP delivers packets twice.",
+)
+PACKET_CORRUPT: Final = _shaping_kind(
+    "damage packets on their way",
+    field="corrupt",
+    real_event="Faulty hardware flips bits in packets.",
+    differs=(
+        "Only packets between nodes are affected, not those of clients. Checksums are not adjusted, so"
+        " TCP drops the packets."
+    ),
+)
 HELD_BACK: Final = Verbs(
     start=("has its messages held back", "have their messages held back"),
     end=("has its messages delivered", "have their messages delivered"),
@@ -371,6 +413,8 @@ CLOG: Final = FaultKind(
     slot="cut",
     effect="cuts",
     verbs=HELD_BACK,
+    real_event="A switch or a virtual network stalls, and then empties its buffers.",
+    differs="Only packets between nodes are affected, not those of clients.",
 )
 SWIZZLE: Final = FaultKind(
     "clog the links of one node after another, and release them in another order",
@@ -379,4 +423,6 @@ SWIZZLE: Final = FaultKind(
     slot="cut",
     effect="cuts",
     verbs=HELD_BACK,
+    real_event="Several links stall, and recover in another order.",
+    differs="Only packets between nodes are affected, not those of clients.",
 )

@@ -131,7 +131,13 @@ def _prove_lifted(text: str, limits: Limits, name: str) -> Evidence:
 
 
 CPU: Final = FaultKind(
-    "limit nodes to a share of a core", needs={"processes", "limits"}, make=SlowCpu, slot="cpu", hits_programs=True
+    "limit nodes to a share of a core",
+    needs={"processes", "limits"},
+    make=SlowCpu,
+    slot="cpu",
+    hits_programs=True,
+    real_event="Other work takes the processor, or a container reaches its quota.",
+    differs="Only the servers are slowed, not the kernel's work for them.",
 )
 MEMORY: Final = FaultKind(
     "leave nodes little memory",
@@ -141,6 +147,8 @@ MEMORY: Final = FaultKind(
     hits_programs=True,
     uses={"memory limit"},
     damage="while active",
+    real_event="A container reaches its memory limit.",
+    differs="The kernel kills a process that needs more. No allocation fails, and nothing is swapped.",
 )
 FREEZE: Final = FaultKind(
     "stop everything on a node",
@@ -150,4 +158,6 @@ FREEZE: Final = FaultKind(
     effect="pauses",
     noun="freeze",
     verbs=Verbs(start=("is frozen", "are frozen"), end=RESUMES),
+    real_event="A hypervisor suspends or migrates a virtual machine.",
+    differs="Clocks go on meanwhile. It exists only in the simulation.",
 )

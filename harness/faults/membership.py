@@ -75,4 +75,6 @@ MEMBERSHIP: Final = FaultKind(
     slot="members",
     damage="while recovering",  # a server that is started to join again may still learn of its removal
     noun="membership change",
+    real_event="An operator removes a node, and later adds it again.",
+    differs="The node keeps its name and its address.",
 )

@@ -228,6 +228,8 @@ PARTITION: Final = FaultKind(
     is_instant=True,
     effect="cuts",
     noun="partition",
+    real_event="A switch, a route or a firewall silently drops packets.",
+    differs="Clients still reach every node. No interface goes down, and no ICMP error is sent.",
 )
 RESET: Final = FaultKind(
     "reset connections between nodes",
@@ -237,6 +239,8 @@ RESET: Final = FaultKind(
     effect="cuts",
     noun="connection reset",
     verbs=Verbs(start=("has connections reset", "have connections reset"), end=CONNECTS_AGAIN),
+    real_event="A firewall or a proxy has lost its state, and resets connections.",
+    differs="Clients still reach every node.",
 )
 PORT: Final = FaultKind(
     "cut only the port of the servers",
@@ -245,4 +249,6 @@ PORT: Final = FaultKind(
     slot="cut",
     effect="cuts",
     verbs=Verbs(start=("has its server's port cut off", "have their servers' ports cut off"), end=CONNECTS_AGAIN),
+    real_event="A wrong firewall rule blocks one port.",
+    differs="Clients still reach every node.",
 )

@@ -192,9 +192,24 @@ def _pause(context: FaultContext) -> Silenced:
 
 _process_fault = partial(FaultKind, needs={"processes"}, holds=True, hits_programs=True)
 
-KILL: Final = _process_fault("kill servers, then start them", make=_kill, is_instant=True, effect="kills", noun="kill")
+KILL: Final = _process_fault(
+    "kill servers, then start them",
+    make=_kill,
+    is_instant=True,
+    effect="kills",
+    noun="kill",
+    real_event="A server crashes, or is killed with SIGKILL. Its machine and the page cache survive.",
+    differs="All its processes die, while a real crash may leave some behind.",
+)
 PAUSE: Final = _process_fault(
-    "pause servers (SIGSTOP), then let them continue", make=_pause, effect="pauses", noun="pause"
+    "pause servers (SIGSTOP), then let them continue",
+    make=_pause,
+    effect="pauses",
+    noun="pause",
+    real_event="A server stalls, in a long garbage collection or while it swaps.",
+    differs=(
+        "All its threads stand still. On local and ssh it gets SIGCONT afterwards, which can interrupt a system call."
+    ),
 )
 STOP: Final = _process_fault(
     "ask servers to end (SIGTERM), then start them",
@@ -203,19 +218,35 @@ STOP: Final = _process_fault(
     effect="kills",
     noun="graceful stop",
     verbs=Verbs(start=("is stopped", "are stopped"), end=STARTS_AGAIN),
+    real_event="An operator or a service manager stops a server, and kills it if that takes too long.",
+    differs=(
+        "Only the server gets the signal at first, while systemd sends it to all processes at once. The"
+        " simulation has no signals, and kills."
+    ),
 )
-RESTART: Final = _process_fault("kill servers and start them at once", make=Restart, effect="restarts", noun="restart")
+RESTART: Final = _process_fault(
+    "kill servers and start them at once",
+    make=Restart,
+    effect="restarts",
+    noun="restart",
+    real_event="A server crashes, and its supervisor starts it again.",
+    differs="There is no delay before the start.",
+)
 ROLLING_RESTART: Final = _process_fault(
     "restart servers one after another",
     make=partial(RepeatedRestart, all_at_once=False),
     effect="restarts",
     noun="rolling restart",
+    real_event="A deployment replaces one server after another.",
+    differs="Servers are killed, not stopped, and the next one does not wait until the last is ready.",
 )
 CRASH_LOOP: Final = _process_fault(
     "restart servers again and again",
     make=partial(RepeatedRestart, all_at_once=True),
     effect="restarts",
     noun="crash loop",
+    real_event="A server crashes soon after each start.",
+    differs="The pauses do not grow, as those of most supervisors do.",
 )
 POWER: Final = FaultKind(
     "cut the power: data that was never fsynced is lost",
@@ -227,4 +258,11 @@ POWER: Final = FaultKind(
     loses_unsynced=True,
     noun="power failure",
     verbs=Verbs(start=("loses power", "lose power"), end=STARTS_AGAIN),
+    real_event="A machine loses power and boots again. It has a new boot id, and has lost what was not synced.",
+    differs=(
+        "Only the data folder loses anything; /tmp stays, and on local also /dev/shm. The uptime and"
+        " monotonic clocks go on. On real nodes the kernel still closes the server's connections, so peers"
+        " notice at once,"
+        " and the loss is not made to tear or reorder writes."
+    ),
 )

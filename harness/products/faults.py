@@ -29,6 +29,8 @@ def product_fault(
     target: str = "",
     effect: Effect = "other",
     damage: Damage = "none",
+    real_event: str = "",
+    differs: str = "",
 ) -> FaultKind:
     """Define a fault that calls a product's own code for each target node.
 
@@ -41,6 +43,7 @@ def product_fault(
         target: Which nodes it hits, as for `--target`; "" leaves that to the user.
         isolated: Whether the nodes are cut off from all others meanwhile, from before `inject` until before `lift`.
         effect, damage: What it does to the servers, and whether they may exit because of it; see `FaultFacts`.
+        real_event, differs: As in `FaultKind`.
     """
     needs = {f"system {product}"}
     if isolated:
@@ -58,13 +61,25 @@ def product_fault(
         target=target,
         effect=effect,
         damage=damage,
+        real_event=real_event,
+        differs=differs,
     )
 
 
 def fail_over_fault(product: str, promote: Callable[..., Any], rejoin: Callable[..., Any]) -> FaultKind:
     """Define the fail-over of a `product`: cut off the primary and call `promote`; later heal, and call `rejoin`."""
     summary = "the primary is cut off, and a standby promoted"
-    return product_fault(product, summary, promote, rejoin, isolated=True, target="leader", effect="fails over")
+    return product_fault(
+        product,
+        summary,
+        promote,
+        rejoin,
+        isolated=True,
+        target="leader",
+        effect="fails over",
+        real_event="The primary becomes unreachable, and an operator or a manager promotes a standby.",
+        differs="The old primary is not fenced: clients still reach it.",
+    )
 
 
 class Command:

@@ -172,7 +172,9 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             rest = f"; nothing found in {format_count(self.decided, 'decided round')}" if self.decided else ""
             return f"{format_number(failed)} of {format_count(self.rounds, 'round')} failed{rest}"
         if unrecovered := self.outcomes.get(NOT_RECOVERED):
-            return f"The cluster did not recover in {format_number(unrecovered)} of {format_count(self.rounds, 'round')}"
+            return (
+                f"The cluster did not recover in {format_number(unrecovered)} of {format_count(self.rounds, 'round')}"
+            )
         if not self.decided:
             return "No round reached a verdict"
         if self.outcome == "untested":

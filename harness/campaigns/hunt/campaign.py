@@ -41,7 +41,16 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.publishing.records import read_story
 from splitbrain.harness.runs.promises import uses_data_folder
-from splitbrain.harness.verdicts.hunt import NOT_PROMISED, NOT_RECOVERED, Column, HuntCell, HuntFinding, HuntProblem, HuntReport, HuntRow
+from splitbrain.harness.verdicts.hunt import (
+    NOT_PROMISED,
+    NOT_RECOVERED,
+    Column,
+    HuntCell,
+    HuntFinding,
+    HuntProblem,
+    HuntReport,
+    HuntRow,
+)
 from splitbrain.harness.verdicts.verdict import FAILED, are_enough_decided
 
 DEFAULT_LIMIT_S: Final = 300.0

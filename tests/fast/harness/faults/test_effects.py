@@ -474,3 +474,7 @@ def test_a_disk_fault_is_proven_only_where_the_server_uses_a_file(kind: str) -> 
     if kind == "corrupt":
         assert start.value["detail"].endswith(" wal/log")
         assert start.value["evidence"].endswith("the server had this file open, or had written it")
+
+
+def test_every_kind_of_fault_says_which_real_event_it_stands_for() -> None:
+    assert [name for name, kind in general_faults().items() if not kind.real_event or not kind.differs] == []
