@@ -193,7 +193,7 @@ class Etcd(sb.KeyValue, sb.Elastic):
 
     ports = {"client": 2379, "peer": 2380}
     # A follower calls an election after one to two seconds of silence, and a split vote needs a second round.
-    patience = sb.Patience(start_s=30, elect_s=4, recover_s=15)
+    lifecycle = sb.Lifecycle(start_s=30, elect_s=4, recover_s=15, are_estimates=True)
     events = {
         "elected": "became leader at term",
         "deposed": "stepped down|lost leader",

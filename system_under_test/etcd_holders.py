@@ -62,7 +62,7 @@ class EtcdLock(Etcd):
 
     ports = {**Etcd.ports, "holder": 8080}
     # A new holder has to wait for the old lease to run out, and perhaps for an election of etcd before that.
-    patience = sb.Patience(start_s=60, elect_s=8, recover_s=30)
+    lifecycle = sb.Lifecycle(start_s=60, elect_s=8, recover_s=30, are_estimates=True)
     events = {
         "elected": "acquired the lease",
         "deposed": "lost the lease",

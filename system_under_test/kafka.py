@@ -213,7 +213,13 @@ class Kafka(sb.System):
     executables = ["java", f"{LIBRARIES}/kafka_*.jar"]
 
     ports = PORTS
-    patience = sb.Patience(start_s=180, elect_s=8, recover_s=120)
+    lifecycle = sb.Lifecycle(
+        start_s=180,
+        elect_s=8,
+        recover_s=120,
+        are_estimates=True,
+        crash_log=r"Encountered fatal fault|Exiting Kafka due to fatal exception|OutOfMemoryError",
+    )
     defaults = {
         "workload": "kafka",
         "rate": 50.0,
@@ -228,7 +234,6 @@ class Kafka(sb.System):
         "following": rf"Follower {TOPIC}-0 starts at leader epoch (?P<generation>\d+)",
         "up": "Kafka Server started",
     }
-    crash_log = r"Encountered fatal fault|Exiting Kafka due to fatal exception|OutOfMemoryError"
 
     options = OPTIONS
     operations = frozenset({"send", "txn", "poll", "assign", "subscribe", "drain", "commit", "committed"})

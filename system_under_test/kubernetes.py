@@ -221,9 +221,14 @@ class Kubernetes(sb.KeyValue):
 
     ports = {"client": 6443, "etcd": 2379, "peer": 2380}
     # An API server needs about four seconds of processor time to start.
-    patience = sb.Patience(start_s=300, elect_s=5, recover_s=45)
+    lifecycle = sb.Lifecycle(
+        start_s=300,
+        elect_s=5,
+        recover_s=45,
+        are_estimates=True,
+        harmless_log="panicked: false",  # after a client has given up
+    )
     has_lease = True
-    healthy_log = "panicked: false"  # after a client has given up
     events = {
         **etcd.Etcd.events,
         "acquired": "uccessfully acquired lease",

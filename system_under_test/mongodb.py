@@ -175,8 +175,13 @@ class Mongodb(sb.KeyValue):
     executables = ["mongod"]
 
     ports = {"client": 27017}
-    patience = sb.Patience(start_s=120, elect_s=6, recover_s=30)
-    crash_log = r'"s":"F"'  # the severity "fatal"
+    lifecycle = sb.Lifecycle(
+        start_s=120,
+        elect_s=6,
+        recover_s=30,
+        are_estimates=True,
+        crash_log=r'"s":"F"',  # the severity "fatal"
+    )
     events = {
         "up": '"Waiting for connections"',
         "elected": r'"Election succeeded, assuming primary role","attr":\{"term":(?P<generation>\d+)',

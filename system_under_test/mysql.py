@@ -106,7 +106,9 @@ class SemiSynchronous(family.MysqlClients):
     applied: str
 
     ports = {"client": 3306}
-    patience = sb.Patience(start_s=300, elect_s=10, recover_s=60, elects=False)
+    lifecycle = sb.Lifecycle(
+        start_s=300, elect_s=10, recover_s=60, elects=False, are_estimates=True, crash_log=family.CRASH_LOG
+    )
     defaults = {"interval_s": 6.0}  # nothing replaces a killed primary, which takes seconds to recover
     events = {
         "up": "ready for connections",

@@ -16,6 +16,7 @@ from splitbrain.harness.products.sql import INSERT, LEVELS
 OPERATOR_S = 30
 """How long an operator waits for one step, as in a fail-over."""
 POLL_S = 0.2
+CRASH_LOG = r"got signal \d+"
 UNREPLICATED = "SET sql_log_bin = OFF"
 """Keeps the statements that follow in this session from the replicas."""
 
@@ -201,7 +202,6 @@ def connect_if_primary(node: sb.Node, deadline_s: float) -> MysqlConnection | No
 class MysqlClients(sb.Sql):
     """A product whose clients speak MySQL's dialect."""
 
-    crash_log = r"got signal \d+"
     # The family `Sql` explains these three. Its own are in PostgreSQL's dialect.
     begin = ("SET TRANSACTION ISOLATION LEVEL {level}", "START TRANSACTION")
     upsert = f"{INSERT} ON DUPLICATE KEY UPDATE v = %s, n = n + 1"

@@ -178,7 +178,7 @@ class Nats(sb.KeyValue):
 
     ports = {"client": 4222, "peer": 6222, "monitor": 8222}
     # JetStream calls an election after four to nine seconds of silence.
-    patience = sb.Patience(start_s=90, elect_s=10, recover_s=60)
+    lifecycle = sb.Lifecycle(start_s=90, elect_s=10, recover_s=60, are_estimates=True)
     events = {"elected": "JetStream cluster new stream leader"}
 
     options = (READ, FSYNC)

@@ -324,7 +324,7 @@ class Postgres(PostgresClients):
     search_path = ("/usr/lib/postgresql/{version}/bin", "/usr/lib/postgresql/*/bin")
 
     ports = {"client": 5432}
-    patience = sb.Patience(start_s=90, elect_s=5, recover_s=30, elects=False)
+    lifecycle = sb.Lifecycle(start_s=90, elect_s=5, recover_s=30, elects=False, are_estimates=True)
     events = {
         "elected": "selected new timeline ID",
         "up": "ready to accept connections",

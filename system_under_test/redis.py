@@ -203,12 +203,17 @@ class Redis(sb.KeyValue):
 
     ports = {"client": 6379, "sentinel": 26379}
     # After a pause, a Sentinel distrusts its clock and does nothing for 30 s.
-    patience = sb.Patience(start_s=60, elect_s=8, recover_s=75)
+    lifecycle = sb.Lifecycle(
+        start_s=60,
+        elect_s=8,
+        recover_s=75,
+        are_estimates=True,
+        crash_log="REDIS BUG REPORT START",
+    )
     events = {
         "elected": "MASTER MODE enabled",
         "deposed": "Before turning into a replica",
     }
-    crash_log = "REDIS BUG REPORT START"
 
     options = (REPLICATION, FSYNC)
     has_versions = False

@@ -143,8 +143,8 @@ class Skeleton(sb.KeyValue):
 
     # Name every port here, and take the numbers from `node.ports`: nodes that share a machine get other ones.
     ports = {"client": 6379}
-    # How long the cluster may take to start, to replace its leader, and to recover after the last fault.
-    patience = sb.Patience(start_s=30, elect_s=5, recover_s=15)
+    # How long it takes to replace a leader. Add `start_s`, `recover_s` and `stop_s` for the limits that you promise.
+    lifecycle = sb.Lifecycle(elect_s=5)
 
     options = (READ,)
     has_versions = False  # True if `put` returns a number that orders all writes, such as a log index

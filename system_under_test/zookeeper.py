@@ -179,14 +179,19 @@ class ZooKeeper(sb.KeyValue):
     executables = ["java", DEBIAN_JAR]
 
     ports = {"client": 2181, "peer": 2888, "election": 3888}
-    patience = sb.Patience(start_s=120, elect_s=8, recover_s=90)
+    lifecycle = sb.Lifecycle(
+        start_s=120,
+        elect_s=8,
+        recover_s=90,
+        are_estimates=True,
+        crash_log="Severe unrecoverable error|java.lang.OutOfMemoryError",
+        # A follower logs this if its leader dies while it forwards a write. It then joins the election as usual.
+        harmless_log="Severe unrecoverable error, from thread : FollowerRequestProcessor",
+    )
     events = {
         "elected": "LEADING - LEADER ELECTION TOOK",
         "deposed": r"Shutdown called\. For the reason",
     }
-    crash_log = "Severe unrecoverable error|java.lang.OutOfMemoryError"
-    # A follower logs this if its leader dies while it forwards a write. It then takes part in the election as usual.
-    healthy_log = "Severe unrecoverable error, from thread : FollowerRequestProcessor"
 
     options = (READ, SNAPSHOT_COUNT)
     varies = {"snapshot_count": (100, 100_000)}

@@ -29,7 +29,13 @@ import numpy.typing as npt
 
 from splitbrain.checkers.core.wording import format_times
 from splitbrain.checkers.health.coverage import FIX_ERRORS, Activity, count_errors
-from splitbrain.checkers.health.exits import describe_exit, describe_exit_status, find_excuse, may_stay_down
+from splitbrain.checkers.health.exits import (
+    describe_exit,
+    describe_exit_status,
+    find_excuse,
+    may_be_slow,
+    may_stay_down,
+)
 from splitbrain.checkers.health.statistics import OUTAGE_S
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History, Operations
@@ -47,7 +53,7 @@ from splitbrain.harness.history.functions import CONSUMER_FUNCTIONS
 from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
 from splitbrain.harness.history.operations import INFO, NEVER, OK
 from splitbrain.harness.history.profile import learn_profile
-from splitbrain.harness.history.servers import FILE, RUNNING, ServerExit, Servers
+from splitbrain.harness.history.servers import FILE, RUNNING, Limit, ServerExit, Servers
 from splitbrain.harness.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.verdicts.fault_facts import name_fault
@@ -684,6 +690,20 @@ def _describe_upgrade(run: RecordedRun) -> str:
 # ── the cluster recovered ────────────────────────────────────────────────────────────────────────────────────────────
 
 
+def _need_enough_time_to_recover(run: RecordedRun) -> Iterator[Gap]:
+    servers = run.servers
+    if servers is None or servers.recovery is None:
+        return
+    slow = [node for node in servers.states if may_be_slow(node, servers) and not may_stay_down(node, run.faults)]
+    if slow:
+        detail = f"{', '.join(slow)} had not come back when the run stopped waiting."
+        yield Gap(detail, _advise_on_limit(servers.recovery))
+
+
+def _advise_on_limit(limit: Limit) -> str:
+    return f"Raise {limit.flag}, or set it to the time that you promise: a server that takes longer is then a finding."
+
+
 def _need_the_whole_history(run: RecordedRun) -> Iterator[Gap]:
     servers = run.servers
     recorded = len(run.history.events)
@@ -789,10 +809,17 @@ def _need_watched_servers(run: RecordedRun) -> Iterator[Gap]:
         yield Gap(f"The process that watched the server of {', '.join(unwatched)} was killed.", ADVICE_RERUN)
     exited = {server_exit.node for server_exit in servers.exits if server_exit.back_s is None}
     unconfirmed = [node for node in run.plan.node_names() if servers.states.get(node) != RUNNING]
-    unexplained = [node for node in unconfirmed if node not in exited and not may_stay_down(node, run.faults)]
+    explained = exited | {node for node in unconfirmed if may_stay_down(node, run.faults) or may_be_slow(node, servers)}
+    unexplained = [node for node in unconfirmed if node not in explained]
     if unexplained:
         detail = f"The server of {', '.join(unexplained)} could not be confirmed to be running at the end."
         yield Gap(detail, ADVICE_RERUN)
+
+
+def _need_enough_time_to_stop(run: RecordedRun) -> Iterator[Gap]:
+    overruns = [] if run.servers is None else run.servers.find_overruns("stop")
+    if overruns and overruns[0].limit.kind == "default":
+        yield Gap(overruns[0].detail, _advise_on_limit(overruns[0].limit))
 
 
 def _need_every_log(run: RecordedRun) -> Iterator[Gap]:
@@ -837,8 +864,14 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
     "nodes": (_need_several_nodes,),
     "sessions": (_need_hops,),
     "upgrade": (_need_every_node_upgraded, _need_service_with_mixed_versions),
-    "recovery": (_need_the_whole_history, _need_final_reads, _need_a_healthy_cluster, _need_no_stalled_part),
-    "servers": (_need_watched_servers, _need_every_log),
+    "recovery": (
+        _need_enough_time_to_recover,
+        _need_the_whole_history,
+        _need_final_reads,
+        _need_a_healthy_cluster,
+        _need_no_stalled_part,
+    ),
+    "servers": (_need_enough_time_to_stop, _need_watched_servers, _need_every_log),
 }
 
 _DESCRIPTIONS: Final[Mapping[str, Callable[[RecordedRun], str]]] = {
@@ -856,6 +889,12 @@ _DESCRIPTIONS: Final[Mapping[str, Callable[[RecordedRun], str]]] = {
 
 def weigh_claims(run: RecordedRun) -> tuple[Claim, ...]:
     """List the claims of a run: each with a sentence if it is shown, and otherwise with its gaps."""
+    if run.servers is not None and (overruns := run.servers.find_overruns("start")):
+        # Nothing else has happened. If the limit is set, `exits` reports a violation.
+        limit = overruns[0].limit
+        if limit.kind == "set":
+            return (Claim(name="operations", gaps=(Gap("No operation was sent."),)),)
+        return (Claim(name="servers", gaps=(Gap(overruns[0].detail, _advise_on_limit(limit)),)),)
     claims = []
     for name, needs in NEEDS.items():
         gaps = tuple(gap for need in needs for gap in need(run))

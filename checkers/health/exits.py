@@ -1,4 +1,4 @@
-"""Finds servers that exited unasked, or did not come back.
+"""Finds servers that exited unasked, did not come back, or overran a limit that is set.
 
     n2: the server exited with code 1 at 4.2 s, and never ran again: IndexError: list index out of range
 
@@ -51,7 +51,15 @@ NOT_BACK: Final = AnomalyKind(
     many="servers did not come back",
     severity=45,
 )
-INFO: Final = CheckerInfo(name="servers", guarantees=(GUARANTEE,), kinds=(EXITED, NOT_BACK))
+TOO_SLOW: Final = AnomalyKind(
+    name="server-too-slow",
+    headline="Servers overran their limits",
+    single="A server overran its limit",
+    one="limit was overrun",
+    many="limits were overrun",
+    severity=45,
+)
+INFO: Final = CheckerInfo(name="servers", guarantees=(GUARANTEE,), kinds=(EXITED, NOT_BACK, TOO_SLOW))
 
 
 def check_servers(
@@ -79,13 +87,24 @@ def check_servers(
             sentence = f"{AFTER_UPGRADE}{sentence}"
         anomalies.append(Anomaly(name=NOT_BACK.name, guarantee=GUARANTEE, sentence=sentence, key=node))
 
+    # A cluster that misses a server need not recover, and that server is reported or excused already.
+    misses_a_server = bool(anomalies) or any(may_stay_down(node, faults) for node in servers.states)
+    for overrun in servers.overruns:
+        if overrun.limit.kind != "set" or may_stay_down(overrun.node, faults):
+            continue
+        if overrun.limit.name == "recovery" and misses_a_server:
+            continue
+        sentence = f"{overrun.detail} The limit for a {overrun.limit.name} is {overrun.limit.seconds:g} s."
+        anomalies.append(Anomaly(name=TOO_SLOW.name, guarantee=GUARANTEE, sentence=sentence, key=overrun.node or None))
+
     if not anomalies:
         return None
-    nodes = sorted({anomaly.key for anomaly in anomalies})
+    nodes = sorted({anomaly.key for anomaly in anomalies if anomaly.key})
+    summary = f"{format_count(len(nodes), 'server')} failed: {', '.join(nodes)}."
     verdict = Verdict(
         checker=INFO.name,
         answer="invalid",
-        summary=f"{format_count(len(nodes), 'server')} failed: {', '.join(nodes)}.",
+        summary=summary if nodes else "The cluster was not ready in time.",
         anomalies=tuple(anomalies[:ANOMALIES_MAX]),
         counts={"anomalies": len(anomalies)},
     )
@@ -111,19 +130,29 @@ def may_stay_down(node: str, faults: Sequence[FaultWindow]) -> bool:
     return False
 
 
-def find_excused_logs(servers: Servers | None, faults: Sequence[FaultWindow]) -> frozenset[str]:
-    """Find the logs that may report an allowed crash: "n1" for all of a node, "n1/manager.log" for one program's."""
-    logs: set[str] = set()
-    for fault in faults:
-        if fault.facts.damage != "none":
-            logs.update(fault.nodes)
+def may_be_slow(node: str, servers: Servers) -> bool:
+    """Whether a server that runs but is not back may only need more time than our default, as no limit is set."""
+    is_absent = servers.states.get(node) in (NOT_LISTENING, NOT_SERVING)
+    has_no_limit = servers.recovery is not None and servers.recovery.kind == "default"
+    return is_absent and has_no_limit and not _exits_at_every_restart(node, servers)
+
+
+def find_damaged_nodes(servers: Servers | None, faults: Sequence[FaultWindow]) -> frozenset[str]:
+    """Find the nodes whose servers had a reason to crash: a fault that does damage, or a disk that failed."""
+    nodes = {node for fault in faults if fault.facts.damage != "none" for node in fault.nodes}
+    if servers is not None:
+        nodes.update(server_exit.node for server_exit in servers.exits or () if server_exit.has_bad_disk)
+    return frozenset(nodes)
+
+
+def find_normal_exits(servers: Servers | None) -> dict[str, set[int]]:
+    """Return the statuses of the exits that the system declares as normal, by log, such as "n1/manager.log"."""
+    statuses: dict[str, set[int]] = {}
     if servers is not None:
         for server_exit in servers.exits or ():
-            if server_exit.has_bad_disk:
-                logs.add(server_exit.node)
-            elif server_exit.is_normal:
-                logs.add(f"{server_exit.node}/{server_exit.program}.log")
-    return frozenset(logs)
+            if server_exit.is_normal and server_exit.code is not None:
+                statuses.setdefault(f"{server_exit.node}/{server_exit.program}.log", set()).add(server_exit.code)
+    return statuses
 
 
 def describe_exit(server_exit: ServerExit) -> str:
@@ -137,7 +166,9 @@ def describe_exit_status(server_exit: ServerExit) -> str:
     if server_exit.out_of_memory:
         status += ", out of memory,"
     when = f"at {server_exit.noticed_s:.1f} s"
-    if server_exit.started_s > 0:
+    if server_exit.was_stopping:
+        when += ", when it was asked to stop"
+    elif server_exit.started_s > 0:
         when += f", {server_exit.noticed_s - server_exit.started_s:.1f} s after it was started again"
     program = describe_program(server_exit.program)
     return f"{server_exit.node}: {program} exited with {status} {when}."
@@ -157,15 +188,26 @@ def _is_possible_cause(fault: FaultWindow, server_exit: ServerExit) -> bool:
 
 def _describe_absence(node: str, state: str, servers: Servers) -> str:
     """Say that a server does not serve at the end, if that is its own doing."""
+    if may_be_slow(node, servers):
+        return ""
+    own_exits = [server_exit for server_exit in servers.exits or () if server_exit.node == node]
+    if own_exits and _exits_at_every_restart(node, servers):
+        return f"{node} exits at every restart, although every fault is over. {describe_exit(own_exits[-1])}"
     if state in (NOT_LISTENING, NOT_SERVING):
-        symptom = "accepts no connections" if state == NOT_LISTENING else "no longer serves reads"
+        symptom = "is not ready" if state == NOT_LISTENING else "no longer serves reads"
         lines = _keep_tail(servers.last_lines.get(node, "unknown"))
         return f"{node}: the server runs, but {symptom} although every fault is over. Last lines: {lines}"
-    for server_exit in servers.exits or ():
+    for server_exit in own_exits:
         was_given_up = server_exit.is_normal and server_exit.back_s is None
-        if server_exit.node == node and state != RUNNING and was_given_up:
+        if state != RUNNING and was_given_up:
             return f"{node} kept exiting, and was not started again. {describe_exit(server_exit)}"
     return ""
+
+
+def _exits_at_every_restart(node: str, servers: Servers) -> bool:
+    """A server may exit for as long as it misses its peers. So this holds only if none of them is still starting."""
+    starting = [other for other, state in servers.states.items() if state == NOT_LISTENING]
+    return node in servers.restarting and set(starting) <= set(servers.restarting)
 
 
 def _keep_tail(lines: str) -> str:

@@ -4,21 +4,26 @@
 
 `exits` finds the servers that did not survive. PATTERN matches whole reports of runtimes, never a single word:
 `panicked: false` is not a crash. It leaves out tracebacks, as many servers log one whenever a peer is away. A system
-can declare more patterns (`interfaces.system`): `crash_log` for other lines that mean a crash, and `healthy_log` for
-lines that do not, whatever they look like.
+can declare more patterns (`interfaces.lifecycle`): `crash_log` for other lines that mean a crash, and `harmless_log`
+for lines that do not, whatever they look like.
+
+An exit that is allowed excuses the report of the crash that caused it, and nothing else in the log. So its status must
+be one that crashes give, and the report must come after the previous exit. Nothing excuses what a sanitizer or a race
+detector reports.
 
 Logs are not part of a history, so the checker gets the folder to which the run collected them, with one subfolder for
 each node. Without it, the answer is "unknown".
 
 Limits: only the first LINE_BYTES_MAX of each line are read. Links are not followed, and compressed logs are not
-unpacked. The certificate names a file and a line, and the verifier only checks that this line matches.
+unpacked. Lines have no times, so a fault that damages a node excuses its crash reports in the whole log. The
+certificate names a file and a line, and the verifier only checks that this line matches.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -27,21 +32,31 @@ from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
+from splitbrain.harness.history.servers import CRASHED
 from splitbrain.harness.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
-PATTERN: Final = "|".join(
-    (
-        r"\bpanic: runtime error: ",  # Go
-        r"\bhttp: panic serving \S+: ",
-        r"^WARNING: DATA RACE\s*$",
-        r"\bthread '[^']*' (?:\(\d+\) )?panicked at ",  # Rust
-        r"\bAssertion `.*' failed\.",  # C
-        r"\bPANIC:  \S|\bwas terminated by signal (?:6|11)\b",  # PostgreSQL
-        r"==\d+== ?(?:ERROR|WARNING): \w+Sanitizer: ",
-        r"\bSegmentation fault +\(core dumped\)|^Segmentation fault\s*$",  # a shell, about its child
-    )
+_DETECTORS: Final = (
+    r"\bWARNING: DATA RACE\s*$",  # Go
+    r"\bWARNING: ThreadSanitizer: .*\(pid=\d+\)",
+    r"==\d+== ?(?:ERROR|WARNING): \w+Sanitizer: (?!.*(?:out of memory|failed to allocate|layout is incompatible))",
+    r"\.(?:[ch]|cc|hh|[chi]pp|cxx|inc|tcc):\d+(?::\d+)?: runtime error: ",  # UndefinedBehaviorSanitizer
 )
-"""Matches the reports of a crash that runtimes print. Case is ignored."""
+_CRASHES: Final = (
+    r"\bpanic: runtime error: ",  # Go
+    r"\bhttp: panic serving \S+: ",
+    r"\bthread '[^']*' (?:\(\d+\) )?panicked at ",  # Rust
+    r"\bAssertion `.*' failed\.",  # C
+    r'\bException in thread "[^"]+"',  # Java
+    r"(?:^|[\]\d:] ?|\b(?:UTC|GMT) )PANIC:  \S+ \S|\bwas terminated by signal (?:6|11)\b",  # PostgreSQL
+    r"\bSegmentation fault +\(core dumped\)|^Segmentation fault\s*$",  # a shell, about its child
+)
+PATTERN: Final = f"(?-i:{'|'.join((*_DETECTORS, *_CRASHES))})"
+"""Matches the reports of a crash that runtimes print, in the case in which they print them."""
+DETECTOR_REPORT: Final = re.compile("|".join(_DETECTORS).encode())
+EXIT_NOTE: Final = re.compile(rb"splitbrain: .* exited with code (-?\d+)\s*$")
+"""The line that `environments/supervised.py` adds to a log when a program has exited."""
+CRASH_STATUSES: Final = CRASHED | {1, 2, 101, 255}
+"""The exit statuses that follow a crash report: those of signals, and those of Java, Go, Rust and `exit(-1)`."""
 LINE_BYTES_MAX: Final = 64 * 1024
 SHOWN_MAX: Final = 100
 LINE_SHOWN_MAX: Final = 300
@@ -66,8 +81,9 @@ class LogPattern:
         folder: Has one subfolder for each node; None if no logs were collected.
         pattern: A case-insensitive regular expression for lines that mean a crash.
         healthy: A regular expression for exceptions to `pattern`, or "".
-        excused: What is not searched: a node such as "n1" or a log such as "n1/manager.log", whose program was right to
-            stop, or a folder of data such as "n1/rollback".
+        skipped: The folders that hold data and are not searched, such as "n1/rollback".
+        damaged: The nodes whose servers had a reason to crash at any time, such as a failing disk.
+        normal_exits: By log, such as "n1/manager.log": the statuses of the allowed exits that its program made.
     """
 
     info = CheckerInfo(
@@ -81,7 +97,9 @@ class LogPattern:
     folder: Path | None = None
     pattern: str = PATTERN
     healthy: str = ""
-    excused: frozenset[str] = frozenset()
+    skipped: frozenset[str] = frozenset()
+    damaged: frozenset[str] = frozenset()
+    normal_exits: Mapping[str, Collection[int]] = field(default_factory=dict)
 
     def check(self, history: History, budget: Budget) -> Verdict:
         try:
@@ -102,7 +120,7 @@ class LogPattern:
                 problem = f"the time ran out after {counts['files']:,} files"
                 break
             relative = path.relative_to(self.folder)
-            if any(relative.is_relative_to(excused) for excused in self.excused):
+            if any(relative.is_relative_to(skipped) for skipped in self.skipped):
                 continue
             counts["files"] += 1
             try:
@@ -137,11 +155,16 @@ class LogPattern:
         """Add to `counts` and `anomalies`. Returns why the search stopped early, or ""."""
         assert self.folder is not None
         relative = path.relative_to(self.folder)
+        is_damaged = relative.parts[0] in self.damaged
+        excused_lines = _find_excused_lines(path, self.normal_exits.get(relative.as_posix(), ()))
         for number, line in enumerate(_read_lines(path), 1):
             counts["lines"] += 1
             if number % _LINES_PER_BUDGET_CHECK == 0 and budget.spent():
                 return f"the time ran out in {relative}, line {number:,}"
-            if matcher.matches(line):
+            if not matcher.matches(line):
+                continue
+            has_excuse = is_damaged or any(number in lines for lines in excused_lines)
+            if not has_excuse or DETECTOR_REPORT.search(line):
                 counts["anomalies"] += 1
                 if len(anomalies) < SHOWN_MAX:
                     anomalies.append(self._describe_line(relative, number, line))
@@ -162,6 +185,24 @@ class LogPattern:
     def _build_unknown(self, reason: str) -> Verdict:
         summary = "The node logs were not searched."
         return Verdict(checker=self.info.name, answer="unknown", summary=summary, reason=reason)
+
+
+def _find_excused_lines(path: Path, normal_exits: Collection[int]) -> list[range]:
+    """Return the numbers of the lines that lead up to each allowed exit which a crash can have caused."""
+    statuses = CRASH_STATUSES.intersection(normal_exits)
+    if not statuses:
+        return []
+    excused = []
+    previous_exit = 0
+    number = 0
+    for number, line in enumerate(_read_lines(path), 1):
+        if note := EXIT_NOTE.search(line):
+            if int(note[1]) in statuses:
+                excused.append(range(previous_exit, number))
+            previous_exit = number
+    if not previous_exit:  # the logs of compose and of the simulation don't show where a program exited
+        return [range(number + 1)]
+    return excused
 
 
 def is_line_in_log(folder: Path, anomaly: Anomaly) -> bool:

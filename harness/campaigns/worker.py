@@ -17,11 +17,12 @@ from splitbrain.harness.base import clock, shutdown, system_files
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, WorkerContext
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.controller import DEADLINES_S
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import estimate_cost_s
 from splitbrain.harness.runs.quiet_period import SILENCE_S
-from splitbrain.harness.runs.resolve import enter_namespace
+from splitbrain.harness.runs.resolve import enter_namespace, find_system
 
 IDLE_S: Final = 300.0
 """A worker without a case for this long exits. On a Dask cluster, nothing else ends it if the client was killed."""
@@ -56,7 +57,14 @@ def compute_hard_limit(case: Case[Any], phase: str) -> HardLimit:
         seconds = plan.quiet_s + SILENCE_S + plan.op_timeout_s
     else:
         seconds = DEADLINES_S.get(phase, SLOW_PHASE_S)
-    return HardLimit(phase, seconds + GRACE_S)
+    return HardLimit(phase, seconds + _sum_up_limits_s(plan) + GRACE_S)
+
+
+def _sum_up_limits_s(plan: Plan) -> float:
+    """Return how long the limits of a server's life may prolong any one phase. An upgrade stops every node."""
+    lifecycle = find_system(plan.system).lifecycle.with_options(plan.options)
+    limits = [lifecycle.start, lifecycle.recovery, *[lifecycle.stop] * plan.nodes]
+    return sum(limit.seconds for limit in limits if limit.kind == "set")
 
 
 class _Watchdog(Observer):

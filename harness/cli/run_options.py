@@ -68,6 +68,8 @@ def build_parser(selection: Selection, defaults: Plan) -> Parser:
     _add_load(parser, defaults)
     _add_faults(parser, defaults, has_episodes=not names_faults(selection.system.defaults))
     _add_guarantees(parser, defaults)
+    title = "the life of a server (docs/reference/lifecycle.md)"
+    arguments.add_options(parser, title, _apply_defaults(selection.lifecycle_options, defaults))
     _add_runs(parser)
     for owner, options in (
         (system_files.short_name(selection.plan.system), selection.system_options),

@@ -2,7 +2,7 @@
 
     python3 server.py start NAME        run a program in the background, appending its output to its log
     python3 server.py kill NAME         SIGKILL; without a name, to all programs and commands
-    python3 server.py stop NAME         its stop signal, and SIGKILL to what has not ended five seconds later
+    python3 server.py stop NAME         its stop signal; whoever asks decides how long to wait
     python3 server.py pause NAME        SIGSTOP
     python3 server.py resume NAME       SIGCONT
     python3 server.py state NAME        print running, paused or stopped
@@ -21,8 +21,8 @@ descendant that loses its parent. So a database that puts each connection into a
 signalled as a whole. When the program's first process ends, the keeper kills the others, as a container would.
 During a stop it waits for them instead (`ask_to_exit`).
 
-Every verb but `run`, `attend` and `note` is idempotent, and returns once /proc shows the new state. The pid file also
-has the keeper's start time, so that a process that reuses the pid is never signalled.
+Every verb but `run`, `attend` and `note` is idempotent, and except for `stop` returns once /proc shows the new state.
+The pid file also has the keeper's start time, so that a process that reuses the pid is never signalled.
 """
 
 from __future__ import annotations
@@ -366,17 +366,12 @@ def kill_orphans(log: Path) -> None:
 
 
 def apply_action(keeper: int, action: str) -> None:
-    """Kill, stop, pause or resume all processes of a keeper."""
+    """Kill, pause or resume all processes of a keeper, or ask them to stop."""
     if action != "stop":
         signal_all(keeper, SIGNALS[action])
         return
     with contextlib.suppress(ProcessLookupError):
         os.kill(keeper, signal.SIGTERM)  # the keeper passes on the program's stop signal
-    for _ in range(TRIES):
-        if read_state(keeper) == "stopped":
-            return
-        time.sleep(PAUSE_S)
-    signal_all(keeper, signal.SIGKILL)
 
 
 def keep(command: ServerCommand, started: Callable[[], object]) -> int:

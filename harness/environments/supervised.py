@@ -25,7 +25,7 @@ from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.clock import wall_ns
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.base.passwords import make_password
-from splitbrain.harness.history.servers import KILLED, ServerExit, describe_program, quote_log
+from splitbrain.harness.history.servers import CRASHED, Overrun, ServerExit, describe_program, quote_log
 from splitbrain.harness.interfaces.product_protocol import Members, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Net, ProcessState
 from splitbrain.harness.interfaces.system import System
@@ -40,6 +40,8 @@ STARTING_POLL_S: Final = 1.0
 QUICK_EXIT_S: Final = 5.0
 QUICK_EXITS_MAX: Final = 10
 """After this many exits in a row, each within QUICK_EXIT_S of its start, a program is not started again."""
+CANNOT_RUN: Final = (126, 127)
+"""Exit statuses of a shell that cannot find or execute a program."""
 FREE_BYTES_MIN: Final = 1 << 20
 """A file system with less free space counts as full."""
 LOG: Final = logging.getLogger("servers")
@@ -108,7 +110,8 @@ class SupervisedNode(ABC):
         members: The cluster that the node belongs to; set by `start_nodes`.
         programs: By name, in the order in which they start.
         first_launch_ns: The wall clock when a program was first started; 0 before that.
-        exits: Every exit that the harness had not asked for.
+        exits: Every exit that the harness had not asked for, and every crash during a stop.
+        slow_stops: Every stop that took too long, and ended with a kill.
         host_folders: The folders of this machine that hold the node's data, disk and logs, as far as they are known.
         clock_environment: Variables that give the programs a clock that can be shifted (`faketime_clocks.py`).
         boot_id: What its programs read as the boot id since a power failure; "" for the kernel's own.
@@ -138,6 +141,7 @@ class SupervisedNode(ABC):
         self.members = Members(())
         self.programs = {program: SupervisedProgram(program) for program in system.programs}
         self.exits: list[ServerExit] = []
+        self.slow_stops: list[Overrun] = []
         self.host_folders: Sequence[Path] = ()
         self.clock_environment: Mapping[str, str] = {}
         self.boot_id = ""
@@ -182,7 +186,8 @@ class SupervisedNode(ABC):
 
     async def kill(self, program: str = "") -> None:
         """Kill every process of the programs."""
-        await self._end(program, "kill")
+        async with self._lock:
+            await self._signal_all(await self._expect_end(program), "kill")
 
     async def power_off(self) -> None:
         """Kill every program. They start again on a machine that has booted anew."""
@@ -190,27 +195,24 @@ class SupervisedNode(ABC):
         self.boot_id = _make_boot_id()
 
     async def stop(self, program: str = "") -> bool:
-        """Ask the programs to exit, and kill them after a few seconds. Returns whether one had to be killed."""
-        alive = []
-        for selected in self.select(program):
-            if await self._read_state(selected.name) != "stopped":
-                alive.append(selected.name)
-        await self._end(program, "stop")
-        for name in alive:
-            await self._read_state(name)  # returns once the exit status is known
-            program_exit = await self._find_exit(name)
-            if program_exit is not None and program_exit.code == KILLED:
-                return True
-        return False
+        """Ask the programs to exit, and kill them at the limit for a stop. Returns whether one had to be killed."""
+        async with self._lock:
+            alive = []
+            for selected in await self._expect_end(program):
+                if await self._read_state(selected.name) != "stopped":
+                    alive.append(selected)
+            await self._signal_all(alive, "stop")
+            were_killed = await asyncio.gather(*(self._wait_for_stop(selected) for selected in alive))
+        return any(were_killed)
 
     async def pause(self, program: str = "") -> None:
         async with self._lock:
             programs = self.select(program)
             # Restart a program that has just exited first, or it would restart during the pause.
-            await self._restart_due([selected for selected in programs if selected.will_be_restarted])
+            await self._restart_due([selected for selected in programs if await self._comes_back(selected)])
             await self._signal_all(programs, "pause")
             # A program that was exiting at that moment has escaped the signal.
-            restartable = [selected for selected in programs if selected.will_be_restarted]
+            restartable = [selected for selected in programs if await self._comes_back(selected)]
             escaped = []
             for selected in restartable:
                 if await self._read_state(selected.name) == "stopped":
@@ -226,7 +228,7 @@ class SupervisedNode(ABC):
         states: set[ProcessState] = set()
         for selected in self.select(program):
             state = await self._read_state(selected.name)
-            if state == "stopped" and selected.will_be_restarted:
+            if state == "stopped" and await self._comes_back(selected):
                 state = "running"
             states.add(state)
         if len(states) == 1:
@@ -297,7 +299,10 @@ class SupervisedNode(ABC):
 
     @abstractmethod
     async def _signal(self, program: str, action: Action) -> None:
-        """Act on every process of a program, and wait for the effect. Does nothing if it does not run."""
+        """Act on every process of a program, and wait for the effect, except for "stop", which only asks it to exit.
+
+        Does nothing if the program does not run.
+        """
 
     @abstractmethod
     async def _read_state(self, program: str) -> ProcessState:
@@ -377,26 +382,41 @@ class SupervisedNode(ABC):
             raise SetupError(str(error)) from error
 
     async def _wait_for_port(self, program: SupervisedProgram) -> None:
-        """Wait until the program listens. If it exits instead, whoever waits for the cluster reports that."""
+        """Wait until the program listens. If it exits or takes too long, whoever waits for the cluster reports that."""
         port = self.ports[program.start.ready_port]
-        timeout_s = self.system.patience.start_s
+        deadline_s = program.launched_s + self.system.lifecycle.start.seconds
         while not await is_listening(self.host, port):
-            if await self._find_exit(program.name) is not None:
+            if await self._find_exit(program.name) is not None or asyncio.get_running_loop().time() > deadline_s:
                 return
-            if asyncio.get_running_loop().time() > program.launched_s + timeout_s:
-                address = f"{self.host}:{port}"
-                raise SetupError(f"{self.name}: {program.title} did not listen at {address} after {timeout_s:g} s.")
             await asyncio.sleep(POLL_S)
 
     # ── ending ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _end(self, program: str, action: Action) -> None:
-        async with self._lock:
-            programs = [selected for selected in self.select(program) if selected.phase is not ExpectedState.NEW]
-            for selected in programs:
-                await self._notice_exit(selected)  # afterwards, an exit would look like the effect of our signal
-                selected.phase = ExpectedState.DOWN
-            await self._signal_all(programs, action)
+    async def _expect_end(self, program: str) -> list[SupervisedProgram]:
+        """Note that the harness is about to end the programs. Returns those that were ever started."""
+        programs = [selected for selected in self.select(program) if selected.phase is not ExpectedState.NEW]
+        for selected in programs:
+            await self._notice_exit(selected)  # afterwards, an exit would look like the effect of our signal
+            selected.phase = ExpectedState.DOWN
+        return programs
+
+    async def _wait_for_stop(self, program: SupervisedProgram) -> bool:
+        """Wait until a program that was asked to exit has done so. Returns whether it had to be killed."""
+        limit = self.system.lifecycle.stop
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + limit.seconds
+        is_overdue = False
+        while (program_exit := await self._find_exit(program.name)) is None:
+            is_overdue = loop.time() >= deadline_s
+            if is_overdue:
+                await self._signal(program.name, "kill")
+            await asyncio.sleep(POLL_S)
+        if is_overdue:
+            self.slow_stops.append(Overrun.of_stop(limit, self.name, program.name))
+        elif program_exit.code in CRASHED:
+            self._record_exit(program, program_exit, was_stopping=True)
+            await self._note_exit_in_log(program, program_exit)
+        return is_overdue
 
     async def _signal_all(self, programs: Iterable[SupervisedProgram], action: Action) -> None:
         await asyncio.gather(*(self._signal(program.name, action) for program in programs))
@@ -415,34 +435,52 @@ class SupervisedNode(ABC):
         if program_exit is None:
             return
         now_s = asyncio.get_running_loop().time()
-        is_declared = self._is_declared_normal(program_exit)
+        self._record_exit(program, program_exit)
+        if now_s - program.launched_s > QUICK_EXIT_S:
+            program.quick_exits = 0
+        if self._is_declared_normal(program_exit):
+            program.phase = ExpectedState.RESTART_PENDING
+        else:
+            self._count_failure(program, _describe_exit(program, program_exit))
+        await self._note_exit_in_log(program, program_exit)
+
+    def _record_exit(
+        self, program: SupervisedProgram, program_exit: ProgramExit, *, was_stopping: bool = False
+    ) -> None:
         expected_codes = program.start.expected_exits  # empty means any
         is_expected = program.start.restarts and (not expected_codes or program_exit.code in expected_codes)
-        known_code = program_exit.code if program_exit.code >= 0 else None
         self.exits.append(
             ServerExit(
                 node=self.name,
                 program=program.name,
-                code=known_code,
+                code=program_exit.code if program_exit.code >= 0 else None,
                 last_lines=quote_log(program_exit.log),
                 out_of_memory=program_exit.out_of_memory,
-                is_normal=is_declared or is_expected,
+                is_normal=self._is_declared_normal(program_exit) or is_expected,
                 has_bad_disk=bool(self.find_full_disk()),
+                was_stopping=was_stopping,
                 started_s=program.launched_s,
-                noticed_s=now_s,
+                noticed_s=asyncio.get_running_loop().time(),
             )
         )
-        if now_s - program.launched_s > QUICK_EXIT_S:
-            program.quick_exits = 0
-        if is_declared:
-            program.phase = ExpectedState.RESTART_PENDING
-        else:
-            self._count_failure(program, _describe_exit(program, program_exit))
+
+    async def _note_exit_in_log(self, program: SupervisedProgram, program_exit: ProgramExit) -> None:
+        """The checker of logs reads this line (`checkers/health/log_pattern.py`)."""
         await self._write_to_log(program.name, f"splitbrain: {program.title} exited with code {program_exit.code}")
 
     def _is_declared_normal(self, program_exit: ProgramExit) -> bool:
-        """Whether the system lists the exit status in `normal_exits`. That counts only once the cluster has formed."""
-        return program_exit.code in self.system.normal_exits and self.members.formed
+        """Whether the system lists the exit status in `normal_exits`. A mistyped command is never started again."""
+        is_mistyped = program_exit.code in CANNOT_RUN and not self.members.formed
+        return program_exit.code in self.system.lifecycle.normal_exits and not is_mistyped
+
+    async def _comes_back(self, program: SupervisedProgram) -> bool:
+        """Whether the harness starts a program again if it has exited, even if it has not noticed the exit yet."""
+        if program.will_be_restarted:
+            return True
+        if program.phase is not ExpectedState.RUNNING or not self.system.lifecycle.normal_exits:
+            return False
+        program_exit = await self._find_exit(program.name)
+        return program_exit is None or self._is_declared_normal(program_exit)
 
     def _count_failure(self, program: SupervisedProgram, description: str) -> None:
         """Schedule a restart, or give the program up if it doesn't restart or has failed too often."""
@@ -584,6 +622,9 @@ class SupervisedCluster(Cluster, Generic[NodeType]):
 
     def list_exits(self) -> list[ServerExit]:
         return [server_exit for node in self.by_name.values() for server_exit in node.exits]
+
+    def list_slow_stops(self) -> list[Overrun]:
+        return [overrun for node in self.by_name.values() for overrun in node.slow_stops]
 
     async def notice_exits(self, node: str) -> None:
         await self.by_name[node].notice_exits()

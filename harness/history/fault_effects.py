@@ -50,7 +50,7 @@ def _has_hit_nothing(history: History, fault: FaultWindow, exits: Sequence[Serve
         is_back = server_exit.back_s is not None and server_exit.back_s < began_s
         is_aimed_at = server_exit.program in (SERVER, fault.program)
         had_exited = server_exit.started_s < began_s and server_exit.noticed_s <= injected_s
-        if is_aimed_at and had_exited and not is_back:
+        if is_aimed_at and had_exited and not is_back and not server_exit.was_stopping:
             down.add(server_exit.node)
     return down.issuperset(fault.nodes)
 

@@ -6,7 +6,7 @@ The file is evidence, as the history is. `checkers/health/exits.py` finds violat
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
@@ -18,12 +18,52 @@ NOT_LISTENING: Final = "not listening"
 NOT_SERVING: Final = "not serving"
 KILLED: Final = 137
 """The exit status after SIGKILL."""
+CRASHED: Final = frozenset({132, 133, 134, 135, 136, 139, 159})
+"""The exit statuses after SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV and SIGSYS."""
 LAST_LINES: Final = 4
 """How many lines of a log are quoted."""
 
+LimitName = Literal["start", "recovery", "stop"]
+
+
+class Limit(msgspec.Struct, frozen=True, kw_only=True):
+    """How long servers may take for a step of their life (`interfaces/lifecycle.py`).
+
+    Attributes:
+        kind: "set" by a plan or a system's file; a file's "estimate"; or our "default", where neither says anything.
+    """
+
+    name: LimitName
+    seconds: float
+    kind: Literal["set", "estimate", "default"]
+
+    @property
+    def flag(self) -> str:
+        """The option that sets it."""
+        return f"--{self.name}-limit"
+
+
+class Overrun(msgspec.Struct, frozen=True, kw_only=True):
+    """Servers that took longer than a limit.
+
+    Attributes:
+        node: "" if the whole cluster was not ready.
+        detail: A sentence about what was still missing.
+    """
+
+    limit: Limit
+    node: str = ""
+    detail: str
+
+    @classmethod
+    def of_stop(cls, limit: Limit, node: str, program: str = SERVER) -> Overrun:
+        """Describe a stop that ended with a kill."""
+        problem = f"had not exited {limit.seconds:g} s after it was asked to, and was killed"
+        return cls(limit=limit, node=node, detail=f"{node}: {describe_program(program)} {problem}.")
+
 
 class ServerExit(msgspec.Struct, kw_only=True):
-    """A program that ended although the harness had not asked it to.
+    """A program that ended although the harness had not asked it to, or that crashed when it was asked to.
 
     A cluster gives times on its event loop's clock. In `Servers`, they count from the beginning of the history.
 
@@ -33,6 +73,7 @@ class ServerExit(msgspec.Struct, kw_only=True):
         last_lines: The end of its log, on one line.
         is_normal: Whether the system declares such exits as its normal behaviour.
         has_bad_disk: Whether its disk had failed without a fault: at random, as `--world` asked, or on a full host.
+        was_stopping: Whether the harness had asked it to stop.
         started_s, noticed_s: When it was started, and when the harness noticed the exit.
         back_s: When it was started again; None if it never was.
     """
@@ -44,6 +85,7 @@ class ServerExit(msgspec.Struct, kw_only=True):
     out_of_memory: bool = False
     is_normal: bool = False
     has_bad_disk: bool = False
+    was_stopping: bool = False
     started_s: float
     noticed_s: float
     back_s: float | None = None
@@ -57,6 +99,9 @@ class Servers(msgspec.Struct, frozen=True, kw_only=True):
         states: By node, after the final reads: a `ProcessState`, NOT_LISTENING or NOT_SERVING. Unreachable nodes are
             left out.
         last_lines: The end of the log of each node that is NOT_LISTENING or NOT_SERVING.
+        restarting: Those of these nodes whose server exited again and again while the run waited for it.
+        recovery: The limit that these nodes have overrun; None in runs from before limits could be set.
+        overruns: The first start, the stops, and a recovery with a set limit, where they took too long.
         late: The nodes that served none of the final reads, but a read after them.
         stalled: Which part of the system did no work at the end (`System.find_stalled`); "" if none.
         are_nodes_assumed: Whether the client never said which node answered, so that the history names the one asked.
@@ -68,12 +113,19 @@ class Servers(msgspec.Struct, frozen=True, kw_only=True):
     exits: tuple[ServerExit, ...] | None
     states: dict[str, str]
     last_lines: dict[str, str] = {}
+    restarting: tuple[str, ...] = ()
+    recovery: Limit | None = None
+    overruns: tuple[Overrun, ...] = ()
     late: tuple[str, ...] = ()
     stalled: str = ""
     are_nodes_assumed: bool = False
     leaders: tuple[str, ...] = ()
     only_leader_answers: bool = False
     events: int | None
+
+    def find_overruns(self, name: LimitName) -> list[Overrun]:
+        """Return the overruns of one limit."""
+        return [overrun for overrun in self.overruns if overrun.limit.name == name]
 
 
 def describe_program(name: str) -> str:

@@ -6,7 +6,6 @@ the product gets its nodes (`Node`), on which it can run programs, and the clust
 
 from __future__ import annotations
 
-import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -18,7 +17,6 @@ CONNECT_S: Final = 2.0
 OFFICIAL: Final = "official"
 RECIPE: Final = "recipe"
 """The values of `--image` that say where the product's image comes from, instead of naming one."""
-RUN_S_MIN: Final = 30.0
 
 
 @dataclass(frozen=True)
@@ -69,35 +67,6 @@ class Status:
     term: int = 0
     missing: str = ""
     version: str = ""
-
-
-@dataclass(frozen=True)
-class Patience:
-    """How long a product may take, in seconds on a busy machine.
-
-    Attributes:
-        start_s: From the start of all nodes until the cluster serves.
-        elect_s: Until a new leader serves after the old one is gone.
-        recover_s: Until the whole cluster is healthy again after the last fault.
-        elects: Whether it replaces a leader by itself. If not, no fault waits longer than `elect_s` for a successor.
-    """
-
-    start_s: float = 60.0
-    elect_s: float = 5.0
-    recover_s: float = 15.0
-    elects: bool = True
-
-    @property
-    def run_s(self) -> float:
-        """The default length of a run: three elections and a recovery, rounded up to tens of seconds.
-
-        A fault waits for an election for at most a third of the run (`faults/schedule/pacing.py`).
-
-        >>> Patience().run_s, Patience(elect_s=8, recover_s=75).run_s
-        (30.0, 100.0)
-        """
-        needed_s = 3 * self.elect_s + self.recover_s
-        return max(RUN_S_MIN, 10.0 * math.ceil(needed_s / 10))
 
 
 @dataclass(frozen=True)

@@ -22,7 +22,7 @@ import msgspec
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.servers import ServerExit
+from splitbrain.harness.history.servers import Overrun, ServerExit
 from splitbrain.harness.interfaces.product_protocol import Image, Members
 from splitbrain.harness.plan.script import FileOperation, Trigger
 from splitbrain.harness.randomness.streams import Random, Streams
@@ -224,7 +224,7 @@ class StopsProcesses(Processes, Protocol):
     """On `processes`: graceful shutdown."""
 
     async def stop(self, node: str) -> bool:
-        """Send SIGTERM, and SIGKILL after a few seconds. Waits for the exit, and returns whether it took SIGKILL."""
+        """Send SIGTERM, and SIGKILL at `Lifecycle.stop`. Waits for the exit, and returns whether it took SIGKILL."""
 
 
 @runtime_checkable
@@ -377,6 +377,10 @@ class Cluster:
     def list_exits(self) -> list[ServerExit] | None:
         """List the exits so far that the harness did not ask for; None if this environment cannot see exits."""
         return None
+
+    def list_slow_stops(self) -> list[Overrun]:
+        """List the stops so far that took longer than their limit, and so ended with a kill."""
+        return []
 
     async def notice_exits(self, node: str) -> None:
         """Return once `list_exits` has all exits of this node that have happened."""

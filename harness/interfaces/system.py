@@ -19,7 +19,7 @@ import asyncio
 import copy
 import logging
 import re
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
@@ -30,10 +30,10 @@ from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import PlanError, SetupError, suggest_name
 from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.history.servers import SERVER
+from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.interfaces.product_protocol import (
     Members,
     Node,
-    Patience,
     Start,
     Status,
     is_listening,
@@ -97,11 +97,7 @@ class System:
         programs: The names of the programs that each node runs, in the order in which they start.
         executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
         search_path: Folders that local and ssh search before PATH. They may be globs, and `{version}` is filled in.
-        patience: How long the system may take to start, to elect and to recover. It sets the length of a run.
-        crash_log: Regular expression of log lines that mean a crash, besides the reports of common runtimes.
-        healthy_log: Regular expression of log lines that look like a crash but are harmless.
-        normal_exits: Exit statuses with which a server may end by itself. The harness starts it again. Any other exit
-            is a violation (`checkers/health/exits.py`).
+        lifecycle: How long it may take to start, recover and stop, which exits are normal, and what its logs mean.
         uses_libc_clock: Whether all its programs ask the C library for the time, which those in Go do not. If not,
             clock faults are impossible with libfaketime. Each run checks this as well, once the servers run.
         only_leader_answers: Whether clients are served by the leader alone. If not, a run with faults in which only one
@@ -140,10 +136,7 @@ class System:
     programs: Sequence[str] = (SERVER,)
     executables: Sequence[str] = ()
     search_path: Sequence[str] = ()
-    patience: Patience = Patience()
-    crash_log: str = ""
-    healthy_log: str = ""
-    normal_exits: Collection[int] = ()
+    lifecycle: Lifecycle = Lifecycle()
     uses_libc_clock: bool = True
     only_leader_answers: bool = False
     has_lease: bool = False
@@ -266,6 +259,19 @@ class System:
         chosen.requested_version = version
         return chosen
 
+    def with_lifecycle(self, options: Mapping[str, Any]) -> Self:
+        """Return the system with the lifecycle that a plan's options ask for: itself, or a copy.
+
+        Raises:
+            PlanError: One of these options is malformed.
+        """
+        lifecycle = self.lifecycle.with_options(options)
+        if lifecycle == self.lifecycle:
+            return self
+        changed = copy.copy(self)
+        changed.lifecycle = lifecycle
+        return changed
+
     def recipe(self) -> Recipe | None:
         """Return how to build this version if its official image cannot be pulled; None if that is unknown."""
         return self.versions.get(self.version)
@@ -323,10 +329,14 @@ class System:
         """Ask the nodes, and say in a few words why the cluster is not ready; "" if it is."""
         return self.missing(await self.statuses(self.members_of(cluster)))
 
+    async def is_node_ready(self, cluster: Cluster, node: str) -> bool:
+        """Whether one node has finished starting, whatever the others do. By default, its client port tells."""
+        return await is_listening(*cluster.address(node))
+
     async def find_stalled(self, cluster: Cluster) -> str:
         """After the final reads, say in a clause which part does no work although clients are served; "" if none.
 
-        It is asked until it says "" or `patience.start_s` is over. It may write, since the history has ended.
+        It is asked until it says "" or `lifecycle.grace_s` is over. It may write, since the history has ended.
         """
         return ""
 

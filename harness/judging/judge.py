@@ -100,6 +100,9 @@ def _sum_up_run(history: History, verdicts: Sequence[Verdict], run: RunFacts) ->
         untested_promises=run.untested_promises,
     )
 
+    if _has_unplanned_kills(recorded):
+        verdicts = [_withhold(verdict) if verdict.guarantees else verdict for verdict in verdicts]
+
     # Did the servers stay up?
     if run.servers is not None:
         server_failures = check_servers(run.servers, recorded.faults, recorded.upgrades.values())
@@ -122,6 +125,20 @@ def _sum_up_run(history: History, verdicts: Sequence[Verdict], run: RunFacts) ->
         blind_spots=run.blind_spots,
         errors=errors if decision.outcome == "untested" else (),
     )
+
+
+def _has_unplanned_kills(run: RecordedRun) -> bool:
+    """Whether we killed a server only because it took longer to stop than we wait where no limit is set."""
+    overruns = [] if run.servers is None else run.servers.find_overruns("stop")
+    return any(overrun.limit.kind == "default" for overrun in overruns)
+
+
+def _withhold(verdict: Verdict) -> Verdict:
+    """Take back a violation that may be the result of a kill which nobody asked for."""
+    if verdict.answer != "invalid":
+        return verdict
+    reason = "a server was killed while it shut down, which may explain the anomalies"
+    return Verdict(checker=verdict.checker, answer="unknown", summary=verdict.summary, reason=reason)
 
 
 def _with_symptoms(history: History, result: Result, checkers: Sequence[Checker], budget: Budget) -> Result:

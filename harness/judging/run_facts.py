@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from splitbrain.checkers.core.protocol import Checker
-from splitbrain.checkers.health.exits import find_excused_logs
+from splitbrain.checkers.health.exits import find_damaged_nodes, find_normal_exits
 from splitbrain.checkers.health.log_pattern import PATTERN, LogPattern
 from splitbrain.harness.archive.store import MISSING_LOG, Run
 from splitbrain.harness.base.errors import UsageError
@@ -117,10 +117,15 @@ def find_log_checkers(run: Run, plan: Plan, system: System, history: History) ->
     if len(unread) == len(files_by_node):
         return [], unread
 
-    pattern = f"{PATTERN}|{system.crash_log}" if system.crash_log else PATTERN
+    lifecycle = system.lifecycle
+    servers = read_servers(run)
     faults = fault_windows(history.fault_events, history.header.fault_kinds)
-    excused = find_excused_logs(read_servers(run), faults)
-    for node in files_by_node:
-        excused |= {f"{node}/{kept}" for kept in system.kept_folders}  # these hold data, not log lines
-    checker = LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log, excused=excused)
+    checker = LogPattern(
+        folder=folder,
+        pattern=f"{PATTERN}|{lifecycle.crash_log}" if lifecycle.crash_log else PATTERN,
+        healthy=lifecycle.harmless_log,
+        skipped=frozenset(f"{node}/{kept}" for node in files_by_node for kept in system.kept_folders),
+        damaged=find_damaged_nodes(servers, faults),
+        normal_exits=find_normal_exits(servers),
+    )
     return [checker], unread

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, Status
+from splitbrain.harness.interfaces.lifecycle import Lifecycle
+from splitbrain.harness.interfaces.product_protocol import Members, Node, Start, Status
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import Recipe, System
 from splitbrain.harness.interfaces.upgrades import Upgrades
@@ -20,10 +21,10 @@ __all__ = [
     "Elastic",
     "JsonStream",
     "KeyValue",
+    "Lifecycle",
     "Members",
     "Node",
     "Option",
-    "Patience",
     "PromiseTable",
     "Recipe",
     "Refused",

@@ -14,7 +14,7 @@ import shlex
 import signal
 import subprocess
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, Self
@@ -23,7 +23,8 @@ from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError
 from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, is_listening
+from splitbrain.harness.interfaces.lifecycle import NORMAL_EXITS
+from splitbrain.harness.interfaces.product_protocol import Members, Node, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
@@ -40,7 +41,6 @@ INIT_COMMAND_S: Final = 30.0
 INIT_LINES: Final = 5
 """How many lines of a failed init command are quoted."""
 COMMAND_OPTIONS: Final = ("server", "upgrade_server", "init_command", "ready_command", "leader_command")
-STATUSES: Final = range(256)
 CANNOT_RUN: Final = (126, 127)
 """Exit statuses of a shell that cannot find or execute a program."""
 
@@ -91,7 +91,6 @@ class OwnServer(System):
     summary = "your own server: any program (--server), or a cluster that runs already"
     defaults = MappingProxyType({"on": "local"})
     ports: Mapping[str, int] = MappingProxyType({"client": DEFAULT_PORT})
-    patience = Patience(start_s=60, elect_s=5, recover_s=15)
     data = "/var/lib/splitbrain"
     options = (
         Option("server", "", "command that starts a node: fills in {node} {host} {port} {peers} {data}"),
@@ -102,7 +101,7 @@ class OwnServer(System):
         Option("ready_command", "", "succeeds once a node is ready; empty: when its port is open"),
         Option("leader_command", "", "prints the name or the address of the leader; empty: it is inferred"),
         Option("only_leader_answers", False, "whether clients are served by the leader alone"),
-        Option("normal_exits", "", "exit statuses that are allowed, such as 0,75, or any; the server is restarted"),
+        NORMAL_EXITS,
     )
     settings: Mapping[str, Any] = {option.name: option.default for option in options}
     _current_folder = ""  # set if the servers run on this machine
@@ -131,7 +130,6 @@ class OwnServer(System):
         system.settings = settings
         system.ports = {"client": int(settings["server_port"]) or DEFAULT_PORT}
         system.only_leader_answers = bool(settings["only_leader_answers"])
-        system.normal_exits = _parse_statuses(settings["normal_exits"])
         # Outside a container, a server that is not given our folder may have one of its own.
         system.may_hold_old_data = not needs_image and "{data}" not in insert_values(settings["server"])
         if not needs_image and not environment.is_remote:
@@ -224,10 +222,11 @@ class OwnServer(System):
 
     async def find_version(self, cluster: Cluster, node: str) -> str | None:
         """Commands report no version, so this says only whether the node is ready."""
+        return "" if await self.is_node_ready(cluster, node) else None
+
+    async def is_node_ready(self, cluster: Cluster, node: str) -> bool:
         addresses = _collect_addresses(self.members_of(cluster))
-        if await _why_not_ready(self.settings["ready_command"], node, addresses):
-            return None
-        return ""
+        return not await _why_not_ready(self.settings["ready_command"], node, addresses)
 
     async def find_missing(self, cluster: Cluster) -> str:
         """The cluster is ready once every node is, and the leader command, if there is one, names a leader."""
@@ -252,15 +251,6 @@ def _list_names(addresses: Addresses, aliases: Mapping[str, Sequence[str]]) -> d
         if node not in all_aliases:  # the user's "n1" may be our "n2"
             names[node].append(node)
     return names
-
-
-def _parse_statuses(text: str) -> Collection[int]:
-    if text == "any":
-        return STATUSES
-    words = text.replace(",", " ").split()
-    if not all(word.isdecimal() and int(word) in STATUSES for word in words):
-        raise PlanError(f"--normal-exits must be numbers from 0 to 255, such as 0,75, or any; not {text!r}.")
-    return frozenset(map(int, words))
 
 
 async def _why_not_ready(command: str, node: str, addresses: Addresses) -> str:

@@ -215,7 +215,7 @@ def _find_default_options(plan: Plan) -> dict[str, Setting]:
         selection = select(plan)
     except PlanError:
         return {}
-    options = [*selection.system_options, *selection.workload.options]
+    options = [*selection.system_options, *selection.lifecycle_options, *selection.workload.options]
     options += [option for option in selection.environment_options if option.name in COMPOSE_PROJECT]
     return {option.name: option.default for option in options}
 

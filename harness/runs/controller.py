@@ -54,7 +54,7 @@ from splitbrain.harness.history.answers import AnswerCheck
 from splitbrain.harness.history.holders import Holders
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL, READS_CUT, STOPPED, Op
 from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.interfaces.environment_kind import Environment
+from splitbrain.harness.interfaces.environment_kind import Environment, environment_traits
 from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.interfaces.protocols import Client, Cluster, MayMissPrograms, Traced
 from splitbrain.harness.interfaces.system import System
@@ -87,6 +87,8 @@ FINAL_READS_S: Final = 60.0
 """No final read begins after this time. The run does not fail then, but unread writes stay unverified."""
 MAIN_PHASE_SLACK_S: Final = 120.0
 """Added to the deadline of the main phase, for faults and operations that are still under way at its end."""
+FAULT_S: Final = 60.0
+"""Deadline for injecting or lifting one fault, unless servers may take long to stop."""
 READY_GRACE_S: Final = 5.0
 """Added to the time that `System.wait_ready` gets, so that its own, more helpful error comes before our timeout."""
 SWITCH_INTERVAL_S: Final = 0.0003
@@ -111,6 +113,7 @@ class _RunParts:
     nemesis: FaultNemesis
     recorder: Recorder
     interpreter: Interpreter
+    servers: ServerWatch
 
 
 @dataclass
@@ -156,8 +159,9 @@ class Controller:
 
     def __post_init__(self) -> None:
         self.settings = unprefix_options(self.plan.options, self.system.name)
-        self.patience = self.system.patience
-        self._recover_s = self.patience.recover_s
+        self.lifecycle = self.system.lifecycle
+        self._recover_s = self.lifecycle.recovery.seconds
+        self._stops_s = self.plan.nodes * self.lifecycle.stop.seconds  # an upgrade stops one node after another
         self._is_cancelled = False
         self._upgrade: RollingUpgrade | None = None
         self._is_real = not isinstance(self.environment, Traced)
@@ -224,7 +228,10 @@ class Controller:
         election_pattern = self.system.events.get(ELECTED, "") if script.follows_system else ""
         # This comes before the wait, so that it sees the first election in the logs.
         leaders = Leaders(cluster, servers.cluster_status, election_pattern)
-        await self._wait_until_ready(cluster)
+        if not await self._wait_until_ready(cluster, servers):
+            self._close_history(self._open_history(Holders(partial(_find_home_node, cluster)), stop))
+            servers.write(self.run)
+            return
 
         why_no_clocks = await self._skip_unreachable_clocks(cluster)
         if why_no_clocks:
@@ -256,6 +263,7 @@ class Controller:
             nemesis=fault_nemesis,
             recorder=recorder,
             interpreter=interpreter,
+            servers=servers,
         )
         try:
             await self._begin_upgrade(parts, skips_clocks=bool(why_no_clocks))
@@ -284,13 +292,32 @@ class Controller:
 
     # ── set up ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _wait_until_ready(self, cluster: Cluster) -> None:
-        """Wait until the system serves clients, and store what it says about its version."""
-        async with _deadline("set up", self.patience.start_s + READY_GRACE_S):
-            await self.system.wait_ready(cluster, self.settings, self.patience.start_s)
+    async def _wait_until_ready(self, cluster: Cluster, servers: ServerWatch) -> bool:
+        """Wait until the system serves clients, and store what it says about its version.
+
+        Returns:
+            Whether it was ready within the limit. If not, `servers` has the reason.
+
+        Raises:
+            SetupError: A server exited, or servers that somebody else has started are not ready.
+        """
+        limit = self.lifecycle.start
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + limit.seconds
+        try:
+            async with _deadline("set up", limit.seconds + READY_GRACE_S):
+                await self.system.wait_ready(cluster, self.settings, limit.seconds)
+        except SetupError as error:
+            if loop.time() < deadline_s or environment_traits(self.plan.on).attaches:
+                raise
+            await self.system.check_servers(cluster)
+            servers.note_overrun(limit, str(error))
+            return False
+        async with _deadline("identify", SERVER_STATES_S):
             identity = await self.system.identity(cluster)
-            if identity:
-                self.run.write("product.json", _format_json(identity))
+        if identity:
+            self.run.write("product.json", _format_json(identity))
+        return True
 
     async def _skip_unreachable_clocks(self, cluster: Cluster) -> str:
         """If clock faults would not affect the servers, remove them from the plan and return why. Else return "".
@@ -353,7 +380,7 @@ class Controller:
         plan = self.plan
         interpreter = parts.interpreter
         # Overtime can double the time limit (`schedule/overtime.py`).
-        deadline_s = 2 * plan.time_limit_s + (plan.op_timeout_s + MAIN_PHASE_SLACK_S)
+        deadline_s = 2 * plan.time_limit_s + (plan.op_timeout_s + MAIN_PHASE_SLACK_S) + self._stops_s
         upgrading = nullcontext() if self._upgrade is None else self._upgrade.rolling(interpreter.announce, stop)
         async with (
             self._main_phase(parts.recorder, deadline_s, stop),
@@ -517,25 +544,30 @@ class Controller:
         faults = draw_faults(plan, streams)
         # Only on real nodes does it take time to inject, prove and lift a fault.
         keeps_pauses = plan.faults is None and self._is_real
-        return FaultScript.of(faults, self.patience, plan.time_limit_s, overlap=plan.combine, keeps_pauses=keeps_pauses)
+        return FaultScript.of(
+            faults, self.lifecycle, plan.time_limit_s, overlap=plan.combine, keeps_pauses=keeps_pauses
+        )
 
     # ── recovery, final reads and logs ───────────────────────────────────────────────────────────────────────────────
 
     async def _recover_and_read(self, parts: _RunParts) -> int:
         """Wait until the healed cluster is quiet, and do the final reads. Returns the index of their first event."""
-        await self._recover(parts.cluster, parts.recorder)
-        await self._wait_until_quiet(parts.cluster, parts.recorder)
+        parts.servers.begin_recovery()
+        deadline_s = asyncio.get_running_loop().time() + self._recover_s
+        await self._recover(parts, deadline_s)
+        await self._wait_until_quiet(parts.cluster, parts.recorder, deadline_s)
         if self._upgrade is not None:
             await self._upgrade.confirm_last()
         return await self._run_final_reads(parts.interpreter, parts.recorder)
 
-    async def _recover(self, cluster: Cluster, recorder: Recorder) -> None:
+    async def _recover(self, parts: _RunParts, deadline_s: float) -> None:
         """Wait until the system is ready again. If it isn't ready in time, record that and go on.
 
         Raises:
             InfrastructureError: A node is gone or cannot be reached, so the system cannot recover.
         """
         self._enter_phase("recover")
+        cluster = parts.cluster
         try:
             async with asyncio.timeout(self._recover_s + READY_GRACE_S):
                 await self.system.wait_ready(cluster, self.settings, self._recover_s)
@@ -543,9 +575,12 @@ class Controller:
             reason = str(error) or f"it did not say why within {self._recover_s:g} s"
             reason = reason.rstrip(".") + "."
             reason += await _describe_stopped_servers(cluster)
-            recorder.record(Op(process=NEMESIS, type="info", f=NOT_WELL, value=reason))
+            parts.recorder.record(Op(process=NEMESIS, type="info", f=NOT_WELL, value=reason))
+            limit = self.lifecycle.recovery
+            if limit.kind == "set" and asyncio.get_running_loop().time() >= deadline_s:
+                parts.servers.note_overrun(limit, reason)
 
-    async def _wait_until_quiet(self, cluster: Cluster, recorder: Recorder) -> None:
+    async def _wait_until_quiet(self, cluster: Cluster, recorder: Recorder, recovery_deadline_s: float) -> None:
         """Give the nodes time to catch up. Virtual time costs nothing, so a simulation waits the whole period."""
         self._enter_phase("quiet")
         plan = self.plan
@@ -553,6 +588,7 @@ class Controller:
         if latest_write is None or not plan.quiet_s:
             await asyncio.sleep(plan.quiet_s)
             return
+        limit_left_s = recovery_deadline_s - asyncio.get_running_loop().time()
         await wait_until_caught_up(
             cluster.nodes,
             self._create_probe_opener(cluster),
@@ -560,6 +596,7 @@ class Controller:
             quiet_s=plan.quiet_s,
             timeout_s=plan.op_timeout_s,
             recover_s=self._recover_s,
+            limit_left_s=limit_left_s if self.lifecycle.recovery.kind == "set" else 0.0,
         )
 
     async def _run_final_reads(self, interpreter: Interpreter, recorder: Recorder) -> int:
@@ -620,6 +657,7 @@ class Controller:
             nemesis=fault_nemesis,
             random=streams.stream("generator"),
             op_timeout_s=self.plan.op_timeout_s,
+            nemesis_timeout_s=max(FAULT_S, 2 * self.lifecycle.stop.seconds),
             answers=AnswerCheck(self.workload.header(self.plan)),
         )
         return interpreter

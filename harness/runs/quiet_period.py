@@ -4,7 +4,7 @@
 
 The quiet period ends early once every node that answers shows the latest write. It is extended in two cases:
 
-- No node answers, as during a slow election: by up to `SILENCE_S`.
+- No node answers, as during a slow election: by up to `SILENCE_S`, or until a set recovery limit is over.
 - No answering node has the write, and some node is silent: by the time of a recovery, because the silent node may hold
   the only copy.
 
@@ -36,6 +36,7 @@ async def wait_until_caught_up(
     quiet_s: float,
     timeout_s: float,
     recover_s: float,
+    limit_left_s: float = 0.0,
 ) -> None:
     """Wait until every answering node shows the latest write, or the period is over.
 
@@ -45,6 +46,7 @@ async def wait_until_caught_up(
         quiet_s: The length of the period, without extensions.
         timeout_s: The timeout of one read.
         recover_s: How long after the period to wait for a silent node, if the others lack the write.
+        limit_left_s: How much is left of the limit for a recovery, if one is set.
     """
     loop = asyncio.get_running_loop()
     end_s = loop.time() + quiet_s
@@ -56,7 +58,7 @@ async def wait_until_caught_up(
         if values and all(value == latest.expected for value in values):
             return
         if not values:
-            overtime_s = SILENCE_S
+            overtime_s = max(SILENCE_S, limit_left_s)
         elif latest.expected not in values and len(values) < len(nodes):
             overtime_s = recover_s
         else:

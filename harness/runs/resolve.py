@@ -26,6 +26,7 @@ from splitbrain.harness.faults.catalogue import (
     validate_names,
 )
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
+from splitbrain.harness.interfaces import lifecycle
 from splitbrain.harness.interfaces.environment_kind import (
     Environment,
     EnvironmentKind,
@@ -129,8 +130,14 @@ class Selection:
     environment_options: tuple[Option, ...]
 
     @property
+    def lifecycle_options(self) -> tuple[Option, ...]:
+        """The options that every system has, except those that this one lists among its own."""
+        listed = {option.name for option in self.system_options}
+        return tuple(option for option in lifecycle.OPTIONS if option.name not in listed)
+
+    @property
     def options(self) -> tuple[Option, ...]:
-        return (*self.system_options, *self.workload.options, *self.environment_options)
+        return (*self.system_options, *self.lifecycle_options, *self.workload.options, *self.environment_options)
 
 
 def resolve(
@@ -192,7 +199,7 @@ def resolve_stored(run: Run) -> Test:
     workload = registry.load("workloads", plan.workload)
     return Test(
         plan=plan,
-        system=find_system(plan.system),
+        system=find_system(plan.system).with_lifecycle(plan.options),
         workload=workload,
         environment=environment_traits(plan.on),
         checkers=_choose_checkers(plan, workload),
@@ -276,7 +283,7 @@ def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, 
     defaults = {"nodes": system.nodes, **system.defaults}
     if not isinstance(system, Simulated):
         defaults.setdefault("on", "docker")
-        defaults.setdefault("time_limit_s", system.patience.run_s)
+        defaults.setdefault("time_limit_s", system.lifecycle.run_s)
     workload_for_promises = promises.choose_workload(fields)
     if workload_for_promises:
         defaults.setdefault("workload", workload_for_promises)
@@ -306,7 +313,11 @@ def _choose_system(fields: Fields) -> str:
 
 def _complete_plan(selection: Selection, *, nodes_are_set: bool) -> Plan:
     """Fill in the options, the number of nodes and the isolation level, and check the plan's values."""
-    plan = msgspec.structs.replace(selection.plan, options=fill_in_options(selection))
+    options = fill_in_options(selection)
+    for option in selection.lifecycle_options:
+        if options[option.name] == option.default:
+            del options[option.name]  # the system decides
+    plan = msgspec.structs.replace(selection.plan, options=options)
     plan = _with_node_count(plan, selection.environment, nodes_are_set=nodes_are_set)
     plan = draw_choices(plan)
     _check_numbers(plan)
@@ -360,7 +371,8 @@ def _with_node_count(plan: Plan, kind: EnvironmentKind, *, nodes_are_set: bool) 
 
 
 def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
-    """Return the system with the plan's `--server` and `--client` commands, if the plan has any."""
+    """Return the system with the plan's lifecycle, and with its `--server` and `--client` commands if it has any."""
+    system = system.with_lifecycle(plan.options)
     if isinstance(system, OwnServer):
         system = system.with_plan(plan)
     if plan.options.get(CLIENT.name):

@@ -19,8 +19,17 @@ from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.final_answers import FinalAnswers, find_final_answers, find_lapsed
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS, NOT_WELL, Op
 from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.history.servers import FILE, NOT_LISTENING, NOT_SERVING, RUNNING, ServerExit, Servers, quote_log
-from splitbrain.harness.interfaces.product_protocol import is_listening
+from splitbrain.harness.history.servers import (
+    FILE,
+    NOT_LISTENING,
+    NOT_SERVING,
+    RUNNING,
+    Limit,
+    Overrun,
+    ServerExit,
+    Servers,
+    quote_log,
+)
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import System
 
@@ -29,6 +38,10 @@ QUERY_TIMEOUT_S: Final = 30.0
 POLL_S: Final = 0.3
 RESTART_FACTOR: Final = 2.0
 """A restart may take this many times as long as the first start took."""
+RESTART_PAUSE_S: Final = 3.0
+"""How long a server may be down between a normal exit and its restart."""
+REPEATED_EXITS: Final = 3
+"""A server that exits this often during a recovery, and never comes back, exits at every restart."""
 CLIENT_ERRORS: Final = ("exit:", "client:", "no-client:", "starting:", MALFORMED)
 """Errors of a client program. They say nothing about the server."""
 
@@ -44,7 +57,9 @@ class ServerWatch:
         self._cluster = cluster
         self._created_s = asyncio.get_running_loop().time()
         self._history_began_s = 0.0
+        self._recovery_began_s = 0.0
         # These become the fields of `Servers`.
+        self._overruns: list[Overrun] = []
         self._late: list[str] = []
         self._stalled = ""
         self._leaders: list[str] = []
@@ -56,9 +71,23 @@ class ServerWatch:
         """Note that the history begins now. Times count from here, and earlier exits belong to the set-up."""
         self._history_began_s = asyncio.get_running_loop().time()
 
+    def begin_recovery(self) -> None:
+        """Note that the last fault is over."""
+        self._recovery_began_s = asyncio.get_running_loop().time()
+
+    def note_overrun(self, limit: Limit, reason: str) -> None:
+        """Note that the cluster was not ready within a limit. `reason` is a sentence."""
+        recent_exits = [end for end in self._cluster.list_exits() or () if end.noticed_s >= self._recovery_began_s]
+        if recent_exits:
+            last = max(recent_exits, key=lambda server_exit: server_exit.noticed_s)
+            reason += f" {last.node} last exited with code {last.code}: {last.last_lines.rstrip('.')}."
+        self._overruns.append(Overrun(limit=limit, detail=passwords.hide(reason)))
+
     @property
     def restart_s(self) -> float:
-        """How long a restart may take, judging by the first start."""
+        """How long a restart may take, judging by the first start; 0 if a limit says so instead."""
+        if self._system.lifecycle.recovery.kind == "set":
+            return 0.0
         return RESTART_FACTOR * (self._history_began_s - self._created_s)
 
     async def cluster_status(self) -> ClusterStatus:
@@ -70,11 +99,12 @@ class ServerWatch:
         return cluster_status
 
     async def record_final_states(self, recorder: Recorder, ask: AskNode) -> None:
-        """After the final reads, find out whether each server runs, listens and serves."""
-        # Before a server is blamed, it gets at least the time that its first start was allowed.
-        patience = self._system.patience
-        wait_s = max(patience.start_s, patience.recover_s, self.restart_s)
-        deadline_s = asyncio.get_running_loop().time() + wait_s
+        """After the final reads, find out whether each server runs, is ready and serves."""
+        lifecycle = self._system.lifecycle
+        deadline_s = max(
+            self._recovery_began_s + lifecycle.recovery.seconds,
+            asyncio.get_running_loop().time() + max(lifecycle.grace_s, self.restart_s),
+        )
 
         has_recovered = all(op.f != NOT_WELL for op in recorder.events)
         if self._cluster.processes is not None and self._cluster.list_exits() is not None:
@@ -82,7 +112,7 @@ class ServerWatch:
                 with suppress(InfrastructureError, TimeoutError):  # the missing state is a gap in the evidence
                     state = await self._read_state(node)
                     if state == RUNNING and not has_recovered:
-                        state = await self._wait_for_port(node, deadline_s)
+                        state = await self._wait_until_ready(node, deadline_s)
                     self._states[node] = state
 
         await self._wait_for_service(recorder.events, ask, deadline_s)
@@ -100,6 +130,9 @@ class ServerWatch:
             exits=self._list_exits(),
             states=self._states,
             last_lines=self._last_lines,
+            restarting=tuple(node for node in self._last_lines if self._keeps_exiting(node)),
+            recovery=self._system.lifecycle.recovery,
+            overruns=(*self._cluster.list_slow_stops(), *self._overruns),
             late=tuple(sorted(self._late)),
             stalled=self._stalled,
             are_nodes_assumed=self._system.are_nodes_assumed(),
@@ -119,7 +152,24 @@ class ServerWatch:
         exits.sort(key=lambda server_exit: server_exit.noticed_s)
         return tuple(self._with_history_times(server_exit) for server_exit in exits)
 
+    def _list_exits_of(self, node: str) -> list[ServerExit]:
+        return [server_exit for server_exit in self._cluster.list_exits() or () if server_exit.node == node]
+
+    def _keeps_exiting(self, node: str) -> bool:
+        recent_exits = [end for end in self._list_exits_of(node) if end.noticed_s >= self._recovery_began_s]
+        return len(recent_exits) >= REPEATED_EXITS
+
     async def _read_state(self, node: str) -> str:
+        """Return the state of a server. If it has just made a normal exit, wait for its restart."""
+        loop = asyncio.get_running_loop()
+        while (state := await self._ask_for_state(node)) != RUNNING:
+            exits = self._list_exits_of(node)
+            if not exits or not exits[-1].is_normal or loop.time() > exits[-1].noticed_s + RESTART_PAUSE_S:
+                break
+            await asyncio.sleep(POLL_S)
+        return state
+
+    async def _ask_for_state(self, node: str) -> str:
         assert self._cluster.processes is not None
         async with asyncio.timeout(QUERY_TIMEOUT_S):
             state = await self._cluster.processes.state(node)
@@ -127,9 +177,9 @@ class ServerWatch:
                 await self._cluster.notice_exits(node)
         return state
 
-    async def _wait_for_port(self, node: str, deadline_s: float) -> str:
-        """Wait until a running server accepts connections, stops, or its time is up. Returns its state."""
-        while not await is_listening(*self._cluster.address(node)):
+    async def _wait_until_ready(self, node: str, deadline_s: float) -> str:
+        """Wait until a running server is ready, stops, or its time is up. Returns its state."""
+        while not await self._system.is_node_ready(self._cluster, node):
             state = await self._read_state(node)
             if state != RUNNING:
                 return state
@@ -163,7 +213,7 @@ class ServerWatch:
     async def _wait_until_all_parts_work(self, deadline_s: float) -> None:
         """Wait for the parts that the final reads do not need, such as a controller. Note one that stays idle."""
         loop = asyncio.get_running_loop()
-        warning_s = loop.time() + self._system.patience.recover_s
+        warning_s = loop.time() + self._system.lifecycle.recovery.seconds
         while stalled := await self._system.find_stalled(self._cluster):
             if loop.time() >= deadline_s:
                 self._stalled = passwords.hide(stalled)

@@ -13,7 +13,7 @@ from splitbrain import harness
 from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.history.circumstances import CATCHING_UP_MS, ClusterStatus
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Machine, Option
-from splitbrain.harness.products import Members, Node, Patience, Recipe, Start, Status, System
+from splitbrain.harness.products import Lifecycle, Members, Node, Recipe, Start, Status, System
 
 from .client import StoreClient
 from .configuration import CHOICES, Configuration
@@ -100,11 +100,15 @@ class LeaderFollower(System):
     executables = ("python3",)
     search_path = (str(Path(sys.executable).parent),)  # on this machine, the Python of the harness is new enough
     nodes = 5
-    patience = Patience(start_s=85, recover_s=10)
+    lifecycle = Lifecycle(
+        start_s=85,
+        recover_s=10,
+        are_estimates=True,
+        crash_log=r"Traceback \(most recent call last\)|\bAssertionError\b",
+    )
     promises = PROMISES
     events = EVENTS
     only_leader_answers = True  # unless followers serve reads
-    crash_log = r"Traceback \(most recent call last\)|\bAssertionError\b"
 
     def recipe(self) -> Recipe:
         """Python and the server's files; there is no official image."""

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Mapping, Sequence
+import math
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from itertools import compress
@@ -21,7 +22,6 @@ from docker import DockerClient
 from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
-from splitbrain.harness.environments.compose.guard import STOP_S
 from splitbrain.harness.environments.docker.access import has_route
 from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.control import Control
@@ -35,7 +35,8 @@ from splitbrain.harness.environments.docker.rules import LinkFaults
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, open_tunnel
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
-from splitbrain.harness.history.servers import KILLED, ServerExit
+from splitbrain.harness.history.servers import KILLED, Limit, Overrun, ServerExit
+from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.harness.interfaces.protocols import Cluster, Net, Processes, ProcessState
 
@@ -217,12 +218,20 @@ class UserProcesses:
 
     Attributes:
         stopped: The nodes that were killed or stopped, and not started again.
+        slow_stops: Every stop that took longer than `stop_limit`, and ended with a kill.
     """
 
     def __init__(
-        self, containers: Mapping[str, UserContainer], threads: Threads, net: HelperNet, watch: ExitWatch
+        self,
+        containers: Mapping[str, UserContainer],
+        threads: Threads,
+        net: HelperNet,
+        watch: ExitWatch,
+        stop_limit: Limit,
     ) -> None:
         self._watch = watch
+        self._stop_limit = stop_limit
+        self.slow_stops: list[Overrun] = []
         self._containers = containers
         self._threads = threads
         self._net = net
@@ -236,13 +245,16 @@ class UserProcesses:
         self.stopped.add(node)
 
     async def stop(self, node: str) -> bool:
-        """Send SIGTERM, and SIGKILL after STOP_S."""
+        """Send SIGTERM, and SIGKILL at the limit for a stop."""
         was_up = await self.state(node) != "stopped"
         await self._expect_exit(node)
-        await self._call_engine(node, "stop", timeout=STOP_S)
+        await self._call_engine(node, "stop", timeout=math.ceil(self._stop_limit.seconds))
         self.stopped.add(node)
         state = await self._inspect_state(node)
-        return was_up and state["ExitCode"] == KILLED
+        was_killed = was_up and bool(state["ExitCode"] == KILLED)
+        if was_killed:
+            self.slow_stops.append(Overrun.of_stop(self._stop_limit, node))
+        return was_killed
 
     async def start(self, node: str) -> None:
         """Start the same container again, and restore its cuts."""
@@ -286,7 +298,7 @@ class ComposeCluster(Cluster):
         containers: Mapping[str, UserContainer],
         ports: Mapping[str, int],
         run_id: str,
-        normal_exits: Collection[int],
+        lifecycle: Lifecycle,
     ) -> None:
         self.nodes = tuple(containers)
         self.key_prefix = f"{run_id}-"
@@ -297,9 +309,10 @@ class ComposeCluster(Cluster):
         self.threads = Threads()
         self.helpers = HelperNet(containers, self.threads, self.members)
         nodes_by_id = {container.container: node for node, container in containers.items()}
-        self.watch = ExitWatch(client, nodes_by_id, normal_exits, self._restart)
+        self.watch = ExitWatch(client, nodes_by_id, lifecycle.normal_exits, self._restart)
         self._restarts: list[asyncio.Task[None]] = []
-        processes = UserProcesses(containers, self.threads, self.helpers, self.watch)
+        processes = UserProcesses(containers, self.threads, self.helpers, self.watch, lifecycle.stop)
+        self._slow_stops = processes.slow_stops
         self.offline = processes.stopped
         self.net: Net | None = self.helpers
         self.processes: Processes | None = processes
@@ -325,6 +338,9 @@ class ComposeCluster(Cluster):
 
     def list_exits(self) -> list[ServerExit]:
         return self.watch.exits
+
+    def list_slow_stops(self) -> list[Overrun]:
+        return self._slow_stops
 
     async def notice_exits(self, node: str) -> None:
         await asyncio.sleep(LAG_S)

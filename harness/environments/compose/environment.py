@@ -103,7 +103,7 @@ class ComposeEnvironment(Environment):
             ports = dict(system.ports)
             if options.get("server_port") == 0:  # neither a product nor the user has named the port
                 ports["client"] = _find_exposed_port(entries[nodes[0]])
-            cluster = ComposeCluster(client, containers, ports, run_id, system.normal_exits)
+            cluster = ComposeCluster(client, containers, ports, run_id, system.lifecycle)
             guard = start_guard([entry["Id"] for entry in entries.values()])
             try:
                 await cluster.helpers.refresh()

@@ -16,7 +16,7 @@ from typing import Any, Final
 from docker import DockerClient
 
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
-from splitbrain.harness.history.servers import LAST_LINES, ServerExit, quote_log
+from splitbrain.harness.history.servers import CRASHED, LAST_LINES, ServerExit, quote_log
 
 LAG_S: Final = 0.5
 """How long the event may take to arrive after the engine reports a container as stopped."""
@@ -31,7 +31,7 @@ class ExitWatch:
         restart: Starts a node again after such an exit. It is called on the event loop.
 
     Attributes:
-        exits: Every exit that was not announced with `expect`.
+        exits: Every exit that was not announced with `expect`, and every crash during a stop.
     """
 
     def __init__(
@@ -84,18 +84,22 @@ class ExitWatch:
             for server_exit in self.exits:
                 if server_exit.node == node and server_exit.back_s is None:
                     server_exit.back_s = now_s
-        elif self._expected[node]:
+            return
+        code = int(event["Actor"]["Attributes"]["exitCode"])
+        was_stopping = self._expected[node] > 0
+        if was_stopping:
             self._expected[node] -= 1
-        else:
-            code = int(event["Actor"]["Attributes"]["exitCode"])
-            server_exit = ServerExit(
-                node=node,
-                code=code,
-                last_lines=quote_log(log),
-                is_normal=code in self._normal_exits,
-                started_s=self._started_s[node],
-                noticed_s=now_s,
-            )
-            self.exits.append(server_exit)
-            if server_exit.is_normal:
-                self._restart(node)
+        if was_stopping and code not in CRASHED:
+            return
+        server_exit = ServerExit(
+            node=node,
+            code=code,
+            last_lines=quote_log(log),
+            is_normal=code in self._normal_exits,
+            was_stopping=was_stopping,
+            started_s=self._started_s[node],
+            noticed_s=now_s,
+        )
+        self.exits.append(server_exit)
+        if server_exit.is_normal and not was_stopping:
+            self._restart(node)

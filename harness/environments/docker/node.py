@@ -44,7 +44,6 @@ from splitbrain.harness.plan.script import NUMBERS
 
 FILES: Final = "/splitbrain"
 """Where a product's container has the files of `Start.files`."""
-STOP_S: Final = 5
 SERVER_SCRIPT: Final = Path(server.__file__)
 TRIAL_S: Final = 60
 PAUSE_TRIES: Final = 20
@@ -249,7 +248,7 @@ class DockerNode(SupervisedNode):
         if action == "kill":
             await self._call_engine(program, action, lambda api, container: api.kill(container))
         elif action == "stop":
-            await self._stop(program, STOP_S)
+            await self._ask_to_exit(program)
         elif action == "pause":
             await self._freeze(program)
         elif action == "resume" and await self._read_state(program) == "paused":
@@ -389,20 +388,14 @@ class DockerNode(SupervisedNode):
                 f"{self.name}: the engine could not inspect it: {format_error(error)}."
             ) from error
 
-    async def _stop(self, program: str, limit_s: float) -> None:
-        """Ask a program to exit, and kill it after `limit_s`. The engine's own stop would signal only its shell."""
+    async def _ask_to_exit(self, program: str) -> None:
+        """Send a program its stop signal. The engine's own stop would signal only its shell."""
         if await self._read_state(program) == "stopped":
             return
         await self._signal(program, "resume")
         container = str(self.containers[program].id)
         ask = [*PYTHON, "-", "ask", container, self.programs[program].start.stop_signal]
         await self._control.check(self.name, ask, stdin=SERVER_SCRIPT.read_bytes())
-        loop = asyncio.get_running_loop()
-        deadline_s = loop.time() + limit_s
-        while (await self._inspect(program))["State"]["Running"]:
-            if loop.time() > deadline_s:
-                await self._signal(program, "kill")
-            await asyncio.sleep(server.STOP_POLL_S)
 
     async def _freeze(self, program: str) -> None:
         """Pause a container. Retries, because the kernel cannot freeze it while a process waits for the disk."""

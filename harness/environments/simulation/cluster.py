@@ -34,7 +34,7 @@ class SimCluster(Cluster):
 
         self._hosts = {name: SimNode(loop, name, program) for name in names}
         for host in self._hosts.values():
-            host.normal_exits = system.normal_exits if isinstance(system, System) else ()
+            host.normal_exits = system.lifecycle.normal_exits if isinstance(system, System) else ()
         self._loop = loop
         self.net: Net | None = SimNet(loop)
         self.processes: Processes | None = SimProcesses(self._hosts)

@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.generator.timing import SECOND_NS
-from splitbrain.harness.interfaces.product_protocol import Patience
+from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.plan.script import PlannedFault
 
 WAIT_SHARE: Final = 1 / 3
@@ -53,14 +53,14 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     rest_ns: int = 0
 
     @classmethod
-    def of(cls, patience: Patience, time_limit_s: float) -> Pace:
+    def of(cls, lifecycle: Lifecycle, time_limit_s: float) -> Pace:
         """Return the pace to assume before anything is measured, in a main phase of this length."""
         wait_max_ns = to_ns(time_limit_s * WAIT_SHARE)
         return cls(
             wait_max_ns=wait_max_ns,
-            elect_ns=min(wait_max_ns, to_ns(patience.elect_s)),
-            recover_ns=min(wait_max_ns, to_ns(patience.recover_s)),
-            elects=patience.elects,
+            elect_ns=min(wait_max_ns, to_ns(lifecycle.elect_s)),
+            recover_ns=min(wait_max_ns, to_ns(lifecycle.recovery.seconds)),
+            elects=lifecycle.elects,
         )
 
     @property

@@ -17,7 +17,7 @@ The nemesis does one thing at a time, in chronological order. If several things 
 refuses, for example because there is no leader, is tried again. The history records each refusal.
 
 >>> from splitbrain.harness.generator.simulate import quick
->>> script = FaultScript.of([PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)], Patience(), time_limit_s=10)
+>>> script = FaultScript.of([PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)], Lifecycle(), time_limit_s=10)
 >>> [(op.f, op.time) for op in quick(script, concurrency=1) if op.type == "invoke"]
 [('start-kill', 1000000000), ('stop-kill', 1500000000)]
 """
@@ -37,7 +37,7 @@ from splitbrain.harness.generator.timing import SECOND_NS
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.functions import may_write
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.harness.interfaces.product_protocol import Patience
+from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.plan.script import PlannedFault
 
 AWAITING_EVENT: Final = Pending(2**62)
@@ -131,13 +131,13 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     def of(
         cls,
         faults: Sequence[PlannedFault],
-        patience: Patience,
+        lifecycle: Lifecycle,
         time_limit_s: float,
         *,
         overlap: bool = False,
         keeps_pauses: bool = False,
     ) -> FaultScript:
-        """Build the script for a system with this `patience`, and a main phase of this length.
+        """Build the script for a system with this `lifecycle`, and a main phase of this length.
 
         Args:
             overlap: Whether faults of different kinds may be active at the same time, outside episodes too.
@@ -149,12 +149,12 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             faults=tuple(faults),
             overlap=overlap,
             keeps_pauses=keeps_pauses,
-            refusals_max=round(patience.elect_s * SECOND_NS / RETRY_NS),
+            refusals_max=round(lifecycle.elect_s * SECOND_NS / RETRY_NS),
             end_ns=to_ns(time_limit_s),
             states={index: FaultState() for index, fault in enumerate(faults) if not fault.episode},
             later_episodes=tuple(tuple(indexes) for _, indexes in episodes),
             follows_system=bool(in_episodes),
-            pace=Pace.of(patience, time_limit_s),
+            pace=Pace.of(lifecycle, time_limit_s),
         )
         return script._begin_next_episode(0)._plan_next()
 

@@ -1,6 +1,7 @@
 """A server that exits by itself or does not come back is a violation, unless a fault or the system excuses it."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
@@ -118,7 +119,7 @@ def test_a_kill_of_a_dead_server_is_not_proven_and_its_restart_hides_nothing(tmp
 
 def test_an_exit_that_the_system_declares_is_only_reported(tmp_path):
     system = CrashingSystem()
-    system.normal_exits = (1,)
+    system.lifecycle = replace(system.lifecycle, normal_exits=(1,))
     finished = run(system, tmp_path)
     finished.assert_valid()
     assert finished.result.claims[-1].shown.startswith("One server exited as the system declares")

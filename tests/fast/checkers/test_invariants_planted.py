@@ -383,6 +383,12 @@ def test_the_product_says_which_lines_mean_a_crash(tmp_path):
     [
         "panicked: false",
         "panic: off",
+        "abort-on-panic:  false",
+        "panic:  restart the node",
+        "ABORT-ON-PANIC:  not set",
+        "PANIC:  false",
+        "ThreadSanitizer: disabled",
+        "WARNING: ThreadSanitizer: memory layout is incompatible, possibly due to high-entropy ASLR.",
         "settings: on-corruption=panic",
         "installing a handler for SIGSEGV",
         "assertions failed: 0",
@@ -396,13 +402,53 @@ def test_a_word_in_a_log_is_no_crash(tmp_path, line):
     assert search_logs(tmp_path).answer == "valid"
 
 
-def test_the_log_of_an_excused_node_is_not_searched(tmp_path):
-    (tmp_path / "n1").mkdir()
-    (tmp_path / "n1" / "out.log").write_text("thread 'wal' panicked at src/wal.rs:7: no space left\n")
-    assert search_logs(tmp_path, excused=frozenset({"n2"})).answer == "invalid"
-    assert search_logs(tmp_path, excused=frozenset({"n1"})).answer == "valid"
-    assert search_logs(tmp_path, excused=frozenset({"n1/manager.log"})).answer == "invalid"
-    assert search_logs(tmp_path, excused=frozenset({"n1/out.log"})).answer == "valid"
+PANIC = "thread 'wal' panicked at src/wal.rs:7: no space left"
+DETECTED = [
+    "WARNING: DATA RACE",
+    "WARNING: ThreadSanitizer: data race (pid=71)",
+    "==71==ERROR: AddressSanitizer: heap-use-after-free on address 0x6020",
+    "==71==ERROR: LeakSanitizer: detected memory leaks",
+    "==71==WARNING: MemorySanitizer: use-of-uninitialized-value",
+    "wal.c:7:12: runtime error: signed integer overflow: 2147483647 + 1 cannot be represented in type 'int'",
+]
+
+
+def find_crash_lines(folder, lines, **settings):
+    (folder / "n1").mkdir(exist_ok=True)
+    (folder / "n1" / "server.log").write_text("".join(f"{line}\n" for line in lines))
+    return [anomaly.certificate["line"] for anomaly in search_logs(folder, **settings).anomalies]
+
+
+def note_exit(code):
+    return f"splitbrain: the server exited with code {code}"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        'Exception in thread "flusher" java.lang.NullPointerException',
+        "2025-01-01 10:00:00.000 UTC [71] PANIC:  could not locate a valid checkpoint record",
+    ],
+)
+def test_a_dead_thread_or_child_process_is_a_crash(tmp_path, line):
+    assert find_crash_lines(tmp_path, [line]) == [1]
+
+
+def test_a_damaged_node_may_report_a_crash(tmp_path):
+    assert find_crash_lines(tmp_path, [PANIC], damaged=frozenset({"n2"})) == [1]
+    assert find_crash_lines(tmp_path, [PANIC], damaged=frozenset({"n1"})) == []
+
+
+def test_a_normal_exit_excuses_only_the_crash_that_caused_it(tmp_path):
+    lines = [PANIC, note_exit(75), PANIC, note_exit(101), PANIC]
+    assert find_crash_lines(tmp_path, lines, normal_exits={"n1/server.log": {75, 101}}) == [1, 5]
+    assert find_crash_lines(tmp_path, lines, normal_exits={"n1/manager.log": {75, 101}}) == [1, 3, 5]
+
+
+@pytest.mark.parametrize("line", DETECTED)
+def test_nothing_excuses_the_report_of_a_sanitizer(tmp_path, line):
+    excuses = {"damaged": frozenset({"n1"}), "normal_exits": {"n1/server.log": {1}}}
+    assert find_crash_lines(tmp_path, [line, note_exit(1)], **excuses) == [1]
 
 
 def test_a_very_long_line_counts_as_one_line(tmp_path):

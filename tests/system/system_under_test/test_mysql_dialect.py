@@ -36,7 +36,7 @@ def test_the_statements_of_mysql_work_at_every_isolation_level() -> None:
     async def run() -> None:
         environment: Any = DockerEnvironment(None)
         async with environment.cluster(MYSQL, ("n1",), OPTIONS, f"test-dialect-{os.getpid()}") as cluster:
-            await MYSQL.wait_ready(cluster, OPTIONS, MYSQL.patience.start_s)
+            await MYSQL.wait_ready(cluster, OPTIONS, MYSQL.lifecycle.start.seconds)
             for level in LEVELS:
                 store = MYSQL.connect(cluster.members["n1"], {**OPTIONS, "isolation": level}, 60)
                 await asyncio.to_thread(check_statements, store)

@@ -17,7 +17,7 @@ from splitbrain.harness.environments.supervised import (
     SupervisedNode,
     start_nodes,
 )
-from splitbrain.harness.products import Start, System
+from splitbrain.harness.products import Lifecycle, Start, System
 from splitbrain.harness.runs.controller import _reporting_full_disk
 
 
@@ -215,3 +215,48 @@ def test_a_full_disk_of_the_host_excuses_an_exit_and_fails_the_run(is_full, tmp_
     expected_error = InfrastructureError if is_full else FileNotFoundError
     with pytest.raises(expected_error), _reporting_full_disk(cluster):
         raise FileNotFoundError
+
+
+def make_system(**lifecycle):
+    return type("Living", (TwoPrograms,), {"lifecycle": Lifecycle(**lifecycle)})()
+
+
+def test_a_normal_exit_counts_from_the_first_start_and_before_it_is_noticed():
+    node = FakeNode(make_system(normal_exits=(2,)))
+
+    async def work():
+        node.states["store"] = "stopped"
+        assert await node.state() == "running"
+        await let_supervisor_run()
+        assert node.states["store"] == "running"
+
+    supervise(node, work)
+    assert [program_exit.is_normal for program_exit in node.exits] == [True]
+
+
+@pytest.mark.parametrize(("code", "is_crash"), [(0, False), (1, False), (143, False), (134, True), (139, True)])
+def test_only_a_crash_during_a_stop_is_recorded(code, is_crash):
+    class Ending(FakeNode):
+        async def _find_exit(self, program):
+            return ProgramExit(code=code, log="") if self.states[program] == "stopped" else None
+
+    node = Ending(TwoPrograms())
+    supervise(node, lambda: node.stop("store"))
+    assert [program_exit.was_stopping for program_exit in node.exits] == [True] * is_crash
+    assert node.slow_stops == []
+
+
+def test_a_program_that_does_not_stop_is_killed_at_the_limit():
+    class Deaf(FakeNode):
+        async def _signal(self, program, action):
+            if action != "stop":
+                await super()._signal(program, action)
+
+    node = Deaf(make_system(stop_s=0.01))
+
+    async def work():
+        assert await node.stop("store")
+
+    supervise(node, work)
+    [overrun] = node.slow_stops
+    assert overrun.detail == "n1: the program store had not exited 0.01 s after it was asked to, and was killed."

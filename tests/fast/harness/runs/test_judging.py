@@ -8,6 +8,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.archive.store import MISSING_LOG, create_run
 from splitbrain.harness.base import registry
 from splitbrain.harness.history import Header, History
+from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.judging.run_facts import Failure, find_log_checkers, read_failure
 from splitbrain.harness.plan import Plan
@@ -41,8 +42,8 @@ def test_a_run_whose_logs_were_not_collected_has_no_checker_for_them(run):
     [
         ({}, [3]),
         ({"crash_log": "terminated by signal"}, [2, 3]),
-        ({"healthy_log": "etcd is away"}, []),
-        ({"crash_log": "terminated by signal", "healthy_log": "etcd is away"}, [2]),
+        ({"harmless_log": "etcd is away"}, []),
+        ({"crash_log": "terminated by signal", "harmless_log": "etcd is away"}, [2]),
     ],
 )
 def test_the_system_of_a_run_says_which_log_lines_mean_a_crash(run, system, lines):
@@ -50,7 +51,7 @@ def test_the_system_of_a_run_says_which_log_lines_mean_a_crash(run, system, line
     (run.path / "nodes" / "n1" / "server.log").write_text(
         "Traceback (most recent call last):\nterminated by signal 6\npanic: runtime error: etcd is away\n"
     )
-    system_class = type("Logging", (System,), system)
+    system_class = type("Logging", (System,), {"lifecycle": Lifecycle(**system)})
     [checker], _ = find_log_checkers(run, Plan(), system_class(), EMPTY)
     verdict = checker.check(History(Header(), ()), Budget(10))
     assert [anomaly.certificate["line"] for anomaly in verdict.anomalies] == lines

@@ -13,7 +13,7 @@ from splitbrain.harness.generator.context import ThreadContext
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.history.profile import Profile, learn_profile
-from splitbrain.harness.interfaces.product_protocol import Patience
+from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, Trigger
@@ -38,7 +38,7 @@ class FakeCluster:
 
     def run(self, faults, length_s):
         """Play the faults against this cluster, one tick at a time. Returns their windows."""
-        script = FaultScript.of(faults, Patience(elects=self.elects), length_s)
+        script = FaultScript.of(faults, Lifecycle(elects=self.elects), length_s)
         ctx = ThreadContext.start(1, Streams(0).stream("generator"), nemesis=True)
         generation = 0
         elected_s = 0.0  # when the election will end; None while there is a leader

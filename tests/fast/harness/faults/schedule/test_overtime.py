@@ -7,7 +7,7 @@ from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.generator import any_, clients, repeat, stagger, time_limit
 from splitbrain.harness.generator.simulate import simulate
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.product_protocol import Patience
+from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.plan.script import PlannedFault
 
 SECOND_NS = 1_000_000_000
@@ -16,7 +16,7 @@ FAULTS = [PlannedFault(kind="kill", at_s=1.0, duration_s=2.0), PlannedFault(kind
 
 def invocations(slowness_s, kinds=("kill", "pause"), *, awaits_injection=False):
     """(seconds, name) of each invocation under a limit of 10 s, if each fault operation takes `slowness_s`."""
-    work = any_(clients(stagger(1.0, repeat(Op(f="read")))), FaultScript.of(FAULTS, Patience(), 10))
+    work = any_(clients(stagger(1.0, repeat(Op(f="read")))), FaultScript.of(FAULTS, Lifecycle(), 10))
 
     def complete(op):
         latency_ns = int(slowness_s * SECOND_NS) if op.process == NEMESIS else 0

@@ -8,14 +8,14 @@ from splitbrain.harness.faults.schedule.script import TRIGGERED, FaultScript
 from splitbrain.harness.generator import any_, clients, nemesis, time_limit
 from splitbrain.harness.generator.simulate import quick, simulate
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.product_protocol import Patience
+from splitbrain.harness.interfaces.lifecycle import Lifecycle
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, PlannedOp, Trigger
 from splitbrain.harness.randomness.streams import Streams
 
 
 def build_script(faults, elect_s=5.0, **options):
-    return FaultScript.of(faults, Patience(elect_s=elect_s), time_limit_s=30, **options)
+    return FaultScript.of(faults, Lifecycle(elect_s=elect_s), time_limit_s=30, **options)
 
 
 def invocations(generator, concurrency=2):

@@ -1,0 +1,118 @@
+"""A limit that is set makes a slow server a finding. One that is not leaves the run untested."""
+
+import asyncio
+import shlex
+
+import pytest
+
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.health.exits import check_servers
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.cli.plan_arguments import parse
+from splitbrain.harness.history.servers import NOT_LISTENING, Overrun, ServerExit, Servers
+from splitbrain.harness.interfaces.lifecycle import OPTIONS, Lifecycle
+from splitbrain.harness.judging.judge import judge
+from splitbrain.harness.judging.run_facts import RunFacts
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.read_back import read_and_judge
+from splitbrain.harness.runs.repeat_command import repeat_command
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.system_under_test.leader_follower.system import LeaderFollower
+
+SHORT = {"nodes": 3, "concurrency": 2, "rate": 20.0, "time_limit_s": 4.0, "quiet_s": 0.2}
+KILL = {"kind": "kill", "at_s": 3.0, "duration_s": 0.3, "target": "n3"}
+
+
+class SlowSystem(LeaderFollower):
+    """The server of n3 needs 100 s for one of its starts."""
+
+    def __init__(self, lifecycle, slow_start):
+        super().__init__()
+        self.lifecycle = lifecycle
+        self.slow_start = slow_start
+        self.starts = []
+
+    async def program(self, machine, addresses, options):
+        self.starts.append(machine.name)
+        if machine.name == "n3" and self.starts.count("n3") == self.slow_start:
+            await asyncio.sleep(100)
+        await super().program(machine, addresses, options)
+
+
+@pytest.mark.parametrize(
+    ("slow_start", "lifecycle", "options", "outcome", "words"),
+    [
+        (1, Lifecycle(), {}, "untested", "Raise --start-limit"),
+        (1, Lifecycle(start_s=20, are_estimates=True), {}, "untested", "Raise --start-limit"),
+        (1, Lifecycle(start_s=20), {}, "violation", "The limit for a start is 20 s."),
+        (1, Lifecycle(are_estimates=True), {"start_limit": 20}, "violation", "The limit for a start is 20 s."),
+        (1, Lifecycle(start_s=20), {"start_limit": 120}, "valid", ""),
+        (2, Lifecycle(), {}, "untested", "Raise --recovery-limit"),
+        (2, Lifecycle(recover_s=20), {}, "violation", "n3: the server runs, but is not ready"),
+        (2, Lifecycle(start_s=120, recover_s=20, are_estimates=True), {}, "valid", ""),
+        (2, Lifecycle(start_s=120, are_estimates=True), {"recovery_limit": 20}, "violation", "n3: the server runs"),
+        (2, Lifecycle(), {"recovery_limit": 120}, "valid", ""),
+    ],
+)
+def test_a_slow_server_is_judged_by_its_limit(tmp_path, slow_start, lifecycle, options, outcome, words):
+    test = resolve({**SHORT, "faults": [KILL], "options": options}, system=SlowSystem(lifecycle, slow_start))
+    finished = execute(test, tmp_path)
+    sentences = [finished.result.reason, *(anomaly.sentence for anomaly in finished.anomalies())]
+    assert finished.result.outcome == outcome
+    assert words in " ".join(sentences)
+    assert read_and_judge(test, tmp_path)[1].outcome == outcome
+
+
+@pytest.mark.parametrize(
+    ("lifecycle", "outcome", "culprits"),
+    [
+        (Lifecycle(), "untested", []),
+        (Lifecycle(stop_s=3), "violation", ["anomalies", "servers"]),
+        (Lifecycle(are_estimates=True), "violation", ["anomalies"]),
+    ],
+)
+def test_a_kill_at_a_limit_that_nobody_set_is_not_held_against_the_server(tmp_path, lifecycle, outcome, culprits):
+    buggy = {
+        "nodes": 3,
+        "time_limit_s": 1.0,
+        "nemesis": [],
+        "rate": 1500,
+        "options": {"bug": "cas-outside-log", "keys": 1},
+    }
+    finished = execute(resolve(buggy), tmp_path)
+    assert finished.result.outcome == "violation"
+    servers = Servers(exits=(), states={}, overruns=(Overrun.of_stop(lifecycle.stop, "n1"),), events=0)
+    result = judge(finished.history, finished.test.checkers, Budget(60), RunFacts(finished.test.plan, servers))
+    invalid = [verdict.checker for verdict in result.verdicts if verdict.answer == "invalid"]
+    assert result.outcome == outcome
+    assert sorted({name if name == "servers" else "anomalies" for name in invalid}) == culprits
+    assert ("Raise --stop-limit" in result.reason) == (outcome == "untested")
+
+
+@pytest.mark.parametrize(("absent", "is_finding"), [(["n1"], True), (["n1", "n2"], False)])
+def test_a_server_that_exits_at_every_restart_is_a_finding_unless_it_may_miss_a_slow_peer(absent, is_finding):
+    server_exit = ServerExit(node="n1", code=75, last_lines="", is_normal=True, started_s=1, noticed_s=2, back_s=2)
+    states = dict.fromkeys(absent, NOT_LISTENING)
+    servers = Servers(exits=(server_exit,), states=states, restarting=("n1",), recovery=Lifecycle().recovery, events=1)
+    assert (check_servers(servers, []) is not None) == is_finding
+
+
+def test_a_plan_stores_only_the_settings_that_it_changes():
+    assert not {option.name for option in OPTIONS} & set(resolve(Plan()).plan.options)
+
+
+def test_every_setting_reaches_the_system_and_the_command_that_repeats_the_run():
+    limits = "--start-limit 1 --recovery-limit 2 --stop-limit 3 --election-time 4 --elects false"
+    _, test = parse(f"{limits} --normal-exits 75 --crash-log BUG --harmless-log fine".split())
+    lifecycle = test.system.lifecycle
+    assert (lifecycle.start_s, lifecycle.recover_s, lifecycle.stop_s, lifecycle.elect_s) == (1, 2, 3, 4)
+    assert (lifecycle.elects, lifecycle.normal_exits, lifecycle.harmless_log) == (False, {75}, "(?:fine)")
+    assert lifecycle.crash_log == f"{LeaderFollower.lifecycle.crash_log}|(?:BUG)"
+    assert parse(shlex.split(repeat_command(test.plan))[2:])[1].system.lifecycle == lifecycle
+    assert resolve(test.plan, system=test.system).system.lifecycle == lifecycle
+
+
+def test_a_malformed_pattern_is_refused_before_the_run():
+    with pytest.raises(PlanError, match="--harmless-log must be a regular expression"):
+        resolve({"options": {"harmless_log": "("}})
