@@ -24,6 +24,7 @@ def build_command(system: System, node: SupervisedNode, start: Start, words: Seq
         folder=start.working_directory or node.files,
         search_path=expand_search_path(system),
         stop_signal=start.stop_signal,
+        may_detach=words == start.command,
         boot_id=node.boot_id,
     )
 

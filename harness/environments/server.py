@@ -19,6 +19,7 @@
 A keeper process starts the program and stays the ancestor of all that the program starts: Linux gives it every
 descendant that loses its parent. So a database that puts each connection into a process, session or user of its own is
 signalled as a whole. When the program's first process ends, the keeper kills the others, as a container would.
+The exception is a server that puts itself into the background: the keeper follows it there (`find_daemon`).
 During a stop it waits for them instead (`ask_to_exit`).
 
 Every verb but `run`, `attend` and `note` is idempotent, and except for `stop` returns once /proc shows the new state.
@@ -74,6 +75,8 @@ SIGNALS = {"kill": signal.SIGKILL, "pause": signal.SIGSTOP, "resume": signal.SIG
 STOPPED_STATES = "Tt"
 ENDED_STATES = "ZXx"
 """State letters of /proc/PID/stat."""
+DETACH_S = 10.0
+"""A start script ends within this time. Later, only a process with a new session counts as a daemon."""
 CLEAN_SCANS = 2
 """One scan may miss a process that was just forked or adopted, so `signal_all` needs this many in a row."""
 SHELLS = ("sh", "ash", "bash", "dash", "ksh", "zsh")
@@ -109,6 +112,7 @@ class ServerCommand(NamedTuple):
         search_path: Folders to search before PATH; they may be globs.
         stop_signal: The name of the signal that asks it to shut down.
         boot_id: What it reads as the id of the machine's boot, which needs root; "" for the kernel's own.
+        may_detach: Whether it is a server, which may go on in the background after its first process has ended.
     """
 
     words: Sequence[str]
@@ -118,6 +122,7 @@ class ServerCommand(NamedTuple):
     search_path: Sequence[str]
     stop_signal: str = "SIGTERM"
     boot_id: str = ""
+    may_detach: bool = False
 
     def to_json(self) -> bytes:
         return json.dumps(self._asdict()).encode()
@@ -374,6 +379,20 @@ def apply_action(keeper: int, action: str) -> None:
         os.kill(keeper, signal.SIGTERM)  # the keeper passes on the program's stop signal
 
 
+def find_daemon(old_session: int | None) -> int | None:
+    """Find the process that carries on for one that has just exited with 0: the youngest that this keeper has adopted.
+
+    Args:
+        old_session: Its processes do not count; they are helpers of a server that has really ended.
+    """
+    adopted = []
+    for pid in find_descendants(os.getpid()):
+        status = read_stat(pid)
+        if status is not None and status.parent == os.getpid() and status.session != old_session:
+            adopted.append((int(status.started), pid))
+    return max(adopted)[1] if adopted else None
+
+
 def keep(command: ServerCommand, started: Callable[[], object]) -> int:
     """Start the command, call `started`, and return its exit status when none of its processes is left."""
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
@@ -410,13 +429,15 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
 
     # Reap every descendant, until none is left.
     code = 0
+    main: int | None = first.pid  # the process whose exit is the program's
+    detach_until_s = time.monotonic() + DETACH_S
     while True:
         try:
             ended, status = os.wait()
         except ChildProcessError:
             return code
-        if ended != first.pid:
-            has_outlived_first = is_stopping and first.returncode is not None
+        if ended != main:
+            has_outlived_first = is_stopping and main is None
             if has_outlived_first and os.WIFSIGNALED(status) and os.WTERMSIG(status) == signal.SIGKILL:
                 code = 128 + signal.SIGKILL  # the program as a whole did not exit when asked
             continue
@@ -425,6 +446,12 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
         else:
             code = os.WEXITSTATUS(status)
         first.returncode = code
+        main = None
+        if code == 0 and command.may_detach and not is_stopping:
+            is_late = ended == first.pid and time.monotonic() > detach_until_s
+            main = find_daemon(old_session=first.pid if is_late else None)
+        if main is not None:
+            continue
         others = find_descendants(os.getpid())
         if others and not is_stopping:
             os.write(1, f"The server's first process ended, so the {len(others)} others are killed.\n".encode())
