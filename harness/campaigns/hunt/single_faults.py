@@ -30,6 +30,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.health.evidence import SUCCESSES_MIN
 from splitbrain.harness.base.errors import InfrastructureError, UsageError
+from splitbrain.harness.environments.simulation.base_loop import BaseLoop
 from splitbrain.harness.faults.catalogue import find_fault, general_faults
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
 from splitbrain.harness.plan import Plan
@@ -66,8 +67,10 @@ class InjectionPoint:
 
 
 def now_ns() -> int:
-    """Return the simulated time. Inside a node, this reads that node's monotonic clock, which may drift."""
-    return round(asyncio.get_running_loop().time() * 1e9)
+    """Return the virtual time. Inside a node, the loop's `time` would read that node's clock, which may drift."""
+    loop = asyncio.get_running_loop()
+    assert isinstance(loop, BaseLoop), "only a simulated run has injection points"
+    return loop.now_ns()
 
 
 class PointCollector(Observer):
