@@ -33,8 +33,8 @@ MOMENTS = (
     ("the run's folder", "tmp/splitbrain-2*", 0.0),
     ("the run's folder", "tmp/splitbrain-2*", 0.1),
     ("the network", "tmp/splitbrain-2*/n3/probes", 0.0),
-    ("the network", "tmp/splitbrain-2*/n3/probes", 0.1),
     ("the first log", "tmp/splitbrain-2*/n1/server.log", 0.05),
+    ("the network", "tmp/splitbrain-2*/n3/probes", 0.1),
     ("the history", "tmp/splitbrain-work-*/*/2*/history*", 0.7),
     ("the history", "tmp/splitbrain-work-*/*/2*/history*", 1.6),
     ("the history", "tmp/splitbrain-work-*/*/2*/history*", 3.0),
@@ -49,7 +49,8 @@ DYING_S = 5.0
 def list_leftovers(folder, run_ids):
     """List what exists of the hunt in `folder`, by kind. It asks the kernel, and not the hunt's ledgers."""
     link_names = [f"sb{hashlib.sha256(run_id.encode()).hexdigest()[:6]}" for run_id in run_ids]
-    files = [*(folder / "tmp").iterdir(), *(folder / "state").glob("*/*")]
+    # The store stays on purpose, and so does the note of which Python files the user has run.
+    files = [*(folder / "tmp").iterdir(), *(folder / "state").glob("splitbrain/*")]
     return {
         "process": list_processes(folder),
         "mount": list_mounts_below(str(folder)),
@@ -72,10 +73,12 @@ def list_processes(folder):
 
 
 def find_lines(command, words):
+    """The lines of a command's output that have one of the words."""
     return [line for line in commands.check(command).splitlines() if any(word in line for word in words)]
 
 
 def wait_until(condition, limit_s):
+    """Return whether the condition became true in time."""
     deadline_s = time.monotonic() + limit_s
     while not condition():
         if time.monotonic() > deadline_s:
@@ -94,8 +97,10 @@ def kill_hunt(folder, account, seed, pattern, delay_s):
     folders = {"TMPDIR": temporary, "SPLITBRAIN_VOLUMES": temporary, "XDG_STATE_HOME": str(folder / "state")}
     settings = {"cwd": folder, "env": os.environ | folders, "stdout": subprocess.DEVNULL}
     settings |= {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": []}
-    faults = "kill,pause,partition,power" if account.pw_uid == 0 else "kill,pause,partition"
-    words = [*SPLITBRAIN, *HUNT, "--nemesis", faults, "--seed", str(seed), "--store", "store"]
+    # A first round tries only some of the kinds, so each hunt gets one. Only root can cut the power.
+    kinds = ("power", "power", "pause") if account.pw_uid == 0 else ("kill", "partition", "pause")
+    fault = kinds[seed % len(kinds)]
+    words = [*SPLITBRAIN, *HUNT, "--nemesis", fault, "--seed", str(seed), "--store", "store"]
 
     with subprocess.Popen(words, stderr=subprocess.PIPE, text=True, **settings) as hunt:
         has_appeared = wait_until(lambda: any(folder.glob(pattern)) or hunt.poll() is not None, WAIT_S)
@@ -114,6 +119,7 @@ def kill_hunt(folder, account, seed, pattern, delay_s):
 
 
 def main():
+    """Print a line for each moment, and return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--user", default="root", help="who hunts and cleans up")
     account = pwd.getpwnam(parser.parse_args().user)
