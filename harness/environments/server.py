@@ -437,9 +437,6 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
         except ChildProcessError:
             return code
         if ended != main:
-            has_outlived_first = is_stopping and main is None
-            if has_outlived_first and os.WIFSIGNALED(status) and os.WTERMSIG(status) == signal.SIGKILL:
-                code = 128 + signal.SIGKILL  # the program as a whole did not exit when asked
             continue
         if os.WIFSIGNALED(status):
             code = 128 + os.WTERMSIG(status)  # as a shell reports it

@@ -12,6 +12,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -21,6 +22,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.base.words import format_number
 from splitbrain.harness.history import History
+from splitbrain.harness.history.servers import KILLED_TO_LIFT, Overrun
 from splitbrain.harness.history.upgrades import find_upgrades
 from splitbrain.harness.verdicts.anomalies import find_kind, list_anomalies
 from splitbrain.harness.verdicts.result import Result
@@ -72,6 +74,7 @@ class StorySources:
         lost_writes: The invocation indices of all lost writes, if the checker's certificate lists them.
         tried: What experiments showed about the cause, as sentences.
         needed_faults: The ids of the faults that were enough to repeat the failure; None if it was not repeated.
+        slow_stops: The stops that ended with a kill.
     """
 
     history: History | None = None
@@ -79,6 +82,7 @@ class StorySources:
     lost_writes: Sequence[int] = ()
     tried: Sequence[str] = ()
     needed_faults: Sequence[str] | None = None
+    slow_stops: Sequence[Overrun] = ()
 
 
 def build_story(result: Result, sources: StorySources) -> Story:
@@ -99,6 +103,7 @@ def build_story(result: Result, sources: StorySources) -> Story:
             headline=_make_headline_without_finding(result),
             summary=sanitize(result.headline, SENTENCE_LIMIT),
             nodes=tuple(nodes.values()),
+            forced_kills=_list_forced_kills(result, sources),
             tested=tuple(_list_passed_checks(result)),
             untested=tuple(list_untested(result)),
         )
@@ -123,6 +128,7 @@ def build_story(result: Result, sources: StorySources) -> Story:
         story,
         why=_explain_group(result, groups[0]),
         tried=tuple(sanitize(sentence) for sentence in sources.tried),
+        forced_kills=_list_forced_kills(result, sources),
         groups=tuple(groups),
         tested=tuple(_list_passed_checks(result)),
         untested=tuple(list_untested(result)),
@@ -141,6 +147,17 @@ def _build_node_rows(result: Result, sources: StorySources) -> dict[str, NodeRow
     upgrades = {} if sources.history is None else find_upgrades(sources.history.fault_events)
     rows = build_node_rows(names, sources.events, result.faults, result.duration_ns, upgrades)
     return {row.node: row for row in rows}
+
+
+def _list_forced_kills(result: Result, sources: StorySources) -> tuple[str, ...]:
+    """Describe the kills that nobody planned. Equal ones share a sentence."""
+    kills = Counter(overrun.detail for overrun in sources.slow_stops)
+    for fault in result.faults:
+        for node in fault.nodes:
+            if any(f"{node} {KILLED_TO_LIFT}" in evidence for evidence in fault.evidence):
+                kills[f"{node} {KILLED_TO_LIFT} to end the fault {fault.kind}."] += 1
+    sentences = [text if count == 1 else f"{text} That happened {count} times." for text, count in kills.items()]
+    return tuple(sanitize(sentence) for sentence in sentences)
 
 
 def _with_covered_writes(group: AnomalyGroup, sources: StorySources) -> AnomalyGroup:

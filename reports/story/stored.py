@@ -13,6 +13,8 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.history.servers import FILE as SERVERS_FILE
+from splitbrain.harness.history.servers import parse_servers
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.verdicts.anomalies import list_anomalies
 from splitbrain.harness.verdicts.result import Result
@@ -93,12 +95,14 @@ def read_run_contents(
     instruments = experiments.instruments
     if not instruments and not environment.is_simulated and _was_traced(result):
         instruments = "The servers ran with strace. It was not repeated without."
+    servers = parse_servers(run.read_optional(SERVERS_FILE))
     sources = StorySources(
         history=history,
         events=events,
         lost_writes=_read_lost_writes(run, result),
         tried=(*experiments.sentences, instruments) if instruments else experiments.sentences,
         needed_faults=experiments.faults,
+        slow_stops=() if servers is None else servers.find_overruns("stop"),
     )
     return RunContents(
         sources=sources, history_error=history_error, logs_folder=logs_folder, origin=origin, skewed_nodes=skewed_nodes

@@ -296,6 +296,7 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         nodes: a row for each node of the cluster.
         why: what the configuration does not promise, or that this is a bug; None when the system does not say.
         tried: what experiments showed about the cause, as sentences; empty if none were made.
+        forced_kills: a sentence for each kill that was no fault of the plan, such as at the end of a slow stop.
         groups: all anomalies by kind, the most serious first.
         tested: what was looked for and not found: one for each checker that promises something.
         untested: what never happened, in sentences.
@@ -311,6 +312,7 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     nodes: tuple[NodeRow, ...] = ()
     why: Why | None = None
     tried: tuple[str, ...] = ()
+    forced_kills: tuple[str, ...] = ()
     groups: tuple[AnomalyGroup, ...] = ()
     tested: tuple[PassedCheck, ...] = ()
     untested: tuple[str, ...] = ()

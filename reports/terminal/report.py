@@ -229,8 +229,8 @@ def _format_log_line(story: Story, wrapper: _LineWrapper) -> list[Text]:
 
 
 def _format_cause(story: Story, wrapper: _LineWrapper) -> list[Text]:
-    """Say whether the configuration promises the broken guarantee, and what experiments showed."""
-    lines = []
+    """Say what we had to kill, whether the configuration promises the broken guarantee, and what experiments showed."""
+    lines = wrapper.label_list("killed", story.forced_kills, max_lines=2)
     if story.why is not None:
         lines += wrapper.label("why", story.why.text, max_lines=2)
     lines += wrapper.label_list("tried", story.tried, max_lines=2)

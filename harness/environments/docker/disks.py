@@ -22,6 +22,7 @@ from splitbrain.harness.environments.docker.node_image import DISK_TOOL, SYNC_FA
 from splitbrain.harness.environments.docker.remotes import run_with_nsenter
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import Volume
+from splitbrain.harness.history.servers import KILLED_TO_LIFT
 
 LOOP_BREAKAGES: Final = ("full", "read-only", "slow", "hung")
 SYNC_BREAKAGES: Final = {"lying-fsync": "lying", "error": "error"}
@@ -96,12 +97,11 @@ class DockerDisks:
         if kind in SYNC_BREAKAGES:
             changed = await self._control.check(node, [*SYNC_FAULTS, "off"], repeatable=True)
             return f"{changed.strip()} calls of the server were changed"
-        if kind is not None:
-            await self._mend_volume(node, kind)
+        was_killed = kind is not None and await self._mend_volume(node, kind)
         probe = await self._probe(node)
         if probe["answer"] != "written":
             raise InfrastructureError(f"{node}: its disk should be well again, but {describe_probe(probe)}.")
-        return describe_probe(probe)
+        return f"{KILLED_TO_LIFT}; {describe_probe(probe)}" if was_killed else describe_probe(probe)
 
     async def count_encounters(self, nodes: Sequence[str]) -> int | None:
         """The number of intercepted fsync calls on these nodes; None if no fsync fault is active."""
@@ -128,7 +128,8 @@ class DockerDisks:
             return f"{damage['file']}: cut to {offsets} of {damage['size']} bytes"
         return f"{damage['file']}: one bit turned at byte {offsets}"
 
-    async def _mend_volume(self, node: str, kind: str) -> None:
+    async def _mend_volume(self, node: str, kind: str) -> bool:
+        """Returns whether the server had to be killed."""
         volume = self._get_volume(node)
         if kind == "full":
             await self._threads.run(volume.empty)
@@ -139,7 +140,8 @@ class DockerDisks:
         elif kind == "read-only":
             is_writable = await self._threads.run(volume.make_writable)
             if not is_writable:
-                await self._remount(node, volume)
+                return await self._remount(node, volume)
+        return False
 
     async def _slow_down(self, node: str) -> str:
         """Throttle the server, and compare test writes.
@@ -164,14 +166,15 @@ class DockerDisks:
         probes = [await self._probe(node) for _ in range(PROBES)]
         return sorted(probes, key=lambda probe: float(probe["ms"]))[PROBES // 2]
 
-    async def _remount(self, node: str, volume: Volume) -> None:
-        """Remount a disk that an error left read-only. The server has to be down meanwhile."""
+    async def _remount(self, node: str, volume: Volume) -> bool:
+        """Remount a disk that an error left read-only. Returns whether a server ran, and had to be killed for that."""
         state = await self._nodes[node].state()
         await self._nodes[node].kill()
         await self._threads.run(volume.unmount)
         await self._threads.run(volume.mount)
         if state != "stopped":
             await self._nodes[node].start()
+        return state != "stopped"
 
     async def _probe(self, node: str) -> dict[str, Any]:
         """Try a write, and return its result and duration: {"answer": "written", "ms": 0.7}."""

@@ -16,6 +16,7 @@ from splitbrain.checkers.sessions import Sequential
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.servers import KILLED_TO_LIFT, Limit, Overrun
 from splitbrain.harness.judging.findings import with_findings
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.suites import suite_of
@@ -29,6 +30,7 @@ from splitbrain.reports.story.logs import LogEvent, Origin, read_events, read_or
 from splitbrain.reports.story.nodes import build_node_rows
 from splitbrain.reports.story.picture import draw_run
 from splitbrain.reports.story.structure import LogLine, NodeFault, NodeRow, RoleSpan, Why
+from splitbrain.reports.terminal.report import format_story
 from splitbrain.system_under_test.leader_follower.promises import PROMISES
 from splitbrain.system_under_test.leader_follower.system import EVENTS
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
@@ -572,3 +574,24 @@ def test_no_cause_is_named_that_the_example_contradicts() -> None:
     assert with_counterexample(group, same, recorded.operations, {"n1": cut}, result) == group
     larger = with_counterexample(group, other, recorded.operations, {"n1": cut}, result)
     assert (larger.text, larger.cause) == ("at least 2 answers missed a finished write", "")
+
+
+def test_a_story_names_every_kill_that_nobody_planned() -> None:
+    limit = Limit(name="stop", seconds=2, kind="set")
+    slow_stops = [Overrun.of_stop(limit, node) for node in ("n1", "n2", "n1")]
+    remount = FaultEvidence(
+        fault="disk-read-only-1",
+        kind="disk-read-only",
+        nodes=("n2", "n3"),
+        detail="",
+        start_ns=0,
+        stop_ns=1,
+        proven=True,
+        evidence=(f"n2 a test write: written, n3 {KILLED_TO_LIFT}; a test write: written",),
+    )
+    result = msgspec.structs.replace(judge_by_model(lost_append()), faults=(remount,))
+    text = format_story(build_story(result, StorySources(lost_append(), slow_stops=slow_stops)), width=200)
+    assert "n1: the server had not exited 2 s after it was asked to, and was killed. That happened 2 times." in text
+    assert "n2: the server had not exited" in text
+    assert "n3 had its server killed to end the fault disk-read-only." in text
+    assert "n2 had its server killed" not in text
