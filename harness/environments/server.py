@@ -302,7 +302,7 @@ def is_descendant(pid: int, keeper: int) -> bool:
 
 def read_state(keeper: int) -> Literal["running", "paused", "stopped"]:
     """The state of a keeper's program: "paused" only if every process is stopped, "stopped" only if none lives."""
-    return summarize_state(find_descendants(keeper))
+    return summarize_state(find_descendants(keeper) or find_descendants(keeper))  # see CLEAN_SCANS
 
 
 def summarize_state(family: dict[int, str]) -> Literal["running", "paused", "stopped"]:
@@ -386,10 +386,11 @@ def find_daemon(old_session: int | None) -> int | None:
         old_session: Its processes do not count; they are helpers of a server that has really ended.
     """
     adopted = []
-    for pid in find_descendants(os.getpid()):
-        status = read_stat(pid)
+    # A child that has ended counts too: it may have forked once more, and its exit is the next to be reaped.
+    for process in PROC.glob("[0-9]*"):
+        status = read_stat(process.name)
         if status is not None and status.parent == os.getpid() and status.session != old_session:
-            adopted.append((int(status.started), pid))
+            adopted.append((int(status.started), int(process.name)))
     return max(adopted)[1] if adopted else None
 
 

@@ -222,13 +222,16 @@ class LocalNode(SupervisedNode):
 
     async def _read_state(self, program: str) -> ProcessState:
         keeper = self.keepers.get(program)
-        if keeper is None or keeper.poll() is not None:
-            return "stopped"
-        family = server.find_descendants(keeper.pid)
+        # A search can miss a process that was just forked. Only the keeper's end shows that none is left.
+        while True:
+            if keeper is None or keeper.poll() is not None:
+                return "stopped"
+            family = server.find_descendants(keeper.pid)
+            if family:
+                break
+            await asyncio.sleep(server.PAUSE_S)
         self._known_pids[program] = family
         state = server.summarize_state(family)
-        if state == "stopped":
-            await asyncio.to_thread(keeper.wait)  # it ends a moment after the last process of its program
         if state == "paused" and self._is_traced and program not in self.paused:
             return "running"  # a traced process looks stopped during a call
         return state

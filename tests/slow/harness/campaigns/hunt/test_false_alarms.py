@@ -1,9 +1,13 @@
 """No false alarms: the correct store gives no finding, whatever a round draws."""
 
+import pytest
+
+from splitbrain.checkers.health import evidence
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
-from splitbrain.harness.campaigns.hunt.rounds import Round
+from splitbrain.harness.campaigns.hunt.rounds import PROBLEMS_MAX, Round
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.verdicts.result import Gap
 from tests.support.campaigns import make_here, workers_here
 from tests.support.torture import some_and_many
 
@@ -33,6 +37,18 @@ def test_no_alarm_on_the_correct_store_with_each_episode(tmp_path):
 
 def test_the_same_rounds_see_a_planted_bug(tmp_path):
     assert hunt_in(tmp_path, bug="no-fencing").outcome == "violation"
+
+
+@pytest.mark.parametrize("is_tolerated", [False, True])
+def test_a_round_tells_the_hunt_whether_its_cluster_recovered(is_tolerated, monkeypatch):
+    gap = Gap("n2 answers nothing.", is_tolerated=is_tolerated)
+    monkeypatch.setitem(evidence.NEEDS, "recovery", (lambda _run: [gap],))
+    plan, _ = Swarm(FIELDS).draw(1, length_s=3.2)
+    no_room = frozenset(map(str, range(PROBLEMS_MAX)))
+    result = make_here(Round(name="store", plan=plan, problems=no_room))
+    assert result.facts.has_recovered == is_tolerated
+    assert result.is_worth_keeping == (not is_tolerated)
+    assert result.reason.startswith(gap.detail) == (not is_tolerated)
 
 
 @some_and_many(40)

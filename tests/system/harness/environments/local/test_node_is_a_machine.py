@@ -121,3 +121,16 @@ def test_a_daemon_without_its_log_is_ended_when_its_keeper_is_killed() -> None:
         assert all(status is None or status.state in server.ENDED_STATES for status in map(server.read_stat, pids))
 
     with_cluster(test, "daemon")
+
+
+def test_a_server_that_one_search_misses_still_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A search misses a daemon that is forked during it. Waiting for the keeper's end would then take for ever."""
+
+    async def test(cluster: LocalCluster) -> None:
+        search = server.find_descendants
+        misses = [{}]
+        monkeypatch.setattr(server, "find_descendants", lambda keeper: misses.pop() if misses else search(keeper))
+        assert await cluster.processes.state("n1") == "running"
+        assert not misses
+
+    with_cluster(test, "daemon")
