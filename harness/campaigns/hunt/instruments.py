@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.campaigns.cases import WorkerContext
 from splitbrain.harness.environments.clock_methods import uses_faketime
@@ -58,7 +59,10 @@ def check_instruments(finished: FinishedRun, anomalies: Collection[str], context
         """None means that there was no run, or that it did not reach its end."""
         if finished.result.interrupted or context.cut_off_by:
             return None
-        again = context.execute_aside(resolve(plan, base_image=finished.test.base_image))
+        try:
+            again = context.execute_aside(resolve(plan, base_image=finished.test.base_image))
+        except (SplitbrainError, OSError):  # the finding must not be lost over this
+            return None
         if any(anomaly.name in anomalies for anomaly in again.anomalies()):
             return True
         return None if again.result.interrupted or again.result.outcome in FAILED else False

@@ -89,6 +89,8 @@ def test_process_faults_partitions_and_log_collection_work(machines: Machines, t
         await processes.pause("n2")
         states.append(await processes.state("n2"))
         await processes.resume("n2")
+        assert not await processes.stop("n2")
+        assert await processes.state("n2") == "stopped"
         await cluster.collect_logs(tmp_path)
         return reached, states, await read_greeting(cluster, "n3")
 
