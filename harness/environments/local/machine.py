@@ -18,7 +18,7 @@ import subprocess
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
 from typing import IO, Final
 
@@ -62,8 +62,7 @@ class Machine:
     def spawn(self, command: Sequence[str], stdin: IO[bytes], output: IO[bytes]) -> subprocess.Popen[bytes]:
         """Start a command in a new session. Its `pid` is that of this machine, and it sees 0 as its parent's."""
         words = [commands.find_program("unshare") or "unshare", *OWN_PROC, *command]
-        start = partial(subprocess.Popen, words, stdin=stdin, stdout=output, stderr=output, start_new_session=True)
-        child = self._thread.submit(start).result()
+        child = self._thread.submit(_start_session, words, stdin, output).result()
         self._children = [other for other in self._children if other.returncode is None]
         self._children.append(child)
         return child
@@ -75,6 +74,12 @@ class Machine:
             child.wait()
         self.init.communicate()
         self._thread.shutdown()
+
+
+def _start_session(words: Sequence[str], stdin: IO[bytes], output: IO[bytes]) -> subprocess.Popen[bytes]:
+    return subprocess.Popen(  # noqa: S603 - our own program
+        words, stdin=stdin, stdout=output, stderr=output, start_new_session=True
+    )
 
 
 def _start_init() -> subprocess.Popen[bytes]:
