@@ -27,11 +27,13 @@ def choose_checkers(history: History, options: CheckOptions) -> list[Checker]:
         UsageError, PlanError: The history has no model, or the options do not suit it.
     """
     header = history.header
-    checkers = [apply_process_options(checker, options, header) for checker in create_checkers(history, options)]
+    checkers = [
+        apply_process_options(checker, options, header) for checker in choose_unwrapped_checkers(history, options)
+    ]
     return [adapt_to_event_order(checker, header) for checker in checkers]
 
 
-def create_checkers(history: History, options: CheckOptions) -> list[Checker]:
+def choose_unwrapped_checkers(history: History, options: CheckOptions) -> list[Checker]:
     """Return the checkers as `choose_checkers` does, but without the wrappers that say how they run."""
     checkers = _create_checkers(history, options)
     if options.sessions:
@@ -81,7 +83,7 @@ def _describe_missing_model(history: History, functions: set[str]) -> str:
     if some_model_fits:
         return f"{left_open}; give --model, one of {all_models}"
     names = ", ".join(sorted(functions))
-    return f"no built-in one has all of its operations ({names}); `splitbrain list models` shows the choices"
+    return f"no built-in one has all of its operations ({names}); name one of `splitbrain list models` with --model"
 
 
 def _apply_session_definition(checkers: Sequence[Checker], words: Sequence[str], model: str) -> list[Checker]:

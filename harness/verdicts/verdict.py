@@ -42,6 +42,9 @@ Cause = Literal["stale read", "lost write", "missing at the end", "corruption"]
 Witness = Literal["lost change", "missed change", "other"]
 """What the operations of an anomaly are: a change that is gone or was missed, and then a read without it."""
 
+CHECKER_FAILURES: Final = "checker_failures"
+"""The name in `Verdict.counts` that is 1 if the checker raised an error, or its process failed."""
+
 
 class AnomalyKind(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """What all anomalies of one name have in common: what can cause them, and how reports speak of them.
@@ -206,6 +209,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
         certificate: For "valid": JSON data that the verifier replays (per key a linearization, ...); may be large.
         not_rechecked: How much of the certificate was re-checked ("re-checked 12 of 40 keys"), or why nothing was; ""
             if all of it was, or if there is nothing to re-check.
+        is_refuted: Whether the answer was withdrawn, because the verifier refuted its certificate.
         parts: Verdicts of the parts of a composed checker.
         role: What the answer means for the outcome: "guarantee", "advisory", "measure" or "coverage".
         guarantees: The answer for each guarantee that was judged, the most general one first.
@@ -227,6 +231,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     reason: str = ""
     certificate: dict[str, Any] = msgspec.field(default_factory=dict)
     not_rechecked: str = ""
+    is_refuted: bool = False
     parts: tuple[Verdict, ...] = ()
     role: Role = "guarantee"
     guarantees: dict[str, Answer] = msgspec.field(default_factory=dict)

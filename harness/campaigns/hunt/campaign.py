@@ -52,6 +52,7 @@ from splitbrain.harness.verdicts.hunt import (
     HuntRow,
 )
 from splitbrain.harness.verdicts.verdict import FAILED, are_enough_decided
+from splitbrain.reports.html.hunt_page import render_hunt
 
 DEFAULT_LIMIT_S: Final = 300.0
 REAL_JOBS: Final = 2
@@ -506,8 +507,6 @@ def write_report(folder: Run, report: HuntReport) -> None:
     Raises:
         StoreError: They cannot be written.
     """
-    from splitbrain.reports.html.hunt_page import render_hunt
-
     stories = {}
     for finding in report.findings:
         run = finding.reduced or finding.run
