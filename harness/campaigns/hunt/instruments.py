@@ -12,6 +12,8 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.checkers.health import exits
+from splitbrain.checkers.health.log_pattern import LogPattern
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.campaigns.cases import WorkerContext
@@ -108,5 +110,5 @@ def _shifts_clocks(kind: str) -> bool:
 
 def _have_only_servers_failed(finished: FinishedRun) -> bool:
     """Whether the run broke no guarantee about data, which no tracer could excuse."""
-    malfunctions = {verdict.checker for verdict in finished.malfunctions()}
-    return all(verdict.checker in malfunctions for verdict in finished.result.verdicts if verdict.answer == "invalid")
+    failed_checkers = {verdict.checker for verdict in finished.result.verdicts if verdict.answer == "invalid"}
+    return failed_checkers <= {exits.INFO.name, LogPattern.info.name}

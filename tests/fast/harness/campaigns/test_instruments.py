@@ -23,7 +23,6 @@ def finish(plan: Plan, checker: str) -> Stub:
         test=Stub(environment=Stub(is_simulated=False), base_image=None),
         result=Stub(outcome="violation" if verdicts else "valid", verdicts=verdicts, interrupted=checker == "cut"),
         anomalies=lambda: [Stub(name="found") for _ in verdicts],
-        malfunctions=lambda: verdicts if checker == "servers" else [],
     )
 
 
