@@ -218,7 +218,12 @@ def _read_long(path: Path, changes: Mapping[str, Any]) -> History | None:
     if header_and_offset is None:
         return None
     header, offset = header_and_offset
-    return read_columns(path, offset, override_header(path, header or Header(), changes))
+    history = read_columns(path, offset, override_header(path, header or Header(), changes))
+    if history is None or history.header.splitbrain:
+        return history
+    from splitbrain.harness.history.foreign.jepsen_nemesis import is_jepsens
+
+    return None if is_jepsens(history.fault_events) else history
 
 
 # ── run folders ──────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -21,6 +21,7 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.history.foreign.edn import EdnError, read_edn
+from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.validate import WrittenEvent, quote_value
 from splitbrain.harness.verdicts.fault_facts import FaultFacts
 
@@ -50,7 +51,7 @@ _OLD_PARTITION: Final = "Cut off "
 def translate(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """Return the events with their faults in our form. If the nemesis is not Jepsen's, they are unchanged."""
     rows = [row for row, event in enumerate(events) if not event.is_client()]
-    if not rows or not all(_is_in_jepsens_form(events[row]) for row in rows):
+    if not is_jepsens([events[row] for row in rows]):
         return events
     translated = list(events)
     translator = _ActionTranslator({events[row].f for row in rows})
@@ -72,7 +73,12 @@ def list_facts(events: Sequence[WrittenEvent]) -> dict[str, FaultFacts]:
     return {kind: facts for kind, facts in _FACTS.items() if f"start-{kind}" in functions}
 
 
-def _is_in_jepsens_form(event: WrittenEvent) -> bool:
+def is_jepsens(fault_events: Sequence[WrittenEvent | Op]) -> bool:
+    """Whether these events of a nemesis need `translate`."""
+    return bool(fault_events) and all(map(_is_in_jepsens_form, fault_events))
+
+
+def _is_in_jepsens_form(event: WrittenEvent | Op) -> bool:
     has_our_fields = isinstance(event.value, dict) and ("fault" in event.value or "proven" in event.value)
     return event.type == "info" and not has_our_fields
 
