@@ -117,7 +117,7 @@ def build(subjects: Sequence[Subject]) -> None:
 
 
 def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
-    """Return all that splitbrain knows about a subject: a server, a client, and what a session mode promises.
+    """Return all that splitbrain knows about a subject: a server, a client, and what they promise.
 
     With `may_choose`, the options leave settings and faults for a hunt to choose from.
     """
@@ -136,6 +136,7 @@ def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
     data = "--data {data} " if subject.has_disk else ""
     options = ["--server", f"{RAFTSTORE} serve {switches} {data}{{node}} {{peers}}"]
     options += ["--client", f"{RAFTSTORE} client {switches}"]
+    options += ["--recovery-limit", "75"]  # without a limit, a server that stays away is no finding
     if subject.reads == "session":
         options += ["--promises", "read-your-writes,monotonic-reads"]
     return options

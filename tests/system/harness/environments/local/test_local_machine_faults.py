@@ -16,7 +16,7 @@ from splitbrain.harness.environments import ledger, server
 from splitbrain.harness.environments.docker.volume import DATA, plan_volumes
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster
-from splitbrain.harness.products import Start
+from splitbrain.harness.products import Lifecycle, Start
 from tests.support import ROOT
 from tests.support.counting_system import CountingSystem, read_greeting, wait_for_server
 
@@ -129,7 +129,7 @@ def test_libfaketime_shifts_one_node_which_keeps_its_clock_through_a_pause_and_a
 def test_stop_says_whether_the_server_had_to_be_killed(monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(cluster: Cluster) -> None:
         assert await cluster.processes.stop("n1") is False
-        monkeypatch.setattr(server, "TRIES", 100)
+        monkeypatch.setattr(Telling, "lifecycle", Lifecycle(stop_s=1))
         assert await cluster.processes.stop("n2") is True
         assert await cluster.processes.stop("n2") is False
 
