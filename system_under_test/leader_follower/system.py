@@ -31,9 +31,11 @@ HARNESS_FILES = (
     "__init__.py",
     "base/__init__.py",
     "base/clock.py",
+    "base/errors.py",
     "environments/__init__.py",
     "environments/disk.py",
     "randomness/__init__.py",
+    "randomness/moments.py",
     "randomness/streams.py",
 )
 """The harness' modules that the server's `__main__` needs. They import nothing but the standard library."""
