@@ -2,7 +2,7 @@
 
     python3 server.py start NAME        run a program in the background, appending its output to its log
     python3 server.py kill NAME         SIGKILL; without a name, to all programs and commands
-    python3 server.py stop NAME         its stop signal, and SIGKILL to what has not ended five seconds later
+    python3 server.py stop NAME         its stop signal; whoever asks decides how long to wait
     python3 server.py pause NAME        SIGSTOP
     python3 server.py resume NAME       SIGCONT
     python3 server.py state NAME        print running, paused or stopped
@@ -12,15 +12,18 @@
     python3 server.py attend PID        run a command to its end, or until the parent process PID ends (0: any)
     python3 server.py missing           print the first executable that is not installed
     python3 server.py own FOLDER USER   give a folder to a user
+    python3 server.py ask ID SIGNAL     in the background, ask the server in a container to exit
 
 `start`, `run` and `attend` read a `ServerCommand` as JSON from stdin, and `missing` the arguments of `find_missing`.
 
 A keeper process starts the program and stays the ancestor of all that the program starts: Linux gives it every
 descendant that loses its parent. So a database that puts each connection into a process, session or user of its own is
 signalled as a whole. When the program's first process ends, the keeper kills the others, as a container would.
+The exception is a server that puts itself into the background: the keeper follows it there (`find_daemon`).
+During a stop it waits for them instead (`ask_to_exit`).
 
-Every verb but `run`, `attend` and `note` is idempotent, and returns once /proc shows the new state. The pid file also
-has the keeper's start time, so that a process that reuses the pid is never signalled.
+Every verb but `run`, `attend` and `note` is idempotent, and except for `stop` returns once /proc shows the new state.
+The pid file also has the keeper's start time, so that a process that reuses the pid is never signalled.
 """
 
 from __future__ import annotations
@@ -36,6 +39,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time  # noqa: TID251 - runs on a node, where there is no harness
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
@@ -48,6 +52,13 @@ PROC = Path("/proc")
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 CLONE_NEWUSER = 0x10000000
+CLONE_NEWNS = 0x20000
+CLONE_NEWUTS = 0x4000000
+MS_BIND = 0x1000
+MS_REC = 0x4000
+MS_SLAVE = 0x80000
+BOOT_ID = "/proc/sys/kernel/random/boot_id"
+DOMAIN_NAME = "/proc/sys/kernel/domainname"
 TRIES = 500
 PAUSE_S = 0.01
 """A wait with a limit polls TRIES times with this pause, which makes five seconds."""
@@ -64,17 +75,30 @@ SIGNALS = {"kill": signal.SIGKILL, "pause": signal.SIGSTOP, "resume": signal.SIG
 STOPPED_STATES = "Tt"
 ENDED_STATES = "ZXx"
 """State letters of /proc/PID/stat."""
+DETACH_S = 10.0
+"""A start script ends within this time. Later, only a process with a new session counts as a daemon."""
 CLEAN_SCANS = 2
 """One scan may miss a process that was just forked or adopted, so `signal_all` needs this many in a row."""
+SHELLS = ("sh", "ash", "bash", "dash", "ksh", "zsh")
+STOP_POLL_S = 0.05
+LINGER_S = 1.0
+"""How long the processes that a stopped server leaves behind may take to end by themselves, before they are asked."""
 
 
 class ProcessStatus(NamedTuple):
-    """Some fields of /proc/PID/stat. `started` is in clock ticks since boot."""
+    """Some fields of /proc/PID/stat.
+
+    Attributes:
+        started: In clock ticks since boot.
+        blocked, caught: Sets of signals. Bit 0 stands for signal 1.
+    """
 
     state: str
     parent: int
     session: int
     started: str
+    blocked: int
+    caught: int
 
 
 class ServerCommand(NamedTuple):
@@ -87,6 +111,8 @@ class ServerCommand(NamedTuple):
         folder: The working directory.
         search_path: Folders to search before PATH; they may be globs.
         stop_signal: The name of the signal that asks it to shut down.
+        boot_id: What it reads as the id of the machine's boot, which needs root; "" for the kernel's own.
+        may_detach: Whether it is a server, which may go on in the background after its first process has ended.
     """
 
     words: Sequence[str]
@@ -95,6 +121,8 @@ class ServerCommand(NamedTuple):
     folder: str
     search_path: Sequence[str]
     stop_signal: str = "SIGTERM"
+    boot_id: str = ""
+    may_detach: bool = False
 
     def to_json(self) -> bytes:
         return json.dumps(self._asdict()).encode()
@@ -172,6 +200,22 @@ def switch_user(user: str) -> None:
     (PROC / "self/gid_map").write_text(f"{gid} 0 1")
 
 
+def set_boot_id(boot_id: str) -> None:
+    """Give this process and its future children another boot id.
+
+    The kernel has only one, so another file is mounted over it. libmdbx believes only a file of /proc, and the NIS
+    domain name is one whose text can be chosen for each namespace.
+    """
+    libc = ctypes.CDLL(None, use_errno=True)
+    if (
+        libc.unshare(CLONE_NEWNS | CLONE_NEWUTS) != 0
+        or libc.mount(None, b"/", None, MS_REC | MS_SLAVE, None) != 0  # or the whole machine would see the mount
+        or libc.setdomainname(boot_id.encode(), len(boot_id)) != 0
+        or libc.mount(DOMAIN_NAME.encode(), BOOT_ID.encode(), None, MS_BIND, None) != 0
+    ):
+        raise OSError(ctypes.get_errno(), "the boot id cannot be changed")
+
+
 def give_folder(folder: str, user: str) -> None:
     """Make a folder belong to the user that `switch_user` changes to."""
     if user and has_other_users():
@@ -182,9 +226,30 @@ def give_folder(folder: str, user: str) -> None:
 
 
 def read_stat(pid: int | str) -> ProcessStatus | None:
-    """Read /proc/PID/stat; None if there is no such process."""
+    """Read /proc/PID/stat; None if there is no such process.
+
+    A process whose main thread has ended looks like a zombie there. It gets the state of a thread that lives.
+    """
+    status = _read_thread_stat(pid)
+    if status is None or status.state not in ENDED_STATES:
+        return status
+    thread = _read_thread_stat(find_living_thread(int(pid)))
+    return status if thread is None else status._replace(state=thread.state)
+
+
+def find_living_thread(pid: int) -> int:
+    """The id of a process's oldest thread that has not ended; `pid` if there is none. It works in /proc like a pid."""
+    with contextlib.suppress(OSError):
+        for thread in os.listdir(f"{PROC}/{pid}/task"):  # noqa: PTH208 (faster than pathlib)
+            status = _read_thread_stat(thread)
+            if status is not None and status.state not in ENDED_STATES:
+                return int(thread)
+    return pid
+
+
+def _read_thread_stat(thread: int | str) -> ProcessStatus | None:
     try:
-        with open(f"{PROC}/{pid}/stat", "rb", buffering=0) as file:  # noqa: PTH123 (several times as fast as pathlib)
+        with open(f"{PROC}/{thread}/stat", "rb", buffering=0) as file:  # noqa: PTH123 (several times as fast as pathlib)
             line = file.read(STAT_BYTES)
     except OSError:
         return None
@@ -192,7 +257,14 @@ def read_stat(pid: int | str) -> ProcessStatus | None:
     fields = line.rpartition(b")")[2].decode().split()
     if not fields:
         return None
-    return ProcessStatus(state=fields[0], parent=int(fields[1]), session=int(fields[3]), started=fields[19])
+    return ProcessStatus(
+        state=fields[0],
+        parent=int(fields[1]),
+        session=int(fields[3]),
+        started=fields[19],
+        blocked=int(fields[29]),
+        caught=int(fields[31]),
+    )
 
 
 def find_descendants(keeper: int) -> dict[int, str]:
@@ -230,7 +302,7 @@ def is_descendant(pid: int, keeper: int) -> bool:
 
 def read_state(keeper: int) -> Literal["running", "paused", "stopped"]:
     """The state of a keeper's program: "paused" only if every process is stopped, "stopped" only if none lives."""
-    return summarize_state(find_descendants(keeper))
+    return summarize_state(find_descendants(keeper) or find_descendants(keeper))  # see CLEAN_SCANS
 
 
 def summarize_state(family: dict[int, str]) -> Literal["running", "paused", "stopped"]:
@@ -299,17 +371,27 @@ def kill_orphans(log: Path) -> None:
 
 
 def apply_action(keeper: int, action: str) -> None:
-    """Kill, stop, pause or resume all processes of a keeper."""
+    """Kill, pause or resume all processes of a keeper, or ask them to stop."""
     if action != "stop":
         signal_all(keeper, SIGNALS[action])
         return
     with contextlib.suppress(ProcessLookupError):
         os.kill(keeper, signal.SIGTERM)  # the keeper passes on the program's stop signal
-    for _ in range(TRIES):
-        if read_state(keeper) == "stopped":
-            return
-        time.sleep(PAUSE_S)
-    signal_all(keeper, signal.SIGKILL)
+
+
+def find_daemon(old_session: int | None) -> int | None:
+    """Find the process that carries on for one that has just exited with 0: the youngest that this keeper has adopted.
+
+    Args:
+        old_session: Its processes do not count; they are helpers of a server that has really ended.
+    """
+    adopted = []
+    # A child that has ended counts too: it may have forked once more, and its exit is the next to be reaped.
+    for process in PROC.glob("[0-9]*"):
+        status = read_stat(process.name)
+        if status is not None and status.parent == os.getpid() and status.session != old_session:
+            adopted.append((int(status.started), int(process.name)))
+    return max(adopted)[1] if adopted else None
 
 
 def keep(command: ServerCommand, started: Callable[[], object]) -> int:
@@ -318,6 +400,8 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
     environment = {**os.environ, **command.environment}
     environment["PATH"] = extend_path(environment.get("PATH", os.defpath), command.search_path)
     try:
+        if command.boot_id:
+            set_boot_id(command.boot_id)
         first = subprocess.Popen(  # noqa: S603 - the system's own command line
             command.words,
             stdin=subprocess.DEVNULL,
@@ -330,33 +414,47 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
     except (OSError, subprocess.SubprocessError) as error:
         os.write(1, f"{command.words[0]} cannot be started: {error}\n".encode())
         return CANNOT_START
-    signal.signal(signal.SIGTERM, lambda *_: _signal_group(first.pid, signal.Signals[command.stop_signal]))
+    # The stop runs on a thread, because the processes that end must be reaped meanwhile.
+    list_family = partial(find_descendants, os.getpid())
+    stop = threading.Thread(target=ask_to_exit, args=(list_family, signal.Signals[command.stop_signal]), daemon=True)
+    is_stopping = False
+
+    def begin_stop(*_: object) -> None:
+        nonlocal is_stopping
+        if not is_stopping:
+            is_stopping = True
+            stop.start()
+
+    signal.signal(signal.SIGTERM, begin_stop)
     started()
 
     # Reap every descendant, until none is left.
     code = 0
+    main: int | None = first.pid  # the process whose exit is the program's
+    detach_until_s = time.monotonic() + DETACH_S
     while True:
         try:
             ended, status = os.wait()
         except ChildProcessError:
             return code
-        if ended != first.pid:
+        if ended != main:
             continue
         if os.WIFSIGNALED(status):
             code = 128 + os.WTERMSIG(status)  # as a shell reports it
         else:
             code = os.WEXITSTATUS(status)
         first.returncode = code
+        main = None
+        if code == 0 and command.may_detach and not is_stopping:
+            is_late = ended == first.pid and time.monotonic() > detach_until_s
+            main = find_daemon(old_session=first.pid if is_late else None)
+        if main is not None:
+            continue
         others = find_descendants(os.getpid())
-        if others:
+        if others and not is_stopping:
             os.write(1, f"The server's first process ended, so the {len(others)} others are killed.\n".encode())
             with contextlib.suppress(TimeoutError):  # one that waits for a hung disk dies later
                 signal_all(os.getpid(), signal.SIGKILL)
-
-
-def _signal_group(leader: int, signal_number: signal.Signals) -> None:
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(leader, signal_number)
 
 
 def keep_while_parent_lives(parent: int, command: ServerCommand) -> int:
@@ -387,6 +485,115 @@ def read_tail(log: Path) -> str:
             return file.read(TAIL_BYTES).decode(errors="replace")
     except OSError:
         return ""
+
+
+# ── asking a program to exit ─────────────────────────────────────────────────────────────────────────────────────────
+
+
+def ask_to_exit(list_family: Callable[[], Iterable[int]], stop_signal: signal.Signals) -> None:
+    """Send the stop signal to the server among a program's processes, and later to what it leaves behind.
+
+    In `sh -c "./server | tee log"`, the shell would die of the signal without passing it on, and `tee` would take the
+    server's output with it. So the server is asked first, and the others only if they outlive it. Each process is
+    asked once, because many servers take a second signal as an order to give up.
+
+    Args:
+        list_family: Returns the pids of the program's living processes.
+    """
+    remaining = set(list_family())  # a process that the server starts in order to shut down is left alone
+    while remaining:
+        servers = find_servers(remaining, stop_signal)
+        if not servers:  # only shells are left, which may have started their next command by now
+            send_signal(list_family(), stop_signal)
+            return
+        send_signal(servers, stop_signal)
+        while not servers.isdisjoint(list_family()):
+            time.sleep(STOP_POLL_S)
+        patience_s = LINGER_S
+        while patience_s > 0 and not remaining.isdisjoint(list_family()):
+            time.sleep(STOP_POLL_S)
+            patience_s -= STOP_POLL_S
+        remaining.intersection_update(list_family())
+
+
+def find_servers(pids: Iterable[int], stop_signal: signal.Signals) -> set[int]:
+    """Choose the topmost processes that handle the signal. If none does, choose the topmost that are not shells."""
+    statuses = {pid: status for pid in pids if (status := read_stat(pid))}
+    handlers = set()
+    programs = set()
+    for pid, status in statuses.items():
+        if _is_shell(pid):
+            # A shell catches SIGINT for its own purposes, but SIGTERM only for a `trap`.
+            is_handled = _has_signal(status.caught, signal.SIGTERM)
+        else:
+            programs.add(pid)
+            is_handled = _has_signal(status.caught | status.blocked, stop_signal)  # signalfd needs it blocked
+        if is_handled:
+            handlers.add(pid)
+    candidates = handlers or programs
+    return {pid for pid in candidates if not any(is_descendant(pid, other) for other in candidates)}
+
+
+def _is_shell(pid: int) -> bool:
+    try:
+        words = (PROC / str(pid) / "cmdline").read_bytes().split(b"\0")
+    except OSError:
+        return False
+    return Path(os.fsdecode(words[0])).name in SHELLS
+
+
+def _has_signal(signals: int, signal_number: signal.Signals) -> bool:
+    return bool(signals >> (signal_number - 1) & 1)
+
+
+def list_container(container: str) -> dict[int, ProcessStatus]:
+    """The living processes whose control group is named after a container's id."""
+    statuses = {}
+    for process in PROC.glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            status = read_stat(process.name)
+            if status and status.state not in ENDED_STATES and container in (process / "cgroup").read_text():
+                statuses[int(process.name)] = status
+    return statuses
+
+
+def ask_container_to_exit(container: str, stop_signal: signal.Signals) -> None:
+    """As `ask_to_exit`, for a container that shares our processes.
+
+    The engine kills all its processes when the first one ends. So if that is only a shell around the server, it is
+    held back until the others are gone.
+    """
+    statuses = list_container(container)
+    if not statuses:
+        return
+    first = min(statuses, key=lambda pid: (int(statuses[pid].started), pid))
+    if not _is_shell(first) or first in find_servers(statuses, stop_signal):
+        ask_to_exit(partial(list_container, container), stop_signal)
+        return
+
+    def list_others() -> set[int]:
+        return list_container(container).keys() - {first}
+
+    send_signal([first], signal.SIGSTOP)
+    ask_to_exit(list_others, stop_signal)
+    while list_others():
+        time.sleep(STOP_POLL_S)
+    send_signal([first], signal.SIGCONT)
+    time.sleep(LINGER_S)  # it usually exits now, with the server's status
+    send_signal(list_container(container), stop_signal)
+
+
+def run_in_background(work: Callable[[], object]) -> None:
+    """Do the work in a process that outlives this one, and the connection that started it."""
+    if os.fork() != 0:
+        return
+    try:
+        os.setsid()
+        for descriptor in (0, 1, 2):
+            os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
+        work()
+    finally:
+        os._exit(0)
 
 
 # ── programs in the background ───────────────────────────────────────────────────────────────────────────────────────
@@ -487,6 +694,9 @@ def main(verb: str, arguments: Sequence[str]) -> int:
         return keep_with_timeout(float(arguments[0]), _read_command())
     if verb == "missing":
         sys.stdout.write(find_missing(**json.load(sys.stdin.buffer)))
+    elif verb == "ask":
+        container, signal_name = arguments
+        run_in_background(partial(ask_container_to_exit, container, signal.Signals[signal_name]))
     elif verb == "own":
         give_folder(*arguments)
     elif verb == "note":

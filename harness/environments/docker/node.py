@@ -19,6 +19,8 @@ import docker.errors
 from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError, SetupError
+from splitbrain.harness.environments import server
+from splitbrain.harness.environments.docker import boot
 from splitbrain.harness.environments.docker.containers import (
     NodeContainer,
     ProductContainerSpec,
@@ -30,7 +32,7 @@ from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGI
 from splitbrain.harness.environments.docker.host import ContainerOnHost
 from splitbrain.harness.environments.docker.kept_log import KeptLog
 from splitbrain.harness.environments.docker.loopback import Endpoint
-from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_CALLS, TRACER_STATE
+from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_CALLS, PYTHON, TRACER_STATE
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import DATA, Volume
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
@@ -42,7 +44,7 @@ from splitbrain.harness.plan.script import NUMBERS
 
 FILES: Final = "/splitbrain"
 """Where a product's container has the files of `Start.files`."""
-STOP_S: Final = 5
+SERVER_SCRIPT: Final = Path(server.__file__)
 TRIAL_S: Final = 60
 PAUSE_TRIES: Final = 20
 EXEC_POLL_S: Final = 0.005
@@ -246,7 +248,7 @@ class DockerNode(SupervisedNode):
         if action == "kill":
             await self._call_engine(program, action, lambda api, container: api.kill(container))
         elif action == "stop":
-            await self._call_engine(program, action, lambda api, container: api.stop(container, timeout=STOP_S))
+            await self._ask_to_exit(program)
         elif action == "pause":
             await self._freeze(program)
         elif action == "resume" and await self._read_state(program) == "paused":
@@ -287,7 +289,7 @@ class DockerNode(SupervisedNode):
             self._client.api.remove_container(old, force=True, v=True)
         container.id = self._create_container(program, start, start.command, is_lasting=True)
         try:
-            self._client.api.start(container.id)
+            self._start_container(container.id)
         except ENGINE_ERRORS as error:
             title = self.programs[program].title
             raise SetupError(f"{self.name}: {title} cannot be started: {format_error(error)}.") from error
@@ -305,7 +307,7 @@ class DockerNode(SupervisedNode):
             node=self._helper,
             image=image or self._context.image,
             mounts={self.data: self._volume},
-            command=command,
+            command=boot.wait_for_boot(self.boot_id, command) if self.boot_id else command,
             start=start,
             limits=self.containers[program].limits,
             program=program if is_lasting else "",
@@ -317,12 +319,18 @@ class DockerNode(SupervisedNode):
                 f"{self.name}: cannot create the server's container: {format_error(error)}."
             ) from error
 
+    def _start_container(self, container: str) -> None:
+        self._client.api.start(container)
+        if self.boot_id:
+            pid = int(self._client.api.inspect_container(container)["State"]["Pid"])
+            boot.set_boot_id(ContainerOnHost(node=self.name, container=container, pid=pid), self.boot_id)
+
     def _run_once(self, program: str, start: Start, command: Sequence[str], timeout_s: float, image: str = "") -> str:
         """Run one command to completion in a container of its own."""
         api = self._client.api
         container = self._create_container(program, start, command, image=image)
         try:
-            api.start(container)
+            self._start_container(container)
             status = int(api.wait(container, timeout=int(timeout_s))["StatusCode"])
             output = str(api.logs(container).decode(errors="replace"))
         except ENGINE_ERRORS as error:
@@ -379,6 +387,15 @@ class DockerNode(SupervisedNode):
             raise InfrastructureError(
                 f"{self.name}: the engine could not inspect it: {format_error(error)}."
             ) from error
+
+    async def _ask_to_exit(self, program: str) -> None:
+        """Send a program its stop signal. The engine's own stop would signal only its shell."""
+        if await self._read_state(program) == "stopped":
+            return
+        await self._signal(program, "resume")
+        container = str(self.containers[program].id)
+        ask = [*PYTHON, "-", "ask", container, self.programs[program].start.stop_signal]
+        await self._control.check(self.name, ask, stdin=SERVER_SCRIPT.read_bytes())
 
     async def _freeze(self, program: str) -> None:
         """Pause a container. Retries, because the kernel cannot freeze it while a process waits for the disk."""
