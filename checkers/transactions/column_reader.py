@@ -43,12 +43,12 @@ from splitbrain.harness.base.memory import gc_paused, keep_pages
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.columnar import find_completions
 from splitbrain.harness.history.events import Events
+from splitbrain.harness.history.fields import HarmlessFields
 from splitbrain.harness.history.files import open_for_jumps
-from splitbrain.harness.history.normalize import is_in_order
+from splitbrain.harness.history.normalize import TimeCheck, is_in_order
 from splitbrain.harness.history.op import NEMESIS, Op, Version
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
 from splitbrain.harness.history.reader import describe_truncation, drop_cut_line, override_header, read_header
-from splitbrain.harness.history.repeated_names import may_repeat_names
 from splitbrain.harness.history.validate import MODELS, MalformedError
 
 BLOCK_BYTES: Final = 1 << 22
@@ -155,6 +155,7 @@ class _TransactionReader:
         self._start = start
         self._key_codes = Numbering()
         self._valid_shapes: set[bytes] = set()
+        self._other_fields = HarmlessFields()
         self._line_number = 1
         self._is_truncated = False
         # Where each block begins, in bytes and in events. The last entry is where the last block ends.
@@ -179,11 +180,14 @@ class _TransactionReader:
         times = _drain(self._times)
         if not is_in_order(_drain(self._indices), times, kinds == INVOKE):
             raise NotPlainError
+        if TimeCheck(header).add(times, kinds == FAULT).disagrees:
+            raise NotPlainError
         transactions, completion = _pair_events(kinds, processes)
         table = self._build_table(transactions, completion)
         _require_plain_values(table)
 
-        history = LongHistory(header, self._open_events(), self._describe_truncation(), table=table)
+        notes = self._other_fields.notes
+        history = LongHistory(header, self._open_events(), self._describe_truncation(), notes=notes, table=table)
         # Fill two cached properties, which would otherwise decode every event.
         history.__dict__["operations"] = _build_operations(transactions, completion, times, history.events)
         history.__dict__["fault_events"] = [history.events[index] for index in np.flatnonzero(kinds == FAULT).tolist()]
@@ -237,7 +241,7 @@ class _TransactionReader:
                 yield block
 
     def _decode_block(self, block: bytes) -> None:
-        if _may_hold_a_fraction(block) or may_repeat_names(block):
+        if _may_hold_a_fraction(block) or not self._other_fields.accept(block):
             raise NotPlainError
         try:
             events: Sequence[Any] = _EVENTS.decode_lines(block)

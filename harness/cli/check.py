@@ -61,6 +61,15 @@ def build_parser() -> Parser:
     )
     add("--level", default="", help="isolation level of transactions (default: strict-serializable)")
     add(
+        "--names",
+        type=arguments.names,
+        action="extend",
+        default=[],
+        metavar="OURS=THEIRS",
+        help="what the file calls our fields and operations, comma-separated, as in key=k,start=t0,end=t1,get=0;"
+        " ignore=FIELD leaves a field out",
+    )
+    add(
         "--sessions",
         type=arguments.names,
         default=(),
@@ -199,9 +208,9 @@ def _find_path(path: Path) -> Path:
 def _convert(parser: Parser, args: argparse.Namespace) -> int:
     """Convert the history instead of judging it. Options for judging are refused."""
     for name, value in vars(args).items():
-        if name not in ("path", "convert_to", "json") and value != parser.get_default(name):
+        if name not in ("path", "convert_to", "names", "json") and value != parser.get_default(name):
             parser.error(f"--convert-to judges nothing: leave out {format_flag(name)}")
-    events = convert.convert(args.path, args.convert_to)
+    events = convert.convert(args.path, args.convert_to, args.names)
     if args.json:
         arguments.print_json({"file": str(args.convert_to), "events": events})
     else:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.base.errors import HistoryError, StoreError, UsageError
+from splitbrain.harness.history.fields import Names, parse_names
 from splitbrain.harness.history.reader import find_run_folder, read_history
 from splitbrain.harness.history.writer import write_edn, write_jsonl
 
@@ -17,12 +19,13 @@ if TYPE_CHECKING:
 FORMATS: Final = ("jsonl", "edn")
 
 
-def convert(source: Path, target: Path) -> int:
+def convert(source: Path, target: Path, names: Sequence[str] = ()) -> int:
     """Write the target atomically, and return the number of events.
 
     Args:
         source: A history file, or a run directory.
         target: The file to write. Its extension is one of `FORMATS`.
+        names: The value of `--names`.
 
     Raises:
         UsageError: The format is unknown, or the target is not a regular file.
@@ -35,7 +38,7 @@ def convert(source: Path, target: Path) -> int:
     file = Path(os.path.realpath(target))  # write through a link instead of replacing it
     if os.path.lexists(file) and not file.is_file():
         raise UsageError(f"{target}: is not a regular file, so it cannot be replaced; name another target.")
-    history = _read(source)
+    history = _read(source, parse_names(names))
     write = write_edn if file_format == "edn" else write_jsonl
     temporary = file.with_name(f"{file.name}.{os.getpid()}.part")
     try:
@@ -52,16 +55,16 @@ def convert(source: Path, target: Path) -> int:
     return len(history.events)
 
 
-def _read(source: Path) -> History:
+def _read(source: Path, names: Names) -> History:
     """Read a history. For a run folder of Jepsen, the test's settings go into the header."""
     from splitbrain.harness.history.foreign.jepsen_folder import read_folder
     from splitbrain.harness.judging.foreign_runs import apply_folder
 
     path = find_run_folder(source)
     if path is None:
-        return read_history(source)
+        return read_history(source, names=names)
     folder = read_folder(path)
-    histories = apply_folder(read_history(source, preferred=folder.models), folder, path)
+    histories = apply_folder(read_history(source, preferred=folder.models, names=names), folder, path)
     if len(histories) > 1:
         raise UsageError(
             f"{path} asks for several isolation levels, and a file has only one: copy the history out of the folder,"

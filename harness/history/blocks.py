@@ -13,7 +13,8 @@ Limits: one block, its events, and one entry for each running operation are in m
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, BinaryIO, Final, NamedTuple
@@ -23,10 +24,12 @@ import numpy as np
 
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.history.fields import HarmlessFields
 from splitbrain.harness.history.files import open_history
+from splitbrain.harness.history.foreign.key_value import needs_translation
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.infer_model import guess_model
-from splitbrain.harness.history.normalize import is_in_order
+from splitbrain.harness.history.normalize import TimeCheck, is_in_order
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.reader import (
     describe_truncation,
@@ -35,6 +38,7 @@ from splitbrain.harness.history.reader import (
     override_header,
     read_header,
 )
+from splitbrain.harness.history.repeated_names import find_other_names
 from splitbrain.harness.history.ties import ABSENT
 from splitbrain.harness.history.validate import (
     ASKS,
@@ -43,11 +47,14 @@ from splitbrain.harness.history.validate import (
     MalformedError,
     OverlapError,
     WrittenEvent,
-    decode_event_lines,
+    decode_events,
+    decode_plain_lines,
     has_steps,
+    number_lines,
 )
 
 BLOCK_BYTES: Final = 1 << 20
+_UNUSUAL_TIME: Final = re.compile(rb'"time"\s*:\s*(?:"|-?\d+[.eE])')
 
 
 class NeedsWholeFileError(Exception):
@@ -71,6 +78,7 @@ class BlockReader:
         header: The file's header or the default one, with the changes and the model.
         examples: A client's event for each combination of function, type and kind of value.
         truncated: A sentence if the file was cut off inside a line, else "".
+        other_fields: The fields that are ignored.
 
     Raises:
         HistoryError: The file is unreadable or malformed. The message names the file and the line.
@@ -80,6 +88,7 @@ class BlockReader:
     def __init__(self, path: Path, changes: Mapping[str, Any]) -> None:
         self.path = path
         self.truncated = ""
+        self.other_fields = HarmlessFields()
         try:
             with self._open():
                 header_and_offset = read_header(path)
@@ -91,7 +100,7 @@ class BlockReader:
         self._first_line = 1 if own_header is None else 2
         header = override_header(path, own_header or Header(), changes)
 
-        self.examples = self._survey()
+        self.examples = self._survey(header)
         _require_plain_events(header, self.examples)
         model = header.model or guess_model(self.examples).model
         if not model:
@@ -121,17 +130,21 @@ class BlockReader:
                 raise self._make_error(*block.broken)
             yield ops
 
-    def _survey(self) -> list[WrittenEvent]:
+    def _survey(self, header: Header) -> list[WrittenEvent]:
         """Make sure that the lines are in the order of the history, and collect the examples."""
         examples: dict[tuple[Any, ...], WrittenEvent] = {}
         previous: list[WrittenEvent] = []  # the last event of the blocks before
+        times = TimeCheck(header)
         for events, _ in self._read_blocks():
+            times.add(np.array([op.time for op in events if op.time is not None and op.is_client()], np.int64))
             joined = previous + events
             _require_order(joined)
             previous = joined[-1:]
             for event in events:
                 if event.process != NEMESIS:
                     examples[event.f, event.type, type(event.value), event.key is None] = event
+        if times.disagrees:
+            raise NeedsWholeFileError("its times give another order than its indexes")
         return list(examples.values())
 
     def _read_blocks(self) -> Iterator[_Block]:
@@ -143,7 +156,7 @@ class BlockReader:
             while text := file.read(BLOCK_BYTES) + file.readline():
                 checkpoint()
                 text, is_cut = drop_cut_line(text)
-                block = _Block(*decode_event_lines(text, line))
+                block = self._decode(text, line)
                 line += text.count(b"\n")
                 event_count += len(block.events)
                 if is_cut:
@@ -151,6 +164,17 @@ class BlockReader:
                 yield block
                 if block.broken is not None:
                     return
+
+    def _decode(self, text: bytes, line: int) -> _Block:
+        if self.other_fields.accept(text):
+            events = decode_plain_lines(text)
+            if events is not None:
+                return _Block(events, None)
+        elif find_other_names(text) is not None:
+            raise NeedsWholeFileError("its fields must be translated; --convert-to does that")
+        if _UNUSUAL_TIME.search(text):
+            raise NeedsWholeFileError("its times are not whole numbers; --convert-to writes them so")
+        return _Block(*decode_events(number_lines(text, line)))
 
     @contextmanager
     def _open(self) -> Iterator[BinaryIO]:
@@ -185,10 +209,14 @@ def _require_order(events: Sequence[WrittenEvent]) -> None:
         raise NeedsWholeFileError("its indexes or times give another order than its lines, or leave the order open")
 
 
-def _require_plain_events(header: Header, examples: Iterable[WrittenEvent]) -> None:
+def _require_plain_events(header: Header, examples: Sequence[WrittenEvent]) -> None:
     """Raise `NeedsWholeFileError` if what an event means may depend on the rest of the file."""
     if header.order == "time":
         raise NeedsWholeFileError("its header leaves the order of simultaneous events open")
+    if examples and all(event.process == ABSENT for event in examples):
+        raise NeedsWholeFileError("its events name no process; --convert-to gives them one")
+    if not header.splitbrain and needs_translation(examples, header.model):
+        raise NeedsWholeFileError("its operations must be translated; --convert-to does that")
     types = set()
     for event in examples:
         types.add(event.type)

@@ -37,14 +37,16 @@ from numpy.typing import NDArray
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused, keep_pages
 from splitbrain.harness.history.events import Events
+from splitbrain.harness.history.fields import HarmlessFields
 from splitbrain.harness.history.files import open_for_jumps
+from splitbrain.harness.history.foreign.key_value import needs_translation
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.infer_model import EVENTUAL_MODELS, guess_model
-from splitbrain.harness.history.normalize import is_in_order
+from splitbrain.harness.history.normalize import TimeCheck, is_in_order
 from splitbrain.harness.history.op import NEMESIS, Op, OpType
 from splitbrain.harness.history.operations import INFO, NEVER, Interner, Operations
-from splitbrain.harness.history.repeated_names import find_repeated_name, may_repeat_names
+from splitbrain.harness.history.repeated_names import find_other_names
 from splitbrain.harness.history.validate import EventCheck, MalformedError, WrittenEvent, check_header
 from splitbrain.harness.history.values import ABSENT, NUMBER, OTHER, PAIR, SILENT, ValueTable, rank_numbers
 
@@ -189,12 +191,14 @@ class _LineLayout:
         slots: The column for each number of the line, such as ("index", "process", "key", "first", "second").
         tag: The type of the value; see `harness.history.values`.
         prefixes: The letters before the number of a key or node, such as {"key": "k"}.
+        has_other_fields: Whether it has fields that are not ours.
     """
 
     op: Op
     slots: tuple[str, ...]
     tag: int
     prefixes: dict[str, str]
+    has_other_fields: bool
 
 
 def _insert_marks(text: bytes, offsets: NDArray[np.intp]) -> bytes:
@@ -234,7 +238,8 @@ def _parse_layout(skeleton: bytes) -> _LineLayout | None:
         op = _EVENTS.decode(line)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return None
-    if find_repeated_name(line) is not None:
+    other_names = find_other_names(line)
+    if other_names is None:
         return None
 
     # Each placeholder shows where its slot belongs: the field that got 1003 is the column of the third slot.
@@ -278,7 +283,7 @@ def _parse_layout(skeleton: bytes) -> _LineLayout | None:
     has_unassigned_slot = "" in slots
     if has_unassigned_slot or op.process == -1 or "index" not in slots:
         return None
-    return _LineLayout(op=op, slots=tuple(slots), tag=tag, prefixes=prefixes)
+    return _LineLayout(op=op, slots=tuple(slots), tag=tag, prefixes=prefixes, has_other_fields=bool(other_names))
 
 
 def _accounts_for_digits(numbers: Numbers, digit_count: int) -> bool:
@@ -326,6 +331,7 @@ class _BlockParser:
         self.errors = Interner()
         self.other_values = Interner()
         self.named_processes = Interner()
+        self.other_fields = HarmlessFields()
         self._name_codes = _CodeCache(self.names)
         self._f_codes = _CodeCache(self.fs)
         self._key_codes = _CodeCache(self.keys)
@@ -372,7 +378,10 @@ class _BlockParser:
         if len(self._skeleton_ids) > SKELETONS_MAX:
             return None
         new_skeletons = list(self._skeleton_ids)[len(self._layouts) :]
-        self._layouts += map(_parse_layout, new_skeletons)
+        new_layouts = list(map(_parse_layout, new_skeletons))
+        self._layouts += new_layouts
+        if any(layout and layout.has_other_fields for layout in new_layouts) and not self.other_fields.accept(text):
+            return None
         present_ids = np.flatnonzero(np.bincount(skeleton_ids, minlength=len(self._layouts))).tolist()
         if any(self._layouts[skeleton_id] is None for skeleton_id in present_ids):
             return None
@@ -451,7 +460,7 @@ class _BlockParser:
     # ── line by line ─────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _parse_by_lines(self, text: bytes) -> _BlockColumns | None:
-        if may_repeat_names(text):
+        if not self.other_fields.accept(text):
             return None
         try:
             ops = _EVENTS.decode_lines(text)
@@ -626,6 +635,8 @@ def _build_history(columns: _BlockColumns, events: Events, parser: _BlockParser,
     model = header.model or guess_model(examples).model
     if not header.model and any(event.f in _AMBIGUOUS_FUNCTIONS for event in examples):
         return None
+    if not header.splitbrain and needs_translation(examples, header.model):
+        return None
     if not header.splitbrain and model in _ADAPTED_MODELS:
         return None
     header = msgspec.structs.replace(header, model=model)
@@ -636,12 +647,14 @@ def _build_history(columns: _BlockColumns, events: Events, parser: _BlockParser,
 
     if not _is_certain(columns, examples, header):
         return None
+    if "time" in columns.columns and TimeCheck(header).add(columns["time"], is_fault).disagrees:
+        return None
     operations = _pair_events(columns, is_fault, parser, events)
     if operations is None:
         return None
 
     # Fill in the cached properties, which would otherwise decode every event.
-    history = History(header, events)
+    history = History(header, events, notes=parser.other_fields.notes)
     history.__dict__["operations"] = operations
     history.__dict__["fault_events"] = [events[row] for row in np.flatnonzero(is_fault).tolist()]
     return history

@@ -29,6 +29,7 @@ class History:
         truncated: A sentence if the file was cut off inside a line, else "".
         unknown: The indexes of the write invocations whose value was not recorded. It is null in `events`.
         lines: For Jepsen's formats, the line of the file in which each event begins; else empty.
+        notes: Sentences for the report on how the file was read, such as which of its fields were ignored.
     """
 
     header: Header
@@ -36,6 +37,7 @@ class History:
     truncated: str = ""
     unknown: tuple[int, ...] = ()
     lines: Sequence[int] = field(default=(), repr=False, compare=False)
+    notes: tuple[str, ...] = field(default=(), compare=False)
 
     @cached_property
     def operations(self) -> Operations:
@@ -71,4 +73,4 @@ class History:
             if op.time is not None:
                 op = replace(op, time=op.time - start_ns)
             events.append(op)
-        return History(self.header, events, truncated=self.truncated, unknown=self.unknown, lines=self.lines)
+        return History(self.header, events, self.truncated, self.unknown, self.lines, self.notes)

@@ -3,11 +3,12 @@
 The reader applies these steps before `harness.history.validate.EventCheck` validates the events one by one:
 
 1. Order: sort by `index` if every event has one, else by `time` if every event has one, else keep the file's order.
-   At equal times, a process follows itself, and operations of different processes overlap.
+   At equal times, a process follows itself, and operations of different processes overlap. Indexes that contradict
+   the times, or that count for each client, are refused.
 2. Names: give transactions the `f` that Elle's own files leave out.
 3. Keys: split Jepsen's `[key, value]` pairs. A read that is invoked with `[key, null]` shows that a file uses them.
 4. Invocations: if the file has only completions, start each operation when its process finished the previous one.
-5. Processes: if a client runs several operations at once, give each its own process.
+5. Processes: if a client runs several operations at once, give each its own process. So too if none is named.
 
 No step guesses: an ambiguous file is rejected.
 """
@@ -21,6 +22,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.ties import ABSENT, order_by_time
 from splitbrain.harness.history.validate import (
@@ -34,6 +36,8 @@ from splitbrain.harness.history.validate import (
 )
 
 _READS: Final = ("r", "rr", "rp")
+_JITTER_SHARE: Final = 0.01
+_JITTER_NS_MAX: Final = 10**9
 
 
 class ArrangementError(MalformedError):
@@ -72,14 +76,76 @@ def _is_ascending(numbers: NDArray[np.int64]) -> bool:
     return bool((np.diff(numbers) >= 0).all())
 
 
-def sort_events(events: Sequence[WrittenEvent]) -> tuple[list[WrittenEvent], bool]:
+class TimeCheck:
+    """Finds out whether the times of the clients' events contradict the order of their indexes.
+
+    A thread reads the clock a moment before its event gets an index. So times may go back a little: by a hundredth of
+    the whole history, and by a second at most. In our own format the index decides, and so it does without real time.
+    """
+
+    def __init__(self, header: Header) -> None:
+        self._applies = not header.splitbrain and header.order != "session"
+        self._earliest: int | None = None
+        self._latest = 0
+        self._setback = 0
+
+    def add(self, time: NDArray[np.int64], is_fault: NDArray[np.bool_] | None = None) -> TimeCheck:
+        """Take the next events, and return this check. Both arrays have the shape (events,); a time may be ABSENT."""
+        if not self._applies:
+            return self
+        if is_fault is not None:
+            time = time[~is_fault]
+        time = time[time >= 0]
+        if len(time):
+            latest = np.maximum(np.maximum.accumulate(time), self._latest)
+            self._setback = max(self._setback, int((latest - time).max()))
+            self._latest = int(latest[-1])
+            earliest = int(time.min())
+            self._earliest = earliest if self._earliest is None else min(self._earliest, earliest)
+        return self
+
+    @property
+    def disagrees(self) -> bool:
+        """Whether the times went back by more than that."""
+        span = self._latest - (self._earliest or 0)
+        return self._setback > min(span * _JITTER_SHARE, _JITTER_NS_MAX)
+
+
+def _refuse_doubtful_indexes(
+    events: Sequence[WrittenEvent], index: NDArray[np.int64], time: NDArray[np.int64], header: Header
+) -> None:
+    """Raise `ArrangementError` if the indexes, which all events have, may not be the order of the history."""
+    rows = np.argsort(index, kind="stable")
+    is_repeated = np.diff(index[rows]) == 0
+    are_times_in_order = bool((time >= 0).all()) and _is_ascending(time[rows])
+    if are_times_in_order:
+        return
+    is_repeated &= np.diff(rows) > 1  # neighbouring lines may share an index
+    if is_repeated.any() and not _is_ascending(index) and header.order != "session":
+        row = rows[1:][is_repeated][0]
+        raise ArrangementError(
+            events[row],
+            f"the index {index[row]} is used twice, so indexes may count for each client; add --names ignore=index to"
+            " order the events by their times, or else by their lines",
+        )
+    rows = rows[[events[row].process != NEMESIS and events[row].time is not None for row in rows.tolist()]]
+    if TimeCheck(header).add(time[rows]).disagrees:
+        setbacks = np.maximum.accumulate(time[rows]) - time[rows]
+        raise ArrangementError(
+            events[rows[setbacks.argmax()]],
+            "the indexes and the times give different orders, as this event has an earlier time than one before it;"
+            " add --names ignore=index to go by the times, or --names ignore=time to go by the indexes",
+        )
+
+
+def sort_events(events: Sequence[WrittenEvent], header: Header) -> tuple[list[WrittenEvent], bool]:
     """Sort the events, and set each `index` to the event's position in the file, for error messages.
 
     Returns:
         The events, and whether two simultaneous operations had to be put into an order that the file does not give.
 
     Raises:
-        ArrangementError: Only some events have an index, and those indexes contradict the order.
+        ArrangementError: The indexes contradict the times, or each other.
     """
     numbered = list(events)
     for row, event in enumerate(events):
@@ -90,6 +156,8 @@ def sort_events(events: Sequence[WrittenEvent]) -> tuple[list[WrittenEvent], boo
     index = np.array([event.index for event in events], np.int64)
     time = np.array([ABSENT if event.time is None else event.time for event in events], np.int64)
     is_invoke = np.array([event.type == "invoke" for event in events], np.bool_)
+    if len(events) and (index >= 0).all():
+        _refuse_doubtful_indexes(numbered, index, time, header)
     if is_in_order(index, time, is_invoke):
         return numbered, False
 
@@ -120,7 +188,7 @@ def name_transactions(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """
     clients = [event for event in events if event.process != NEMESIS]
     for event in clients:
-        if not event.f and event.process == ABSENT and event.type == "invoke":
+        if not event.f and event.process == ABSENT and event.type == "invoke" and not has_steps(event.value):
             raise ArrangementError(event, NO_EVENT)
     if any(event.f for event in clients) or not any(has_steps(event.value) for event in clients):
         return events
@@ -162,6 +230,36 @@ def split_keys(events: list[WrittenEvent]) -> list[WrittenEvent]:
 def is_ordered_by_time(events: Sequence[WrittenEvent]) -> bool:
     """Whether nothing but their times orders the events of a file."""
     return all(event.index < 0 and event.time is not None and event.time >= 0 for event in events)
+
+
+def lacks_processes(events: Sequence[WrittenEvent]) -> bool:
+    """Whether there are invocations and completions, and no event of a client names its process."""
+    if any(event.process not in (ABSENT, NEMESIS) for event in events):
+        return False
+    return len({event.type == "invoke" for event in events if event.process == ABSENT}) == 2
+
+
+def add_processes(events: list[WrittenEvent]) -> list[WrittenEvent]:
+    """Give each operation a process of its own, so that nothing is assumed about sessions.
+
+    Raises:
+        ArrangementError: It is not clear to which invocation a completion belongs.
+    """
+    running: list[WrittenEvent] = []
+    named: list[WrittenEvent] = []
+    next_process = 0
+    for event in events:
+        if event.process == ABSENT and event.type == "invoke":
+            event = msgspec.structs.replace(event, process=next_process)
+            next_process += 1
+            running.append(event)
+        elif event.process == ABSENT:
+            position = _find_invocation(event, running)
+            if position is None:
+                raise ArrangementError(event, "no event names its process, and no single invocation fits this one")
+            event = msgspec.structs.replace(event, process=running.pop(position).process)
+        named.append(event)
+    return named
 
 
 def add_invocations(events: list[WrittenEvent]) -> tuple[list[WrittenEvent], bool]:
@@ -247,6 +345,8 @@ def separate_overlaps(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
 def _find_invocation(completion: WrittenEvent, running: Sequence[WrittenEvent]) -> int | None:
     """Return the position of the only running operation that matches a completion, or None."""
     matches = [index for index, op in enumerate(running) if op.f == completion.f]
+    if completion.key is not None:
+        matches = [index for index in matches if running[index].key == completion.key]
     if len(matches) > 1:
         same_value = [index for index in matches if running[index].value == completion.value]
         request = _without_results(completion.value)

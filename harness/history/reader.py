@@ -4,10 +4,13 @@
     read_history(Path("history.jsonl"))                     ours, or any file with one JSON operation per line
     read_history(Path("history.json"))                      a JSON array of operations
     read_history(Path("history.edn"))                       Jepsen's; also its history.txt, jepsen.log or run folder
+    read_history(Path("porcupine.html"))                    the page that Porcupine draws
 
-The format is detected from the content, and any of them may be compressed with gzip. `harness.history.normalize`
-normalizes the events, `harness.history.foreign` translates other tools' events, and `harness.history.validate`
-validates them. One malformed line rejects the whole file, because skipping events could cause false violations. The
+The format is detected from the content, and any of them may be compressed with gzip. `harness.history.fields`
+says what other fields than ours mean, `harness.history.normalize` normalizes the events, `harness.history.foreign`
+translates other tools' events, and `harness.history.validate` validates them.
+
+One malformed line rejects the whole file, because skipping events could cause false violations. The
 exception is a truncated last line, which is how a killed run ends: it is dropped, and `History.truncated` says so.
 
 A long file with one operation per line that is certain to be well-formed is read into columns: see `columnar`.
@@ -19,8 +22,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
-from itertools import islice
+from dataclasses import dataclass, field, replace
+from itertools import islice, takewhile
 from pathlib import Path
 from typing import Any, Final
 
@@ -31,6 +34,7 @@ from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.base.output import escape_unencodable
 from splitbrain.harness.history import normalize
+from splitbrain.harness.history.fields import IGNORE, NO_NAMES, HarmlessFields, Names
 from splitbrain.harness.history.files import NAMES, open_history, read_content, size_of
 from splitbrain.harness.history.header import EDN_HEADER, Header
 from splitbrain.harness.history.history import History
@@ -45,12 +49,12 @@ from splitbrain.harness.history.validate import (
     OverlapError,
     WrittenEvent,
     check_header,
-    decode_event_lines,
-    decode_events,
     decode_json,
+    decode_plain_lines,
     describe_json_error,
     is_header,
     make_op,
+    number_lines,
     parse_event,
     parse_header,
     quote_value,
@@ -77,6 +81,7 @@ _OWN_FIELDS: Final = ("version", "token", "applied")
 """Fields that mean something else, if anything, in a run folder of Jepsen: its clients add what they like."""
 _TEXT_NAMES: Final = ("history.txt", "history.txt.gz", "jepsen.log", "jepsen.log.gz")
 """Where older or unfinished runs of Jepsen have their history."""
+_NO_PROCESSES: Final = "No event names its process, so each operation counts as a session of its own."
 LONG: Final = 512 << 10
 """The file size in bytes from which reading into columns pays off."""
 
@@ -90,6 +95,7 @@ class _ParsedFile:
         broken: The line and the error at which parsing stopped, if it did.
         truncated: See `History.truncated`.
         lines: The line number of every event, if reports are to name them.
+        notes: See `History.notes`.
     """
 
     events: list[WrittenEvent]
@@ -98,6 +104,7 @@ class _ParsedFile:
     broken: BrokenLine | None = None
     truncated: str = ""
     lines: Sequence[int] = ()
+    notes: tuple[str, ...] = ()
 
 
 class _LineError(Exception):
@@ -109,13 +116,16 @@ class _LineError(Exception):
 
 
 @gc_paused()
-def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred: Sequence[str] = ()) -> History:
+def read_history(
+    path: Path, changes: Mapping[str, Any] | None = None, preferred: Sequence[str] = (), names: Names = NO_NAMES
+) -> History:
     """Read a history file or a run directory; see the module docstring for the formats.
 
     Args:
         path: A history file, or the directory of a splitbrain or Jepsen run.
         changes: Header fields to override.
         preferred: Models to choose from, if the operations leave the model open.
+        names: What the file calls our fields and functions.
 
     Raises:
         HistoryError: The file is unreadable or malformed. The message names the file and the line.
@@ -124,7 +134,7 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
     path = find_history_file(path)
     changes = changes or {}
     try:
-        if size_of(path) >= LONG:
+        if size_of(path) >= LONG and names == NO_NAMES:
             history = _read_long(path, changes)
             if history is not None:
                 return history
@@ -135,7 +145,7 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
         raise HistoryError(f"{path}: the history cannot be read: {error.strerror}.") from error
     ignored_fields = _OWN_FIELDS if is_folder else ()
     try:
-        file = _parse(path, raw.removeprefix(_BOM), ignored_fields)
+        file = _parse(path, raw.removeprefix(_BOM), names, ignored_fields)
         return _build_history(file, override_header(path, file.header, changes), preferred)
     except _LineError as error:
         if is_folder and path.is_symlink():  # a stranger's link may point to a secret, which must not be quoted
@@ -163,7 +173,7 @@ def override_header(path: Path, header: Header, changes: Mapping[str, Any]) -> H
     return header
 
 
-def _parse(path: Path, raw: bytes, ignored_fields: Sequence[str]) -> _ParsedFile:
+def _parse(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) -> _ParsedFile:
     """Detect the format and parse. `ignored_fields` names fields to leave out of EDN that has no header."""
     start = raw[:_START_BYTES].lstrip()
     if not start:
@@ -171,13 +181,17 @@ def _parse(path: Path, raw: bytes, ignored_fields: Sequence[str]) -> _ParsedFile
     if start.startswith(_BINARY_TEST):
         raise HistoryError(f"{path}: Jepsen's binary format is not read; wanted its history.edn or history.txt.")
     if _EDN_WITH_STRING_KEYS.match(start):
-        return _read_edn(path, raw, ignored_fields)
+        return _read_edn(path, raw, names, ignored_fields)
     if _JSON_ARRAY.match(start):
-        return _read_array(raw)
+        return _read_array(raw, names)
     if _is_json_lines(start):
-        return _read_lines(path, raw)
+        return _read_lines(path, raw, names)
     if start[:1] in b"[({#;" and not _LOG_LINE.match(start):
-        return _read_edn(path, raw, ignored_fields)
+        return _read_edn(path, raw, names, ignored_fields)
+    if names != NO_NAMES:
+        raise HistoryError(f"{path}: --names is about the fields of JSON and EDN, and this is neither: leave it out.")
+    if start.lower().startswith((b"<!doctype html", b"<html")):
+        return _read_page(raw)
     return _read_text(path, raw)
 
 
@@ -277,7 +291,7 @@ def _describe_folder(path: Path) -> str:
 # ── formats ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _read_lines(path: Path, raw: bytes) -> _ParsedFile:
+def _read_lines(path: Path, raw: bytes, names: Names) -> _ParsedFile:
     """Parse one JSON object per line; the first may be a header."""
     whole, is_cut = drop_cut_line(raw)
 
@@ -290,30 +304,82 @@ def _read_lines(path: Path, raw: bytes) -> _ParsedFile:
         body = rest
         body_line += 1
 
-    events, broken = decode_event_lines(body, body_line)
+    other_fields = HarmlessFields()
+    events = decode_plain_lines(body) if names == NO_NAMES and other_fields.accept(body) else None
+    if events is None:
+        file = _read_json_objects(number_lines(body, body_line), names)
+    else:
+        file = _ParsedFile(
+            events=events,
+            find_line=lambda position: find_event_line(body.split(b"\n"), body_line, position),
+            notes=other_fields.notes,
+        )
     truncated = ""
     if is_cut:
-        if not events and header is None:
+        if not file.events and header is None:
             raise _LineError(1, "there is not one whole operation in the file; wanted a history")
-        truncated = describe_truncation(path, whole.count(b"\n") + 1, len(events))
-    return _ParsedFile(
-        events=events,
-        find_line=lambda position: find_event_line(body.split(b"\n"), body_line, position),
-        header=header or Header(),
-        broken=broken,
-        truncated=truncated,
-    )
+        truncated = describe_truncation(path, whole.count(b"\n") + 1, len(file.events))
+    return replace(file, header=header or Header(), truncated=truncated)
 
 
-def _read_array(raw: bytes) -> _ParsedFile:
+def _read_array(raw: bytes, names: Names) -> _ParsedFile:
     """Parse a JSON array of operations; the first element may be a header."""
     elements = _split_array(raw)
     header = _parse_header_line(*elements[0]) if elements else None
     if header is not None:
         del elements[0]
-    events, broken = decode_events(elements)
-    lines = [line for line, _ in elements]
-    return _ParsedFile(events=events, find_line=lines.__getitem__, header=header or Header(), broken=broken)
+    return replace(_read_json_objects(elements, names), header=header or Header())
+
+
+def _read_page(raw: bytes) -> _ParsedFile:
+    """Parse the page that Porcupine draws."""
+    from splitbrain.harness.history.foreign.porcupine import read_page
+
+    records, line = read_page(raw.decode("utf-8", errors="replace"))
+    return replace(_read_objects(records, [line] * len(records), NO_NAMES), lines=())
+
+
+def _read_json_objects(texts: Sequence[tuple[int, bytes]], names: Names) -> _ParsedFile:
+    """Parse (line number, JSON text) pairs, up to the first malformed one."""
+    objects = []
+    broken = None
+    for line, text in with_checkpoints(texts):
+        try:
+            objects.append(decode_json(text))
+        except MalformedError as error:
+            broken = BrokenLine(line, error)
+            break
+    file = _read_objects(objects, [line for line, _ in texts], names)
+    return replace(file, broken=file.broken or broken, lines=())
+
+
+def _read_objects(objects: Sequence[Any], lines: Sequence[int], names: Names) -> _ParsedFile:
+    """Turn the decoded objects of a file into events, up to the first malformed one. `lines` has the line of each."""
+    records = list(takewhile(lambda fields: isinstance(fields, dict), objects))
+    other_fields = HarmlessFields()
+    has_plain_times = {type(fields.get("time")) for fields in records}.isdisjoint((float, str))
+    if names == NO_NAMES and has_plain_times and other_fields.accept_objects(records):
+        notes = other_fields.notes
+    else:
+        from splitbrain.harness.history.foreign.records import RecordError, translate
+
+        try:
+            translation = translate(records, names)
+        except RecordError as error:
+            raise _LineError(lines[error.row], error) from error
+        objects = [*translation.events, *objects[len(records) :]]
+        lines = [*(lines[row] for row in translation.rows), *lines[len(records) :]]
+        notes = translation.notes
+
+    events: list[WrittenEvent] = []
+    broken = None
+    for position, fields in enumerate(with_checkpoints(objects)):
+        try:
+            events.append(parse_event(fields))
+        except MalformedError as error:
+            broken = BrokenLine(lines[position], error)
+            break
+    return _ParsedFile(events=events, find_line=lines.__getitem__, broken=broken, lines=lines, notes=notes)
 
 
 def _split_array(raw: bytes) -> list[tuple[int, bytes]]:
@@ -379,7 +445,7 @@ def _parse_header_line(line: int, text: bytes) -> Header | None:
         raise _LineError(line, error) from error
 
 
-def _read_edn(path: Path, raw: bytes, ignored_fields: Sequence[str]) -> _ParsedFile:
+def _read_edn(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) -> _ParsedFile:
     """Parse Jepsen's history.edn: one vector of maps, or one map per line."""
     from splitbrain.harness.history.foreign.edn import EdnError, read_edn
 
@@ -406,29 +472,14 @@ def _read_edn(path: Path, raw: bytes, ignored_fields: Sequence[str]) -> _ParsedF
             raise _LineError(line_at(edn.start(operations[0])), error) from error
         operations = operations[1:]
 
-    events: list[WrittenEvent] = []
-    broken = None
-    for fields in with_checkpoints(operations):
-        if header is None and isinstance(fields, dict):
-            for name in ignored_fields:
-                fields.pop(name, None)
-        try:
-            events.append(parse_event(fields))
-        except MalformedError as error:
-            broken = BrokenLine(line_at(edn.start(fields)), error)
-            break
-
+    if header is None:
+        present = [name for name in ignored_fields if any(isinstance(op, dict) and name in op for op in operations)]
+        names = names._replace(fields=dict.fromkeys(present, IGNORE) | dict(names.fields))
+    file = _read_objects(operations, _find_lines(text, map(edn.start, operations)), names)
     truncated = ""
     if edn.cut_at is not None:
-        truncated = describe_truncation(path, line_at(edn.cut_at), len(events))
-    return _ParsedFile(
-        events=events,
-        find_line=lambda position: line_at(edn.start(operations[position])),
-        header=header or Header(),
-        broken=broken,
-        truncated=truncated,
-        lines=_find_lines(text, map(edn.start, operations[: len(events)])),
-    )
+        truncated = describe_truncation(path, line_at(edn.cut_at), len(file.events))
+    return replace(file, header=header or Header(), truncated=truncated)
 
 
 def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
@@ -438,7 +489,7 @@ def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
     previous = 0
     for offset in offsets:
         line += text.count("\n", previous, offset)
-        previous = offset
+        previous = max(previous, offset)  # what is no map has the offset 0
         lines.append(line)
     return lines
 
@@ -483,13 +534,17 @@ def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str]) 
         _LineError: The history is malformed.
     """
     try:
-        events, has_ties = normalize.sort_events(file.events)
+        events, has_ties = normalize.sort_events(file.events, header)
         is_reordered = bool(file.broken) and any(event.index != position for position, event in enumerate(events))
-        events, header = _interpret(normalize.name_transactions(events), header, preferred)
+        events = normalize.name_transactions(events)
+        lacks_processes = normalize.lacks_processes(events)
+        if lacks_processes:
+            events = normalize.add_processes(events)
+        events, header = _interpret(events, header, preferred)
         count_before = len(events)
         events, is_unordered = normalize.add_invocations(events)
         has_new_invocations = len(events) > count_before
-        if has_new_invocations and not is_unordered and normalize.is_ordered_by_time(file.events):
+        if (has_new_invocations or lacks_processes) and not is_unordered and normalize.is_ordered_by_time(file.events):
             events, has_ties = order_by_time(events)
     except normalize.ArrangementError as error:
         if file.broken:
@@ -513,7 +568,8 @@ def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str]) 
     lines = []
     if file.lines:
         lines = [file.lines[event.index] for event in events]
-    return History(header=header, events=ops, truncated=file.truncated, unknown=unknown_writes, lines=lines)
+    notes = (*file.notes, _NO_PROCESSES) if lacks_processes else file.notes
+    return History(header, ops, truncated=file.truncated, unknown=unknown_writes, lines=lines, notes=notes)
 
 
 def _interpret(

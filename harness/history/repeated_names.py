@@ -1,18 +1,23 @@
 """Finds JSON objects that have a name twice, as in `{"value": 7, "value": null}`.
 
 Which of the two counts is undefined (RFC 8259, section 4), and msgspec silently takes the last. Python's `json` shows
-both, but is slow. So it only gets the lines with more colons than their fields need.
+both, but is slow. So it only gets the lines with more colons than their fields need. The same pass finds the fields
+that are not ours.
 """
 
 from __future__ import annotations
 
 import json
 from collections import Counter
-from typing import Any, Final
+from functools import lru_cache
+from typing import Any, Final, Literal
 
 import msgspec
 
+from splitbrain.harness.history.op import Op
+
 _FIELDS: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
+_OP_FIELDS: Final = frozenset(Op.__struct_encode_fields__)
 _RAW: Final = msgspec.json.Decoder(msgspec.Raw)
 
 
@@ -32,12 +37,30 @@ def find_repeated_name(text: bytes | bytearray) -> str | None:
     return repeated[0] if repeated else None
 
 
-def may_repeat_names(lines: bytes) -> bool:
-    """Whether JSON lines have a repeated name, or cannot be read as objects."""
+@lru_cache(maxsize=8)
+def _build_decoder(names: frozenset[str]) -> msgspec.json.Decoder[Any]:
+    """Build a decoder that fails at the first other name, so that lines without one are not searched for them."""
+    known: Any = Literal[tuple(sorted(names))]
+    return msgspec.json.Decoder(dict[known, msgspec.Raw])
+
+
+def find_other_names(lines: bytes, known: frozenset[str] = _OP_FIELDS) -> set[str] | None:
+    """Return the fields of JSON lines that are not known; None if a name is repeated, or a line is no object."""
+    other_names: set[str] = set()
     try:
-        counts = list(map(len, _FIELDS.decode_lines(lines)))
+        try:
+            objects = _build_decoder(known).decode_lines(lines)
+        except msgspec.ValidationError:
+            objects = _FIELDS.decode_lines(lines)
+            other_names = other_names.union(*objects) - known
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-        return True
+        return None
+    counts = list(map(len, objects))
+    del objects  # they take more memory than the lines
+    return None if _has_repeated_name(lines, counts) else other_names
+
+
+def _has_repeated_name(lines: bytes, counts: list[int]) -> bool:
     # Each name is followed by a colon, and `counts` has the number of distinct names in each line's object.
     if sum(counts) == lines.count(b":"):
         return False

@@ -119,7 +119,7 @@ class Ties:
         valueless = frozenset(self._history.unknown)
         unknown = tuple(index for index, op in enumerate(ordered) if op.index in valueless)
         numbered = [replace(op, index=index) for index, op in enumerate(ordered)]
-        return History(self._history.header, numbered, truncated=self._history.truncated, unknown=unknown)
+        return History(self._history.header, numbered, self._history.truncated, unknown, notes=self._history.notes)
 
 
 def _group_by_moment(events: Sequence[_Op]) -> list[_TiedEvents[_Op]]:

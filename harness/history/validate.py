@@ -5,7 +5,7 @@
 
 The rules, in the order in which they are applied:
 
-- An event has the fields of `Op`; others are ignored. A null field counts as missing, except for `value`.
+- An event has the fields of `Op`; `fields` decides about others. A null field counts as missing, except for `value`.
 - A client's event names its process, which does one thing at a time: an invocation, then at most one completion.
 - The history's model has the function `f`, and `value` has the form that the function needs: see `MODELS`.
 - A transaction that succeeded read the ranges and predicates that it was invoked with.
@@ -19,7 +19,6 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
@@ -32,7 +31,7 @@ from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.history import shapes
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op, OpType
-from splitbrain.harness.history.repeated_names import find_repeated_name, may_repeat_names
+from splitbrain.harness.history.repeated_names import find_other_names, find_repeated_name
 from splitbrain.harness.history.scans import COMPARISONS, SCANS, list_queries
 from splitbrain.harness.verdicts.guarantees import describe_unknown, level_of
 
@@ -94,15 +93,16 @@ _WANTED: Final[Mapping[str, str]] = {
 }
 """What each field must be, for error messages. The default is "a name"."""
 
-_EVENT_FIELDS: Final = frozenset({"process", "type", "f"})
+_EVENT_FIELDS: Final = frozenset({"process", "type", "f", "client", "op", "operation", "key", "value", "input"})
+"""In small letters. These show that a line is an event, in our format or another."""
 _HEADER_FIELDS: Final = frozenset(Header.__struct_fields__)
 
 
 def is_header(fields: Any) -> bool:
-    """Whether a decoded line is a header: it has a field of `Header`, and no `process`, `type` or `f`."""
+    """Whether a decoded line is a header: it has a field of `Header`, and none of an event."""
     if not isinstance(fields, dict):
         return False
-    return _EVENT_FIELDS.isdisjoint(fields) and not _HEADER_FIELDS.isdisjoint(fields)
+    return _EVENT_FIELDS.isdisjoint(map(str.lower, fields)) and not _HEADER_FIELDS.isdisjoint(fields)
 
 
 def parse_header(fields: dict[str, Any]) -> Header:
@@ -207,14 +207,26 @@ def decode_json(text: bytes) -> Any:
     return value
 
 
+def decode_plain_lines(text: bytes) -> list[WrittenEvent] | None:
+    """Decode whole lines at once, ignoring other fields. Returns None if a field needs converting, or is malformed."""
+    try:
+        return _EVENTS.decode_lines(text)
+    except UNREADABLE:
+        return None
+
+
 def decode_event_lines(text: bytes, line: int) -> tuple[list[WrittenEvent], BrokenLine | None]:
     """Decode whole lines, stopping at the first malformed one. `line` is the number of the first line."""
-    if not may_repeat_names(text):
-        with suppress(*UNREADABLE):
-            return _EVENTS.decode_lines(text), None
+    events = None if find_other_names(text) is None else decode_plain_lines(text)
+    if events is not None:
+        return events, None
     # Go line by line, to convert what other tools write and to find the line that is malformed.
-    numbered_lines = enumerate(text.split(b"\n"), line)
-    return decode_events((number, content) for number, content in numbered_lines if content.strip())
+    return decode_events(number_lines(text, line))
+
+
+def number_lines(text: bytes, first: int) -> list[tuple[int, bytes]]:
+    """Return the number and the text of each line that is not blank."""
+    return [(number, content) for number, content in enumerate(text.split(b"\n"), first) if content.strip()]
 
 
 def decode_events(texts: Iterable[tuple[int, bytes]]) -> tuple[list[WrittenEvent], BrokenLine | None]:

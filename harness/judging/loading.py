@@ -12,6 +12,7 @@ from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import BudgetError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.drains import expand_drains
+from splitbrain.harness.history.fields import parse_names
 from splitbrain.harness.history.files import open_history, size_of
 from splitbrain.harness.history.infer_model import DRAIN
 from splitbrain.harness.history.reader import LONG, read_history
@@ -47,16 +48,18 @@ def load_history(path: Path, options: CheckOptions, preferred: Sequence[str] = (
     Args:
         preferred: The models to choose from if the history's operations fit several.
     """
-    history = _load_long_transactions(path, options) or read_history(path, options.header_fields(), preferred)
+    history = _load_long_transactions(path, options)
+    if history is None:
+        history = read_history(path, options.header_fields(), preferred, parse_names(options.names))
     history = with_usual_level_name(history.with_relative_times())
     if DRAIN in history.operations.fs and _wants_dequeues(history.header, options):
-        return History(history.header, expand_drains(history.events), history.truncated)
+        return History(history.header, expand_drains(history.events), history.truncated, notes=history.notes)
     return history
 
 
 def _load_long_transactions(path: Path, options: CheckOptions) -> History | None:
     """Read a long file of transactions into columns. Returns None for other files, or if other checkers are chosen."""
-    if not path.is_file() or size_of(path) < LONG or not _begins_with_transactions(path):
+    if options.names or not path.is_file() or size_of(path) < LONG or not _begins_with_transactions(path):
         return None
     named_checkers = suites.create_checkers(options.checkers or ())
     if not all(checker.info.accepts_columns for checker in named_checkers):

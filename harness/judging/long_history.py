@@ -84,6 +84,8 @@ def judge_long_file(
     try:
         if not is_run and find_run_folder(options.path) is not None:
             raise NeedsWholeFileError("it lies in the run folder of another tool; --convert-to writes it to one file")
+        if options.names:
+            raise NeedsWholeFileError("its fields must be translated; --convert-to does that")
         reader = read_within(budget, path, BlockReader, path, options.header_fields())
         checkers = checkers or choose_unwrapped_checkers(_build_sample(reader), options)
         if not any(can_divide(checker, reader.header) for checker in checkers):
@@ -159,7 +161,7 @@ def _judge_parts(
     was_all_judged = all(result.verdict.counts for result in part_results)
     why_untested = _explain_untested(parts, {f for f, _ in tally.events}) if was_all_judged else ""
     decision = outcome.decide_outcome(verdicts, why_untested)
-    only_faults = History(parts.header, parts.fault_events, reader.truncated)
+    only_faults = History(parts.header, parts.fault_events, reader.truncated, notes=reader.other_fields.notes)
     faults = _merge_faults(assess_faults(only_faults), part_results)
     result = msgspec.structs.replace(
         outcome.build_result(only_faults, verdicts, decision, options.path.name, faults),

@@ -35,6 +35,7 @@ class CheckOptions:
     Attributes:
         path: A history file or a run directory.
         model, initial, fail_cas, nil_reads, level: Replace what the header of the history says; `initial` is JSON.
+        names: What the file calls our fields and functions, as pairs such as "key=k".
         sessions: The definition of session guarantees, as words.
         checkers: Names of the checkers to use instead of the model's.
         budget: Seconds; None for the default: see `new_budget`.
@@ -49,6 +50,7 @@ class CheckOptions:
     fail_cas: str | None = None
     nil_reads: str | None = None
     level: str = ""
+    names: Sequence[str] = ()
     sessions: Sequence[str] = ()
     checkers: Sequence[str] | None = None
     budget: float | None = None
@@ -76,7 +78,7 @@ class CheckOptions:
     def meaning_arguments(self) -> list[str]:
         """Return the options that can change the verdict, as they are typed: `["--model=register"]`."""
         arguments = []
-        for name in ("model", "initial", "fail_cas", "nil_reads", "level", "sessions", "checkers"):
+        for name in ("model", "initial", "fail_cas", "nil_reads", "level", "names", "sessions", "checkers"):
             value = getattr(self, name)
             if not value:
                 continue

@@ -162,6 +162,7 @@ def build_result(
         coverage=_count_fault_hits(faults, planned_kinds),
         truncated=history.truncated or " ".join(caveats),
         interrupted=interrupted,
+        notes=history.notes,
     )
 
 

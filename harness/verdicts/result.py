@@ -194,7 +194,7 @@ class Result(msgspec.Struct, frozen=True):
         interrupted: Whether a user ended the run early.
         truncated: A sentence when the history was cut off, the run was interrupted, or the system didn't recover before
             the final reads; else "".
-        notes: For a run folder of Jepsen or Maelstrom, sentences about its own verdict and the level that it asks for.
+        notes: Sentences on how a file was read: its ignored fields, or the verdict and the settings of its run folder.
     """
 
     outcome: Outcome

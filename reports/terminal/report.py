@@ -439,7 +439,7 @@ class _ReportWriter:
         if result.reason and not self._lacks_evidence():
             yield from label("why", sanitize(result.reason, SENTENCE_LIMIT), "yellow", max_lines=4)
         for note in result.notes:
-            yield from label("folder", sanitize(note), max_lines=2)
+            yield from label("note", sanitize(note, SENTENCE_LIMIT), max_lines=3)
         if result.truncated:
             yield from label("note", sanitize(result.truncated), "yellow", max_lines=2)
 

@@ -7,6 +7,9 @@
     jepsen_long_fork    transactions that are called read and write
     jepsen_nemesis      its faults
     jepsen_versions     registers whose values are [version value]
+    records             other names for the fields, and one record for each operation
+    porcupine           the operations in its page
+    key_value           the usual names and shapes of get, put, delete and cas
     maelstrom           broadcast and echo
     final_reads         finds the final reads where none is marked
     initial_value       finds the value at which registers seem to start

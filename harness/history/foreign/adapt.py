@@ -15,6 +15,7 @@ from splitbrain.harness.history.foreign import (
     jepsen_long_fork,
     jepsen_nemesis,
     jepsen_versions,
+    key_value,
     maelstrom,
 )
 from splitbrain.harness.history.header import Header
@@ -61,6 +62,10 @@ def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) 
         events = jepsen_long_fork.rename_transactions(events)
     elif jepsen_versions.has_versions(events, functions):
         events = jepsen_versions.drop_versions(events)
+    elif key_value.has_other_names(functions, model):
+        events = key_value.rename_functions(events)
+    if "cas" in map(key_value.USUAL_FUNCTIONS.get, map(str.lower, functions)):
+        events = key_value.reshape_changes(events)
     events = normalize.split_keys(events)
     if model in EVENTUAL_MODELS or (not model and "add" in functions):
         events = final_reads.mark_after_silence(events)

@@ -66,7 +66,8 @@ def test_the_time_gives_the_order_where_there_is_no_index_and_the_lines_contradi
     timed = numbered([*WRITE, *READ], [10, 100, 20, 30], "time")
     assert list_processes(read(tmp_path, *timed)) == [0, 1, 1, 0]
     indexed = numbered(timed, range(4))
-    assert list_processes(read(tmp_path, *indexed)) == [0, 0, 1, 1]
+    with pytest.raises(HistoryError, match="the indexes and the times give different orders"):
+        read(tmp_path, *indexed)
 
 
 def test_a_time_that_not_every_event_has_decides_nothing(tmp_path):

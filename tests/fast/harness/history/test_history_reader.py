@@ -125,7 +125,7 @@ def test_foreign_indices_are_replaced_and_odd_errors_are_kept_as_text(tmp_path):
     content += b'{"index":7,"time":2,"process":0,"type":"info","f":"read","error":["timeout",3]}\n'
     events = read_history(write_file(tmp_path, content)).events
     assert [op.index for op in events] == [0, 1]
-    assert events[0].time == 1
+    assert events[0].time == 1_500_000_000  # a time with a fraction is in seconds
     assert events[1].error == '["timeout",3]'
 
 
