@@ -109,11 +109,15 @@ def _explain_get(get: Call, calls: Sequence[Call], initial: Any) -> tuple[Anomal
     missed = finished[-1]
     last_writer = writers[-1].invoke if writers else None
     kind = UNDELETED if missed.f == "delete" else MISSED_PUT
-    return kind, replace(case, earlier=missed.invoke, context=last_writer, value=missed.argument)
+    return kind, replace(case, earlier=missed.invoke, context=last_writer, value=_find_written(missed))
 
 
 def _value_after(change: Call) -> Any:
-    return "" if change.f == "delete" else _normalize(change.argument)
+    return "" if change.f == "delete" else _normalize(_find_written(change))
+
+
+def _find_written(change: Call) -> Any:
+    return change.argument[1] if change.f == "cas" else change.argument
 
 
 def _normalize(value: Any) -> Any:

@@ -51,7 +51,7 @@ UNKNOWN: Final = Sentinel("UNKNOWN")
 """The `result` of an indeterminate call, such as one that timed out."""
 
 
-def _describe_call(call: Call) -> str:
+def describe_call(call: Call) -> str:
     """Describe a call as "write 5" or "pop → 3"; a result that repeats the argument is left out."""
     text = call.f
     if call.argument is not None:
@@ -141,7 +141,7 @@ class Model:
     key: Callable[[Call], Hashable] = get_key
     is_read_only: Callable[[Call], bool] = lambda _: False
     interpret: Callable[[Call, Header], Call | None] = _drop_if_failed
-    describe_call: Callable[[Call], str] = _describe_call
+    describe_call: Callable[[Call], str] = describe_call
     describe_state: Callable[[Any], str] = format_value
     removes: str = ""
     canonicalize: Callable[[Sequence[Call]], Callable[[Any], Any]] | None = None

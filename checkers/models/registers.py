@@ -14,7 +14,7 @@ import msgspec
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, Sentinel, keep_maximal
+from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, Sentinel, describe_call, keep_maximal
 from splitbrain.checkers.models.deferred import create_checker, create_linearizability, import_checkers
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.operations import FAIL
@@ -158,7 +158,7 @@ MULTI_REGISTER: Final = Model(
 )
 
 
-# ── strings by key ───────────────────────────────────────────────────────────────────────────────────────────────────
+# ── values by key ────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _step_kv(state: Any, call: Call) -> Any:
@@ -168,15 +168,28 @@ def _step_kv(state: Any, call: Call) -> Any:
         return ""
     if call.f == "put":
         return _null_to_empty(call.argument)
+    if call.f == "cas":
+        return _step_register(state, call)
     if not isinstance(state, str):
         return IMPOSSIBLE  # only a string can be appended to
     return state + call.argument
 
 
-def _interpret_kv(call: Call, _: Header) -> Call | None:
+def _interpret_kv(call: Call, header: Header) -> Call | None:
     if call.f == "append" and not isinstance(call.argument, str):
         raise ValueError("wanted a string to add at the end")
-    return None if call.status == FAIL else call
+    kept = _interpret_failure(call, header)
+    if kept is None or kept.f != "cas":
+        return kept
+    expected, new = map(_null_to_empty, kept.argument)
+    result = tuple(map(_null_to_empty, kept.result)) if kept.status == FAIL else kept.result
+    return msgspec.structs.replace(kept, argument=(expected, new), result=result)
+
+
+def _describe_kv_call(call: Call) -> str:
+    if call.status == FAIL:
+        return f"refused cas {format_value(call.argument)}"
+    return describe_call(call)
 
 
 def _null_to_empty(value: Any) -> Any:
@@ -184,8 +197,10 @@ def _null_to_empty(value: Any) -> Any:
 
 
 def _canonicalize_strings(calls: Sequence[Call]) -> Callable[[Any], Any]:
-    """Merge all strings that are not a prefix of any answer, since no get can match them after any append."""
+    """Merge all strings that are not a prefix of any answer, since no call can match them after any append."""
     answers = {_null_to_empty(call.result) for call in calls if call.f == "get"}
+    answers.update(call.argument[0] for call in calls if call.f == "cas")
+    answers.update(call.result[2] for call in calls if call.status == FAIL and call.result)
     strings = (answer for answer in answers if isinstance(answer, str))
     longest = keep_maximal(strings, lambda answer, other: other.startswith(answer))
     if len(longest) > ANSWERS_MAX:
@@ -202,13 +217,14 @@ def _canonicalize_strings(calls: Sequence[Call]) -> Callable[[Any], Any]:
 
 KV: Final = Model(
     name="kv",
-    fs=("put", "append", "delete", "get"),
+    fs=("put", "append", "delete", "get", "cas"),
     step=_step_kv,
     initial=_null_to_empty,
     interpret=_interpret_kv,
-    is_read_only=lambda call: call.f == "get",
+    is_read_only=lambda call: call.f == "get" or call.status == FAIL,
+    describe_call=_describe_kv_call,
     canonicalize=_canonicalize_strings,
-    summary="strings by key: put, append, delete, get",
+    summary="values by key: get, put, delete, cas, and append for strings",
     cost="key by key; search",
     source="Horn, Kroening, FORTE 2015; Lowe, CCPE 2017",
     has_stateless_processes=True,

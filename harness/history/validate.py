@@ -399,6 +399,7 @@ _KEY_VALUE: Final[Functions] = {
     "append": FunctionRule(invoke=_TEXT),
     "delete": _UNCONSTRAINED,
     "get": _RETURNS_VALUE,
+    "cas": FunctionRule(invoke=_CHANGE),
 }
 _TRANSACTIONS: Final[Functions] = {
     "txn": FunctionRule(invoke=_TXN_CALL, ok=_TXN_RESULT),

@@ -1,0 +1,77 @@
+"""The model kv with compare-and-set, against brute force and under the usual names."""
+
+import json
+from collections import Counter
+
+import msgspec
+import pytest
+
+from splitbrain.checkers.core.protocol import Budget
+from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.harness.cli import main
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.randomness.streams import Random
+from tests.support.oracle.rechecked import verify
+from tests.support.oracle.sequential import Object, do_kv, is_linearizable, random_history
+
+VALUES = ("", "a", "b", "ab")
+REFUSED = "refused"
+
+
+def ask(random, _):
+    f = random.choice(("put", "append", "get", "get", "cas", "cas", "delete"))
+    arguments = {"put": random.choice("ab"), "append": "b", "cas": [random.choice(VALUES), random.choice("ab")]}
+    return f, arguments.get(f)
+
+
+def do(state, f, argument):
+    if f != "cas":
+        return do_kv(state, f, argument)
+    expected, new = argument
+    return (new, argument) if state == expected else (state, REFUSED)
+
+
+def lie(random, f, argument):
+    return random.choice({"get": VALUES, "cas": (argument, REFUSED)}.get(f, (argument,)))
+
+
+STORE = Object(initial="", ask=ask, do=do, lies=lie, reads=("get",))
+
+
+def judge(events, header):
+    """Return the verified answer. For the oracle a refusal is a result, and in a history it is a failure."""
+    ops = [op.fail("mismatch", value=None) if op.value == REFUSED else op for op in events]
+    history = History(header, [msgspec.structs.replace(op, index=index) for index, op in enumerate(ops)])
+    verdict = Linearizability().check(history, Budget(600))
+    assert verify(history, verdict) == []
+    return verdict.answer
+
+
+def test_a_store_with_compare_and_set_agrees_with_brute_force():
+    answers = Counter()
+    for seed in range(400):
+        events = random_history(Random(seed), STORE)
+        answer = judge(events, Header(1, "kv", fail_cas="mismatch"))
+        assert answer == ("valid" if is_linearizable(events, STORE) else "invalid"), seed
+        answers[answer] += 1
+    assert answers["invalid"] > 30
+
+
+@pytest.mark.parametrize(("last", "code"), [("y", 0), ("x", 1)])
+@pytest.mark.parametrize(
+    ("put", "cas", "get", "change"),
+    [
+        ("put", "cas", "get", ["k", ["x", "y"]]),
+        ("write", "cas", "read", ["k", "x", "y"]),
+        ("Set", "compare-and-set", "Get", ["k", {"from": "x", "to": "y"}]),
+    ],
+)
+def test_the_usual_names_and_shapes_mean_the_same(put, cas, get, change, last, code, tmp_path):
+    operations = [("delete", ["k", None]), (put, ["k", "x"]), (cas, change), (get, ["k", None])]
+    events = [
+        {"process": 0, "type": kind, "f": f, "value": value} for f, value in operations for kind in ("invoke", "ok")
+    ]
+    events[-1]["value"] = ["k", last]
+    path = tmp_path / "history.json"
+    path.write_text(json.dumps(events))
+    assert main(["check", str(path)]) == code
