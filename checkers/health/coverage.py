@@ -40,6 +40,7 @@ class Activity:
     Attributes:
         initial: The state of an object before its first operation.
         starts_full: Whether objects hold data from the beginning, as a bank does. The first read then shows `initial`.
+        is_unknown: Whether the first values are unknown, so that no read proves a write.
         operations, successes: Counts of all operations.
         reads, writes: How many were tried. They are complete only as long as none has succeeded.
         has_seen_data: Whether a read returned something that only a write can have put there.
@@ -47,6 +48,7 @@ class Activity:
 
     initial: Any = None
     starts_full: bool = False
+    is_unknown: bool = False
     operations: int = 0
     successes: int = 0
     reads: int = 0
@@ -62,7 +64,7 @@ class Activity:
             return cls(initial=header.initial)
         declared = models.model(header.model)
         initial = declared.untouched if header.initial is None else header.initial
-        return cls(initial=initial, starts_full=declared.begins_full)
+        return cls(initial=initial, starts_full=declared.begins_full, is_unknown=header.initial_unknown)
 
     @classmethod
     def of(cls, history: History) -> Activity:
@@ -113,7 +115,7 @@ class Activity:
         self.has_written |= is_write
         if f == "contains":
             self.has_seen_data |= result is True
-        elif is_read and not self.has_seen_data:
+        elif is_read and not self.has_seen_data and not self.is_unknown:
             self.has_seen_data = self._shows_data(f, result)
 
     def _shows_data(self, f: str, result: Any) -> bool:

@@ -87,7 +87,7 @@ class Linearizability:
             HistoryError: the history has an operation that the model does not have.
         """
         wanted = self.model or history.header.model or "cas-register"
-        if isinstance(wanted, str) and wanted in MODELS:
+        if isinstance(wanted, str) and wanted in MODELS and not history.header.initial_unknown:
             return self._build_verdict(history, _judge_registers(history, wanted, budget), budget)
         declared = _find_sequential_model(wanted)
         if declared is None:
@@ -95,6 +95,7 @@ class Linearizability:
             name = wanted if isinstance(wanted, str) else wanted.name
             reason = f"This checker knows the models {known}; the history is of a {name}."
             return Verdict(self.info.name, answer="unknown", summary=reason, reason=reason)
+        declared = declared.choose_start(history.header)
         verdict = self._build_verdict(history, _judge_model(history, declared, budget, self.may_search), budget)
         if verdict.answer != "valid":
             return msgspec.structs.replace(verdict, kinds=declared.kinds)

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.symptoms import read_calls_by_key
-from splitbrain.harness.history import History
+from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import FAIL
 from splitbrain.harness.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, Verdict
 
@@ -71,7 +71,7 @@ def find_wrong_gets(history: History, verdict: Verdict) -> list[Symptom]:
             get = next((call for call in calls if call.invoke == anomaly.culprit and call.f == "get"), None)
             if get is None or any(call.f == "append" for call in calls):
                 continue
-            explanation = _explain_get(get, calls, history.header.initial)
+            explanation = _explain_get(get, calls, history.header)
             if explanation is not None:
                 kind, case = explanation
                 cases_by_kind.setdefault(kind, []).append(case)
@@ -89,7 +89,7 @@ def _make_symptom(kind: AnomalyKind, cases: Sequence[SymptomCase]) -> Symptom:
     )
 
 
-def _explain_get(get: Call, calls: Sequence[Call], initial: Any) -> tuple[AnomalyKind, SymptomCase] | None:
+def _explain_get(get: Call, calls: Sequence[Call], header: Header) -> tuple[AnomalyKind, SymptomCase] | None:
     """Apply the rules to a get, given all operations on its key."""
     value = _normalize(get.result)
     changes = [call for call in calls if call.f != "get" and call.invoke < get.response]
@@ -97,7 +97,7 @@ def _explain_get(get: Call, calls: Sequence[Call], initial: Any) -> tuple[Anomal
     writers = [change for change in attempts if change.status != FAIL]
     case = SymptomCase(culprit=get.invoke, key=get.key)
 
-    if not writers and value != _normalize(initial):
+    if not writers and not header.initial_unknown and value != _normalize(header.initial):
         if attempts:
             return REFUSED_PUT, replace(case, earlier=attempts[-1].invoke)
         return NEVER_PUT, case

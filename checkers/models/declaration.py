@@ -131,6 +131,8 @@ class Model:
         begins_full: Whether its objects hold data from the beginning, as a bank does.
         has_stateless_processes: Whether no process holds anything between its operations, such as a stream or a lock.
             Then a history with many equal times can be proven wrong without trying every order of them.
+        from_unknown: The same model with an `initial` that stands for any state, if it has such a form. It judges a
+            history whose header says `initial_unknown`.
     """
 
     name: str
@@ -159,6 +161,7 @@ class Model:
     untouched: Any = None
     begins_full: bool = False
     has_stateless_processes: bool = False
+    from_unknown: Model | None = None
 
     def __post_init__(self) -> None:
         if not self.is_sequential and self.checkers is None:
@@ -168,6 +171,10 @@ class Model:
     def is_sequential(self) -> bool:
         """Whether it has a `step`, so that its histories can be checked for linearizability."""
         return self.step is not _refuse_step
+
+    def choose_start(self, header: Header) -> Model:
+        """Return the form of this model that starts as the header says."""
+        return self.from_unknown if header.initial_unknown and self.from_unknown else self
 
     def initial_state(self, header: Header) -> Any:
         """Compute the state before the first call of a history with this header."""

@@ -7,6 +7,7 @@ and tests compare the two.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import msgspec
@@ -65,6 +66,58 @@ def _describe_register_call(call: Call) -> str:
     return f"{verb} {format_value(call.argument[0])} into {format_value(call.argument[1])}"
 
 
+@dataclass(frozen=True)
+class _Unread:
+    """A first value that no call has seen yet. It may be any that ends with `suffix`, and that is not `excluded`."""
+
+    suffix: str = ""
+    excluded: frozenset[Any] = frozenset()
+
+    def may_be(self, value: Any) -> bool:
+        has_suffix = not self.suffix or (isinstance(value, str) and value.endswith(self.suffix))
+        return has_suffix and value not in self.excluded
+
+    def append(self, text: str) -> _Unread:
+        excluded = frozenset(value + text for value in self.excluded if isinstance(value, str))
+        return _Unread(self.suffix + text, excluded)
+
+
+def _allow_unknown_start(known: Model) -> Model:
+    """Give a model of single values its `from_unknown`, in which the first call that sees the value fixes it."""
+
+    def step(state: Any, call: Call) -> Any:
+        if not isinstance(state, _Unread):
+            return known.step(state, call)
+        if call.f == "append":
+            return state.append(call.argument)
+        if call.status == FAIL and not call.result:  # a refused compare-and-set that does not say what it saw
+            return replace(state, excluded=state.excluded | {call.argument[0]})
+        if call.f == "cas":
+            seen = call.result[2] if call.status == FAIL else call.argument[0]
+        elif known.is_read_only(call):
+            seen = known.initial(call.result)  # the state that has this value
+        else:
+            return known.step(None, call)  # it overwrites whatever is there
+        return known.step(seen, call) if state.may_be(seen) else IMPOSSIBLE
+
+    def describe_state(state: Any) -> str:
+        return "its unknown first value" if isinstance(state, _Unread) else known.describe_state(state)
+
+    def interpret(call: Call, header: Header) -> Call | None:
+        is_unanswered_read = call.result is UNKNOWN and known.is_read_only(call)
+        return None if is_unanswered_read else known.interpret(call, header)
+
+    unknown = replace(
+        known,
+        step=step,
+        initial=_Unread(),
+        is_read_only=lambda _: False,  # the first read changes what is known
+        interpret=interpret,
+        describe_state=describe_state,
+    )
+    return replace(known, from_unknown=unknown)
+
+
 def _choose_register_checkers(header: Header, _: Collection[str]) -> list[Checker]:
     """Without real time, sequential consistency is the strongest guarantee that can be checked."""
     if header.order == "session":
@@ -72,20 +125,22 @@ def _choose_register_checkers(header: Header, _: Collection[str]) -> list[Checke
     return [create_linearizability(header)]
 
 
-REGISTER: Final = Model(
-    name="register",
-    fs=("read", "write", "cas"),
-    step=_step_register,
-    initial=lambda value: value,
-    is_read_only=_is_read_only,
-    interpret=_interpret_failure,
-    describe_call=_describe_register_call,
-    checkers=_choose_register_checkers,
-    summary="one value by key: read, write, cas; a failed cas can be an observation (--fail-cas)",
-    cost="O(n log n) for unambiguous values; else search",
-    source="Gibbons, Korach, SIAM J. Comput. 1997; Lowe, CCPE 2017",
-    synonyms=("cas-register",),
-    has_stateless_processes=True,
+REGISTER: Final = _allow_unknown_start(
+    Model(
+        name="register",
+        fs=("read", "write", "cas"),
+        step=_step_register,
+        initial=lambda value: value,
+        is_read_only=_is_read_only,
+        interpret=_interpret_failure,
+        describe_call=_describe_register_call,
+        checkers=_choose_register_checkers,
+        summary="one value by key: read, write, cas; a failed cas can be an observation (--fail-cas)",
+        cost="O(n log n) for unambiguous values; else search",
+        source="Gibbons, Korach, SIAM J. Comput. 1997; Lowe, CCPE 2017",
+        synonyms=("cas-register",),
+        has_stateless_processes=True,
+    )
 )
 SESSION: Final = Model(
     name="session",
@@ -215,17 +270,19 @@ def _canonicalize_strings(calls: Sequence[Call]) -> Callable[[Any], Any]:
     return canonicalize
 
 
-KV: Final = Model(
-    name="kv",
-    fs=("put", "append", "delete", "get", "cas"),
-    step=_step_kv,
-    initial=_null_to_empty,
-    interpret=_interpret_kv,
-    is_read_only=lambda call: call.f == "get" or call.status == FAIL,
-    describe_call=_describe_kv_call,
-    canonicalize=_canonicalize_strings,
-    summary="values by key: get, put, delete, cas, and append for strings",
-    cost="key by key; search",
-    source="Horn, Kroening, FORTE 2015; Lowe, CCPE 2017",
-    has_stateless_processes=True,
+KV: Final = _allow_unknown_start(
+    Model(
+        name="kv",
+        fs=("put", "append", "delete", "get", "cas"),
+        step=_step_kv,
+        initial=_null_to_empty,
+        interpret=_interpret_kv,
+        is_read_only=lambda call: call.f == "get" or call.status == FAIL,
+        describe_call=_describe_kv_call,
+        canonicalize=_canonicalize_strings,
+        summary="values by key: get, put, delete, cas, and append for strings",
+        cost="key by key; search",
+        source="Horn, Kroening, FORTE 2015; Lowe, CCPE 2017",
+        has_stateless_processes=True,
+    )
 )

@@ -46,7 +46,10 @@ def build_parser() -> Parser:
 
     add = parser.add_argument_group("what the operations mean, if the file doesn't say, or is wrong").add_argument
     add("--model", choices=arguments.Choices(suites.list_models), metavar="MODEL", help="kind of object: %(choices)s")
-    add("--initial", help="state before the first operation, as JSON")
+    add(
+        "--initial",
+        help="state before the first operation, as JSON; unknown lets each key start with any value (default: empty)",
+    )
     add(
         "--fail-cas",
         choices=("drop", "mismatch", "returned"),

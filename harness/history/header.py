@@ -36,6 +36,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
             Then they can show that the nodes converged, but not that they failed to.
         expected: The verdict that the file's author expects. Checkers ignore it.
         fault_kinds: What each kind of fault in the history does. A run keeps this in `faults.json` instead.
+        initial_unknown: Whether each object may start with any value of its own. Then `initial` is not used.
     """
 
     splitbrain: Literal[0, 1] = 0
@@ -51,6 +52,12 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
     expected: bool | None = None
     final_reads: Literal["", "guessed"] = ""
     fault_kinds: dict[str, FaultFacts] = msgspec.field(default_factory=dict)
+    initial_unknown: bool = False
+
+    def is_start_open(self) -> bool:
+        """Whether this is another tool's history of single values, and nothing says what they are at first."""
+        is_given = self.splitbrain or self.initial is not None or self.initial_unknown
+        return not is_given and self.model in ("register", "cas-register", "kv")
 
     def is_mismatch(self, error: str | None) -> bool:
         """Whether a compare-and-set that failed with this error has observed the state.

@@ -89,6 +89,7 @@ _WANTED: Final[Mapping[str, str]] = {
     "order": 'session, time, or ""',
     "final_reads": 'guessed, or ""',
     "final?": "true or false",
+    "initial_unknown": "true or false",
     "expected": "true, false or null",
 }
 """What each field must be, for error messages. The default is "a name"."""

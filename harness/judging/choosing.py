@@ -8,6 +8,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
+from splitbrain.checkers import models
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.untimed import adapt_to_event_order
 from splitbrain.checkers.models import is_model
@@ -36,6 +37,8 @@ def choose_checkers(history: History, options: CheckOptions) -> list[Checker]:
 def choose_unwrapped_checkers(history: History, options: CheckOptions) -> list[Checker]:
     """Return the checkers as `choose_checkers` does, but without the wrappers that say how they run."""
     checkers = _create_checkers(history, options)
+    if history.header.initial_unknown:
+        _require_unknown_start(checkers, history.header.model)
     if options.sessions:
         return _apply_session_definition(checkers, options.sessions, history.header.model)
     return checkers
@@ -67,6 +70,16 @@ def _create_checkers(history: History, options: CheckOptions) -> list[Checker]:
         raise UsageError(f"{options.path}: which model? {_describe_missing_model(history, functions)}.")
     refuse_ignored_options(options, model)
     return suites.suite_of(history.header, functions)
+
+
+def _require_unknown_start(checkers: Sequence[Checker], name: str) -> None:
+    """Refuse checkers that would take an unknown first value for an empty one."""
+    has_such_form = is_model(name) and models.model(name).from_unknown is not None
+    if not has_such_form or any(checker.info.name != "linearizability" for checker in checkers):
+        raise UsageError(
+            "The first values are unknown, which only the checker linearizability allows, for the models register and"
+            " kv: give the value with --initial, or --initial null if keys start empty."
+        )
 
 
 def _describe_missing_model(history: History, functions: set[str]) -> str:

@@ -16,7 +16,7 @@ import msgspec
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.output import escape_line
 from splitbrain.harness.history import History
-from splitbrain.harness.history.foreign.initial_value import find_initial_value
+from splitbrain.harness.history.foreign.initial_value import list_first_values
 from splitbrain.harness.history.foreign.jepsen_folder import LOG, RESULTS, Folder, read_folder
 from splitbrain.harness.history.op import encode_canonical
 from splitbrain.harness.history.reader import find_run_folder
@@ -24,18 +24,21 @@ from splitbrain.harness.history.validate import quote_value
 from splitbrain.harness.judging.suites import is_transactional
 from splitbrain.harness.verdicts.result import Result
 
-Judged = tuple[History, Result]
-
 _OUR_OUTCOMES = {"valid": "valid", "invalid": "violation"}
 """Our word for each verdict of a folder."""
 
 
-def apply_folder(history: History, folder: Folder, path: Path) -> list[History]:
+def apply_folder(history: History, folder: Folder, path: Path, *, has_initial: bool = False) -> list[History]:
     """Put what the folder says into the header. Returns one history for each isolation level that must be judged.
+
+    Args:
+        has_initial: Whether an option has given the initial state, which may be null.
 
     Raises:
         UsageError: We know none of the folder's levels. Judging by a stronger one could blame a correct system.
     """
+    if not has_initial:
+        history = _choose_start(history, folder)
     header = history.header
     if folder.verdict:  # the run was not cut off, so its last reads are its final ones
         header = msgspec.structs.replace(header, final_reads="")
@@ -84,51 +87,63 @@ def _describe_verdict(result: Result, folder: Folder) -> str:
 # ── the initial value of registers ────────────────────────────────────────────────────────────────────────────────────
 
 
-def rejudge_if_not_empty(history: History, violation: Result, path: Path, judge: Callable[[History], Judged]) -> Judged:
-    """Judge a history of registers again, if they seem not to have started empty.
+def _choose_start(history: History, folder: Folder) -> History:
+    """Put into the header how registers start, if the folder says that they do not start empty.
 
-    Jepsen's histories do not record the initial value, and many tests start at 0. The first reads suggest a value. If
-    the run folder confirms it, the history is judged with that value. Otherwise the violation stands, and its reason
-    says which assumption it rests on.
+    Jepsen's histories do not record that, and many tests start at 0. The log may print the value, which counts if the
+    first reads show it: Knossos also accepts null there. Otherwise the first values are unknown, if their own checker
+    accepted reads of values that nobody had written.
+    """
+    header = history.header
+    if not header.is_start_open() or folder.initial is None:
+        return history
+    if list_first_values(history.events) == [folder.initial]:
+        header = msgspec.structs.replace(header, initial=folder.initial)
+        note = f"Registers were taken to start at {quote_value(folder.initial)}, as {LOG} says."
+    elif _has_accepted_first_values(history, folder):
+        header = msgspec.structs.replace(header, initial_unknown=True)
+        note = f"The first value of each key was taken as unknown, since {RESULTS} accepts one that nobody wrote."
+    else:
+        return history
+    return dataclasses.replace(history, header=header, notes=(*history.notes, f"{note} --initial gives another."))
+
+
+def _has_accepted_first_values(history: History, folder: Folder) -> bool:
+    values = _list_unexplained(history)
+    # Had Knossos begun with an empty register, it would have failed at the first read of 0, and printed that register.
+    return bool(values) if folder.verdict == "valid" else folder.shows_registers and values == [0]
+
+
+def _list_unexplained(history: History) -> list[Any]:
+    return [value for value in list_first_values(history.events) if value not in (None, "")]
+
+
+def explain_empty_start(history: History, violation: Result, path: Path, judge: Callable[[History], Result]) -> Result:
+    """Say in the reason of a violation if it rests on the assumption that keys start empty.
 
     Args:
-        history: A history whose header has no initial value.
+        history: A history whose start is open.
         violation: Its result.
         path: The history file or the run folder.
         judge: Judges a history with the same options as before.
     """
-    value = find_initial_value(history.events)
-    if value is None:
-        return history, violation
+    values = _list_unexplained(history)
     folder_path = find_run_folder(path)
-    folder = Folder() if folder_path is None else read_folder(folder_path)
-    if folder.initial is None:  # the folder says that they start empty
-        return history, violation
-
-    header = msgspec.structs.replace(history.header, initial=value)
-    new_history, new_result = judge(dataclasses.replace(history, header=header))
-    source = _find_confirming_file(folder, value)
-    if source:
-        note = (
-            f"Registers were taken to start at {quote_value(value)}, as the first reads and {source} suggest."
-            " --initial chooses another value."
-        )
-        return new_history, msgspec.structs.replace(new_result, notes=(*new_result.notes, note))
-    if new_result.outcome == "violation":  # the initial value makes no difference
-        return history, violation
+    if not values or (folder_path is not None and read_folder(folder_path).initial is None):
+        return violation
+    if len(values) == 1 and (history.header.model != "kv" or isinstance(values[0], str)):
+        header = msgspec.structs.replace(history.header, initial=values[0])
+        start, option = f"at {quote_value(values[0])}", shlex.quote(encode_canonical(values[0]).decode())
+    else:
+        header = msgspec.structs.replace(history.header, initial_unknown=True)
+        start, option = "with values of their own", "unknown"
+    try:
+        if judge(dataclasses.replace(history, header=header)).outcome == "violation":
+            return violation
+    except UsageError:  # the checkers need a known start
+        return violation
     reason = (
-        f"This is a violation only if registers start empty, which the history does not say. None is found if they"
-        f" start at {quote_value(value)}: if they do, add --initial {shlex.quote(encode_canonical(value).decode())}."
+        f"This is a violation only if keys start empty, which the history does not say. None is found if they"
+        f" start {start}: if they do, add --initial {option}."
     )
-    return history, msgspec.structs.replace(violation, reason=reason)
-
-
-def _find_confirming_file(folder: Folder, value: Any) -> str:
-    """Return the name of the file which confirms that registers start at this value; "" if none does."""
-    if folder.initial is not msgspec.UNSET:
-        return LOG if folder.initial == value else ""
-    # Had Knossos begun with an empty register, it would have failed at the first read, and printed that register.
-    accepted_first_read = folder.verdict == "valid" or folder.shows_registers
-    if accepted_first_read and value == 0:
-        return RESULTS
-    return ""
+    return msgspec.structs.replace(violation, reason=reason)

@@ -34,7 +34,8 @@ class CheckOptions:
 
     Attributes:
         path: A history file or a run directory.
-        model, initial, fail_cas, nil_reads, level: Replace what the header of the history says; `initial` is JSON.
+        model, initial, fail_cas, nil_reads, level: Replace what the header of the history says; `initial` is JSON,
+            or "unknown".
         names: What the file calls our fields and functions, as pairs such as "key=k".
         sessions: The definition of session guarantees, as words.
         checkers: Names of the checkers to use instead of the model's.
@@ -91,11 +92,14 @@ class CheckOptions:
         """Return the fields of the history's header that the options replace."""
         names = ("model", "level", "fail_cas", "nil_reads")
         fields = {name: getattr(self, name) for name in names if getattr(self, name)}
-        if self.initial is not None:
+        if self.initial == "unknown":
+            fields |= {"initial": None, "initial_unknown": True}
+        elif self.initial is not None:
+            fields["initial_unknown"] = False
             try:
                 fields["initial"] = msgspec.json.decode(self.initial)
             except msgspec.DecodeError as error:
-                raise UsageError(f"--initial must be JSON, not {self.initial!r}: {error}.") from error
+                raise UsageError(f"--initial must be JSON or unknown, not {self.initial!r}: {error}.") from error
         return fields
 
     def new_budget(self, progress: Progress, planned_s: float | None = None) -> Budget:

@@ -3,7 +3,7 @@
 Another tool's history may leave things open, so it may be judged several times. From the outermost step inwards:
 
     _judge_foreign_folder     once for each isolation level that a folder of Jepsen or Maelstrom asks for
-    _judge_from_any_start     again with other initial values, if its registers may not have started empty
+    _judge_from_any_start     again with other first values, to say whether a violation rests on empty keys
     judge_by_options          again with simultaneous events in another order
 """
 
@@ -59,7 +59,7 @@ def _judge_foreign_folder(path: Path, options: CheckOptions, budget: Budget) -> 
 
     folder = read_within(budget, path, read_folder, path)
     history = read_within(budget, options.path, load_history, options.path, options, folder.models)
-    histories = foreign_runs.apply_folder(history, folder, path)  # one for each isolation level
+    histories = foreign_runs.apply_folder(history, folder, path, has_initial=options.initial is not None)
     judged = [_judge_from_any_start(variant, options, budget) for variant in histories]
     history, result = max(judged, key=_rank_by_severity)
     return history, foreign_runs.with_notes(result, histories, folder)
@@ -72,19 +72,17 @@ def _rank_by_severity(judged: tuple[History, Result]) -> tuple[bool, bool]:
 
 
 def _judge_from_any_start(history: History, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
-    """Judge a history. If another tool's registers show a violation, consider that they may not have started empty."""
-
-    def judge_variant(variant: History) -> tuple[History, Result]:
-        return judge_by_options(variant, options, budget)
-
-    ordered, result = judge_variant(history)
-    header = history.header
-    is_start_known = header.splitbrain or header.initial is not None or options.initial is not None
-    if result.outcome != "violation" or is_start_known or header.model not in ("register", "cas-register"):
+    """Judge a history. If another tool's keys show a violation, say whether that needs them to start empty."""
+    ordered, result = judge_by_options(history, options, budget)
+    if result.outcome != "violation" or options.initial is not None or not history.header.is_start_open():
         return ordered, result
-    from splitbrain.harness.judging.foreign_runs import rejudge_if_not_empty
+    from splitbrain.harness.judging.foreign_runs import explain_empty_start
 
-    return rejudge_if_not_empty(ordered, result, options.path, judge_variant)
+    def judge_variant(variant: History) -> Result:
+        _, other_result = judge_by_options(variant, options, budget)
+        return other_result
+
+    return ordered, explain_empty_start(ordered, result, options.path, judge_variant)
 
 
 def judge_by_options(

@@ -1,7 +1,7 @@
-"""Finds the value at which the registers of a foreign history seem to start. Jepsen's histories do not record it.
+"""Finds signs that the keys of a foreign history did not start empty. Histories of other tools do not say.
 
->>> find_initial_value([Op(process=0, f="read"), Op(process=0, type="ok", f="read", value=0)])
-0
+>>> list_first_values([Op(process=0, f="read"), Op(process=0, type="ok", f="read", value=0)])
+[0]
 """
 
 from __future__ import annotations
@@ -14,15 +14,16 @@ from typing import Any, Final
 from splitbrain.harness.history.op import Op, encode_canonical
 from splitbrain.harness.history.validate import is_pair
 
+_READS: Final = ("read", "get")
 EVENTS_MAX: Final = 100_000
 """An initial value shows early, so the rest of a long history is left out."""
 
 
-def find_initial_value(events: Iterable[Op]) -> Any:
-    """Return the only value that was seen before anybody wrote it; None if there is none, or if there are several.
+def list_first_values(events: Iterable[Op]) -> list[Any]:
+    """List the values that were seen before anybody wrote them, null included.
 
     Only operations that began before the first acknowledged change of their key count. If all that they saw may have
-    been written, and one saw 0, that is returned: the write of 0 may have failed.
+    been written, and one saw 0, that is listed: the write of 0 may have failed.
     """
     # All bytes here are canonical JSON.
     written: defaultdict[bytes, set[bytes]] = defaultdict(set)  # by key, the values that anybody tried to write
@@ -31,9 +32,11 @@ def find_initial_value(events: Iterable[Op]) -> Any:
     unwritten: dict[bytes, Any] = {}
     has_seen_zero = False
     for event in islice(events, EVENTS_MAX):
+        if not event.is_client():
+            continue
         if event.type == "invoke":
             key = encode_canonical(event.key)
-            if event.f in ("write", "cas"):
+            if event.f in ("write", "put", "cas"):
                 is_cas = event.f == "cas" and is_pair(event.value)
                 new_value = event.value[1] if is_cas else event.value
                 written[key].add(encode_canonical(new_value))
@@ -48,16 +51,16 @@ def find_initial_value(events: Iterable[Op]) -> Any:
             has_seen_zero |= encode_canonical(value) == b"0"
             if encode_canonical(value) not in written[key]:
                 unwritten[encode_canonical(value)] = value
-        if event.f != "read":
+        if event.f not in _READS:
             changed_keys.add(key)
     if not unwritten and has_seen_zero:
-        return 0
-    return next(iter(unwritten.values())) if len(unwritten) == 1 else None
+        return [0]
+    return list(unwritten.values())
 
 
 def _list_seen(invocation: Op, completion: Op) -> list[Any]:
     """List the value that a successful operation found in the register, if it shows one."""
-    if completion.f == "read":
+    if completion.f in _READS:
         return [completion.value]
     if completion.f == "cas" and is_pair(invocation.value):
         return [invocation.value[0]]

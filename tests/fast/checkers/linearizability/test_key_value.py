@@ -1,7 +1,8 @@
-"""The model kv with compare-and-set, against brute force and under the usual names."""
+"""The model kv with compare-and-set, and unknown first values, against brute force."""
 
 import json
 from collections import Counter
+from dataclasses import replace
 
 import msgspec
 import pytest
@@ -12,7 +13,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.rechecked import verify
-from tests.support.oracle.sequential import Object, do_kv, is_linearizable, random_history
+from tests.support.oracle.sequential import OBJECTS, Object, do_kv, is_linearizable, random_history
 
 VALUES = ("", "a", "b", "ab")
 REFUSED = "refused"
@@ -55,6 +56,25 @@ def test_a_store_with_compare_and_set_agrees_with_brute_force():
         assert answer == ("valid" if is_linearizable(events, STORE) else "invalid"), seed
         answers[answer] += 1
     assert answers["invalid"] > 30
+
+
+@pytest.mark.parametrize(
+    ("model", "spec", "starts"),
+    [("kv", STORE, (*VALUES, "z", "zb", "bb", "abb")), ("register", OBJECTS["register"], (*range(20), 99))],
+)
+def test_a_history_with_an_unknown_start_is_valid_if_some_first_value_explains_it(model, spec, starts):
+    answers = Counter()
+    for seed in range(300):
+        random = Random(seed)
+        events = random_history(random, replace(spec, initial=random.choice(starts)))
+        # A first value that matters is one that is named, or the beginning of one; the others are all alike.
+        seen = [op.value for op in events if op.type == "ok" and op.f in spec.reads]
+        beginnings = [value[:length] for value in seen if isinstance(value, str) for length in range(len(value))]
+        holds = any(is_linearizable(events, replace(spec, initial=start)) for start in {*starts, *seen, *beginnings})
+        answer = judge(events, Header(1, model, fail_cas="mismatch", initial_unknown=True))
+        assert answer == ("valid" if holds else "invalid"), seed
+        answers[answer] += 1
+    assert answers["invalid"] > 10
 
 
 @pytest.mark.parametrize(("last", "code"), [("y", 0), ("x", 1)])

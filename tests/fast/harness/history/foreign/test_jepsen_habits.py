@@ -66,7 +66,30 @@ KNOSSOS = "{:configs ({:model #knossos.model.CASRegister{:value %s}}),\n :valid?
 def test_a_register_starts_at_zero_if_its_folder_supports_that(beginning, files, check):
     code, text = check({"history.edn": as_edn(f"{beginning}; {FINE}"), **files})
     assert code == 0
-    assert "taken to start at 0" in text
+    assert ("taken to start at 0" if "jepsen.log" in files else "taken as unknown") in text
+
+
+KILL = ':nemesis info kill ["n2"]; :nemesis info kill ["n2"]'
+
+
+@pytest.mark.parametrize("ending", ["jsonl", "edn"])
+def test_an_unknown_start_outlasts_a_fault_and_a_conversion(ending, tmp_path, check):
+    events = f"{KILL}; 1 invoke read nil; 1 ok read 7; {FINE}"
+    assert check({"history.edn": as_edn(events), "results.edn": "{:valid? true}"})[0] == 0
+    target = str(tmp_path / f"converted.{ending}")
+    assert main(["check", str(tmp_path), "--convert-to", target]) == 0
+    assert main(["check", target]) == 0
+    assert main(["check", target, "--initial", "null"]) == 1
+
+
+def test_keys_with_leftovers_need_an_unknown_start_and_a_checker_that_allows_it(check):
+    files = {"history.edn": as_edn("0 invoke read [1 nil]; 0 ok read [1 7]; 0 invoke read [2 nil]; 0 ok read [2 9]")}
+    code, text = check(files, "--model", "register")
+    assert code == 1
+    assert "add --initial unknown" in text
+    assert check(files, "--model", "register", "--initial", "unknown")[0] == 0
+    assert check(files, "--model", "session", "--initial", "unknown")[0] == 254
+    assert check(files, "--model", "register", "--initial", "unknown", "--checkers", "causal")[0] == 254
 
 
 def test_without_support_the_violation_says_what_it_rests_on(check):
@@ -87,7 +110,7 @@ def test_without_support_the_violation_says_what_it_rests_on(check):
 def test_a_zero_that_cannot_be_the_initial_value_is_a_violation(events, results, options, check):
     code, text = check({"history.edn": as_edn(events), "results.edn": results}, *options)
     assert code == 1
-    assert "--initial" not in text
+    assert "add --initial" not in text
 
 
 def test_the_story_of_a_register_that_starts_at_zero_blames_the_right_read(check):
