@@ -6,8 +6,8 @@ writes that the guarantees require, and returns the last one that it sees on its
 `session_orders` checks the order of a valid verdict. An anomaly has one of these rules:
 
     future-read   `read` returned a value before any write of that value began
-    aborted-read  `read` returned a value that only a failed write had
-    garbage-read  `read` returned a value that no operation tried to write
+    aborted-read  `read` returned a value that only a failed write had, which had begun
+    garbage-read  `read` returned a value that no operation had tried to write
     stale-read, write-cycle
                   `steps` form a cycle of writes, each of which must precede the next; see `session_cycles`
 
@@ -61,6 +61,7 @@ def _find_broken_rule(history: History, accesses: Accesses, read: TracedAccess) 
         return "future-read"
     for op in select(operations(history), "write", "cas", kinds=["fail"]):
         value = op.argument if op.f == "write" else op.argument[1]
-        if op.key == read.key and json_of(value) == read.value:
+        had_begun = not accesses.timed or op.invoke < read.response
+        if had_begun and op.key == read.key and json_of(value) == read.value:
             return "aborted-read"
     return "garbage-read"

@@ -178,7 +178,7 @@ class GrowOnlyObject:
         reads: The successful reads, in order of invocation.
         inserts: By token, as are the following: the first call that may have inserted the element.
         repeats: All other calls that may have.
-        failed: A call that failed to insert it.
+        failed: The first call that failed to insert it.
         acknowledged: The insert that was acknowledged first.
         reporting_adds: The first add that reports whether it changed the set.
         inapplicable: Why the rules do not apply, or "".
@@ -206,7 +206,7 @@ class GrowOnlyObject:
     def _record_insert(self, call: Call) -> None:
         token = to_token(call.argument)
         if call.status == FAIL:
-            self.failed[token] = call
+            self.failed.setdefault(token, call)
             return
         if call.ok:
             earliest = self.acknowledged.get(token)
@@ -494,7 +494,7 @@ class GrowOnlyObject:
         if insert is not None:
             sentence = f"{opening} before p{insert.process} began to put it in."
             return self._build_anomaly("read-from-the-future", "grown-early", (insert, read), sentence, element=element)
-        if failed is not None:
+        if failed is not None and failed.invoke < read.response:
             sentence = f"{opening}, although p{failed.process} had failed to put it in."
             return self._build_anomaly("aborted-read", "grown-garbage", (failed, read), sentence, element=element)
         sentence = f"{opening}, a value that was never put in."

@@ -277,7 +277,8 @@ def _describe_false_empty(matched: PutsAndTakes, take: Call, cover: Sequence[int
 
 def _describe_invented(noun: str, take: Call, failed_puts: Sequence[Call]) -> Anomaly:
     token = to_token(take.result)
-    failed_put = next((put for put in failed_puts if to_token(put.argument) == token), None)
+    begun = (put for put in failed_puts if put.invoke < take.response)
+    failed_put = next((put for put in begun if to_token(put.argument) == token), None)
     if failed_put is None:
         name = "invented-element"
         why = "a value that was never put in"

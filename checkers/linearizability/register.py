@@ -52,7 +52,7 @@ class RegisterSteps:
         kind, expected, produced: see the module docstring; values are codes into `values`.
         invoke, response: indices of events; the response of an indeterminate step is NEVER.
         values: code → JSON value.
-        aborted: value → invocation of a write or a change to it that failed.
+        aborted: value → invocation of the first write or change to it that failed.
     """
 
     key: Any
@@ -72,6 +72,11 @@ class RegisterSteps:
     def indeterminate(self) -> int:
         """The number of indeterminate steps."""
         return self.response.count(NEVER)
+
+    def find_failed_write(self, step: int) -> int | None:
+        """Return the invocation of a failed write whose value a step may have seen: it began before the step ended."""
+        failed = self.aborted.get(self.expected[step])
+        return failed if failed is not None and failed < self.response[step] else None
 
     @cached_property
     def steps(self) -> Steps:
@@ -194,7 +199,7 @@ class RegisterColumns:
     def register(self, rows: NDArray[np.intp]) -> RegisterSteps:
         """The register of these rows, which share a key."""
         operations = self.operations
-        aborted = rows[self.aborted[rows]]
+        aborted = rows[self.aborted[rows]][::-1]  # of several with one value, the dictionary keeps the last
         kept = rows[self.kind[rows] != NO_STEP]
         return RegisterSteps(
             key=operations.keys[operations.key[rows[0]]],

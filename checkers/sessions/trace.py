@@ -9,7 +9,7 @@
 A read returned the one write of its value that had begun before the read ended. Three kinds of reads are always wrong:
 
     garbage-read    the value was never written
-    aborted-read    the only writes of the value failed
+    aborted-read    the only writes of the value that had begun failed
     future-read     the read ended before the write began
 
 Versions. A system may return the version of a key that an operation wrote or read. The versions of a key are believed
@@ -452,22 +452,23 @@ def _classify_impossible(history: History, row: Column, reads: Column, late: Col
     if not len(reads):
         return []
     operations = history.operations
-    failed_writes = set()
+    failed_writes: dict[tuple[int, Token], int] = {}  # by key and value, the first invocation
     for failed in np.flatnonzero(operations.status == FAIL).tolist():
         f = operations.fs[operations.f[failed]]
         key = int(operations.key[failed])
         argument = operations.values[operations.argument[failed]]
         if f == "write":
-            failed_writes.add((key, to_token(argument)))
+            failed_writes.setdefault((key, to_token(argument)), int(operations.invoke[failed]))
         elif f == "cas" and isinstance(argument, list) and len(argument) == 2:
-            failed_writes.add((key, to_token(argument[1])))
+            failed_writes.setdefault((key, to_token(argument[1])), int(operations.invoke[failed]))
     problems = []
     for read, write in zip(reads.tolist(), late.tolist(), strict=True):
         key = int(operations.key[row[read]])
         value = _returned_value(operations, int(row[read]))
+        end = NEVER if history.header.order == "session" else int(operations.response[row[read]])
         if write >= 0:
             rule = "future-read"
-        elif (key, to_token(value)) in failed_writes:
+        elif failed_writes.get((key, to_token(value)), NEVER) < end:
             rule = "aborted-read"
         else:
             rule = "garbage-read"

@@ -181,7 +181,7 @@ class _IsolationJudge:
         self.level = replace(level, allows_phantoms=False)  # the reads that remain in the table allow none
         self.has_real_time = header.order != "session"
         self.facts = Facts(table, header.initial)
-        self.writer = AnomalyWriter(self.facts)
+        self.writer = AnomalyWriter(self.facts, has_real_time=header.order != "session")
         self.registers = RegisterJudge(self.facts, self.has_real_time, budget)
 
     @cached_property

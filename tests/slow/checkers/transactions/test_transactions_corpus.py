@@ -30,6 +30,8 @@ DIFFERENT = {
 """Files that we judge otherwise, and what we see there."""
 AWDIT_LEVELS = {"read-committed": "monotonic-read-committed", "read-atomic": "strong-session-read-atomic"}
 """AWDIT means the levels of Biswas and Enea, which keep the order of sessions."""
+LATE_FAILED_WRITE = "elle-test-rw-register-029.jsonl"
+"""Elle calls it G1a, although the failed write began after the read had ended."""
 OUR_NAMES = {
     "G0": {"G0"},
     "G1a": {"G1a"},
@@ -124,7 +126,8 @@ def test_the_anomalies_that_elle_reports_are_found(corpus: Path) -> None:
             if anomaly not in OUR_NAMES:
                 continue
             compared += 1
-            if names and OUR_NAMES[anomaly].isdisjoint(names):
+            wanted = {"garbage-read"} if path.name == LATE_FAILED_WRITE else OUR_NAMES[anomaly]
+            if names and wanted.isdisjoint(names):
                 missed.append(f"{path.name}: {anomaly}; we say {sorted(names)}")
     assert not missed, "\n".join(missed)
     assert compared >= 14

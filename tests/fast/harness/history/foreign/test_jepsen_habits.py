@@ -129,6 +129,35 @@ def test_versions_are_not_taken_for_values(form, last, code, check):
     assert check({"history.edn": as_edn(";".join(events))})[0] == code
 
 
+@pytest.mark.parametrize(
+    ("put", "take", "found", "model"),
+    [
+        ("write", "read", "7", "register"),
+        ("write", "read", "7", "session"),
+        ("add", "read", "[7]", "set-full"),
+        ("enqueue", "dequeue", "7", "queue"),
+        ("push", "pop", "7", "stack"),
+    ],
+)
+def test_a_failed_write_is_blamed_only_if_it_began_before_the_read_ended(put, take, found, model, check):
+    failed = f"0 invoke {put} 7; 0 fail {put} 7"
+    read = f"1 invoke {take} nil; 1 ok {take} {found}"
+    for events, is_blamed in ((f"{read}; {failed}", False), (f"{failed}; {read}; {failed}", True)):
+        code, text = check({"history.edn": as_edn(events)}, "--model", model)
+        assert code == 1
+        assert ("never" not in text) == is_blamed, text
+
+
+def test_a_failed_transaction_that_began_after_the_read_is_not_blamed(check):
+    events = (
+        "1 invoke txn [[:r 1 nil]]; 1 ok txn [[:r 1 [7]]]; 0 invoke txn [[:append 1 7]]; 0 fail txn [[:append 1 7]]"
+    )
+    code, text = check({"history.edn": as_edn(events)})
+    assert code == 1
+    assert "7 there was never written" in text
+    assert "had failed" not in text
+
+
 ISOLATED = '[:isolated {"n1" #{"n2" "n3"}, "n2" #{"n1"}, "n3" #{"n1"}}]'
 
 
