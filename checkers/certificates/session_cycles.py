@@ -25,7 +25,8 @@ Some variants allow fewer cycles:
 
 1. If each session has an order of its own, the `sees` steps must all be about the reads of one session.
 2. The level `causal` has no order of writes, so its cycle must show one overwritten value: a single `sees` step, and
-   otherwise only `initial` and `causal` steps.
+   otherwise only `initial` and `causal` steps. Or it shows that a write is its own cause, by `session` and
+   `read-before` steps alone.
 3. With `per_key`, a step or hop must stay on one key.
 """
 
@@ -75,7 +76,8 @@ def check_write_cycle(
         if step.after != following.before:
             return f"a step ends at {step.after}, but the next starts at {following.before}."
     for step in steps:
-        if step.before == step.after or not rules.holds(step):
+        is_about_itself = step.before == step.after and step.rule != "read-before"
+        if is_about_itself or not rules.holds(step):
             return f"write {step.before} need not come before write {step.after}."
 
     # 1. An order of one session has to explain only that session's reads.
@@ -83,9 +85,10 @@ def check_write_cycle(
     if variant.order == "weak" and len({read.operation.session for read in reads}) > 1:
         return "it uses the reads of several sessions, each of which has an order of its own."
 
-    # 2. Causal consistency is broken only by an overwritten value.
+    # 2. Causal consistency is broken only by an overwritten value, or by a cycle of causes.
     is_overwritten_value = len(reads) == 1 and all(step.rule in ("sees", "initial", "causal") for step in steps)
-    if is_causal and not is_overwritten_value:
+    is_own_cause = all(step.rule in ("session", "read-before") for step in steps)
+    if is_causal and not is_overwritten_value and not is_own_cause:
         return "it needs an order of writes, which causal consistency does not promise."
     return ""
 

@@ -14,7 +14,8 @@ The certificate's field `by` says where the order is:
     versions   the versions give it
     orders     in the field `orders`, as [session, order] for each session; only in the variant "weak"
     closure    there is none; only for the level `causal`, where it is enough that
-               5. no read returned a value that it sees overwritten
+               5. no read returned a value that it sees overwritten, and
+               6. no write is its own cause. Real time shows that; without it, `order` meets the clauses 1 and 3
 """
 
 from collections import Counter, defaultdict
@@ -62,7 +63,7 @@ def check_write_order(accesses: Accesses, claimed: set[str], certificate: Mappin
         case "orders" if variant.order == "weak":
             return _check_order_per_session(accesses, variant, certificate["orders"])
         case "closure" if is_causal:
-            return _check_nothing_overwritten(accesses, variant)
+            return _check_causes(accesses, variant, certificate) or _check_nothing_overwritten(accesses, variant)
     return f"a certificate by {certificate['by']!r} does not show these guarantees."
 
 
@@ -130,6 +131,13 @@ def _check_order(
             if (required & sets.of_key[op.key]) >= first_newer:
                 return f"the read {op.invoke} returned something older than it had to see."
     return ""
+
+
+def _check_causes(accesses: Accesses, variant: SessionVariant, certificate: Mapping[str, Any]) -> str:
+    """Check clause 6. No session has an empty JSON text, so no read is checked."""
+    if accesses.timed:
+        return ""
+    return _check_order(accesses, variant, certificate["order"], only_session=b"", must_match_versions=False)
 
 
 def _check_nothing_overwritten(accesses: Accesses, variant: SessionVariant) -> str:

@@ -4,7 +4,7 @@
                          see `checkers.sessions.definition`; any of them together share one order of writes
     pram                 the first three, where each session may see the writes in an order of its own
     causal-convergent    all four, with one order of writes for all sessions, whatever their real time (CCv)
-    causal               no session reads a value that it knows to be overwritten (CC)
+    causal               no session reads a value that it knows to be overwritten, and no write is its own cause (CC)
 
 An operation names its session; otherwise its process is its session. Only finished writes count. An indeterminate write
 counts once it was read. A successful compare-and-set is a write; the value that it read is ignored.
@@ -348,10 +348,11 @@ class _CausalJudge(_SessionJudge):
         findings, certificate = super()._decide()
         if not findings or findings.why_inconclusive:
             return findings, certificate
-        return exact.find_overwritten_reads(self.trace, self.rules, self.spent), {
-            "asked": self.rules.asked(),
-            "by": "closure",
-        }
+        findings = exact.find_overwritten_reads(self.trace, self.rules, self.spent)
+        certificate = {"asked": self.rules.asked(), "by": "closure"}
+        if findings.order is not None:
+            certificate["order"] = self.trace.invoke[findings.order].tolist()
+        return findings, certificate
 
     def _describe_valid(self, obliged: int) -> str:
         return f"None of {self.counts['reads']:,} reads returned a value that its session knew to be overwritten."
@@ -362,9 +363,12 @@ class _CausalJudge(_SessionJudge):
         anomalies = [explain.impossible(read) for read in trace.impossible[:ANOMALIES_MAX]]
         for read in findings.stale[:ANOMALIES_MAX]:
             anomalies.append(record_proven(explain.stale(read, findings.newer[read])))
-        self.counts["anomalies"] = len(trace.impossible) + len(findings.stale)
+        self.counts["anomalies"] = len(trace.impossible) + len(findings.stale) + bool(findings.cycle)
         stale = f"{len(findings.stale):,} of {format_count(self.counts['reads'], 'read')}"
         summary = f"{stale} returned what their session knew to be overwritten."
+        if findings.cycle:
+            anomalies.append(explain.cycle(findings.cycle))
+            summary = "A write is among its own causes."
         anomalies.sort(key=lambda anomaly: anomaly.culprit or 0)
         return self._verdict("invalid", summary, anomalies=tuple(anomalies[:ANOMALIES_MAX]))
 

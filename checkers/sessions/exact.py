@@ -305,6 +305,9 @@ def find_overwritten_reads(trace: ReadTrace, rules: Rules, spent: Callable[[], b
     findings.stale = sorted(findings.newer)
     if not findings and not clocks.complete:
         findings.why_inconclusive = TIME_OVER
+    elif not findings and not trace.real_time:
+        # Without real time, writes can be one another's causes. Otherwise they have an order, whatever was read.
+        _arrange(trace, rules, [], findings, spent)
     return findings
 
 
@@ -386,6 +389,10 @@ def _arrange(
     trace: ReadTrace, rules: Rules, seen: Sequence[OrderConditions], findings: Findings, spent: Callable[[], bool]
 ) -> None:
     """Search for one order for all reads. If there is none and the definition allows it, search per session."""
+    if WFR in rules and not trace.real_time:
+        findings.cycle = _find_read_of_own_future(trace)
+        if findings.cycle:
+            return
     rank = rank_writes_by_time(trace)
     writes = trace.writes[rank[trace.writes] > NOTHING]  # without those that may not have happened
     fixed = list(_base_conditions(trace, rules, writes))
@@ -407,6 +414,14 @@ def _arrange(
         findings.cycle = result
     else:
         findings.order = result
+
+
+def _find_read_of_own_future(trace: ReadTrace) -> list[Wait]:
+    """Find a write that must follow itself, because its session had read it. `arrange` looks only at other writes."""
+    reads = np.flatnonzero(trace.source >= 0)
+    writes = trace.source[reads]
+    is_early = (trace.session[reads] == trace.session[writes]) & (trace.response[reads] < trace.invoke[writes])
+    return [Wait(before=write, after=write, rule="read-before", read=-1) for write in writes[is_early][:1].tolist()]
 
 
 def _base_conditions(trace: ReadTrace, rules: Rules, writes: Column) -> Iterator[OrderConditions]:

@@ -262,12 +262,12 @@ def _keeps_guarantees(
     return True
 
 
-def causal(events: Sequence[Op], *, convergent: bool) -> bool:
+def causal(events: Sequence[Op], *, convergent: bool, timed: bool = True) -> bool:
     """Whether the history is causally consistent, or causally convergent.
 
     It looks for the bad patterns of Bouajjani, Enea, Guerraoui and Hamza, "On verifying causal consistency" (2017).
     """
-    case = Case(events)
+    case = Case(events, timed=timed)
     if case.impossible():
         return False
     # The causal order is the transitive closure of session order and reads-from. It is a matrix over `case.done`.
