@@ -70,10 +70,12 @@ class Guess(NamedTuple):
     Attributes:
         candidates: Empty if no model has its functions.
         ambiguity: Why none is chosen, as a clause; "" if there is exactly one, or none at all.
+        is_ranked: Whether one of the candidates is certainly meant, and the first promises all that the others do.
     """
 
     candidates: tuple[str, ...] = ()
     ambiguity: str = ""
+    is_ranked: bool = False
 
     @property
     def model(self) -> str:
@@ -98,14 +100,15 @@ def guess_model(events: Sequence[Op], preferred: Sequence[str] = ()) -> Guess:
     if functions - {"read"} == {"add"}:
         return _guess_set_or_counter(events, types, preferred)
     if functions == {"append", "read"}:
-        return Guess(("list", "transactions"), "several models have append and read")
+        return Guess(("list", "transactions"), "several models have append and read", is_ranked=True)
     model = _find_by_functions(functions)
     match model:
         case "transactions":
             return _guess_transactions(events)
         case "counter" if any(event.final for event in events):
             if types["increment", "ok"] and "eventual-counter" not in preferred:
-                return Guess(("counter", "eventual-counter"), "its increments return values, but its reads are final")
+                ambiguity = "its increments return values, but its reads are final"
+                return Guess(("counter", "eventual-counter"), ambiguity, is_ranked=True)
             return Guess(("eventual-counter",))
         case "counter" if "read" in functions:
             return _choose_preferred(_COUNTERS, preferred)
@@ -159,7 +162,9 @@ def _choose_preferred(candidates: tuple[str, ...], preferred: Sequence[str]) -> 
             return Guess((model,))
     if not candidates:
         return Guess()
-    return Guess(candidates, "the history does not say whether reads may lag")
+    return Guess(
+        candidates, "the history does not say whether reads may lag", is_ranked=candidates in (_SETS, _COUNTERS)
+    )
 
 
 def _guess_transactions(events: Sequence[Op]) -> Guess:

@@ -3,12 +3,14 @@
 Another tool's history may leave things open, so it may be judged several times. From the outermost step inwards:
 
     _judge_foreign_folder     once for each isolation level that a folder of Jepsen or Maelstrom asks for
+    _judge_by_any_model       once for each model that its operations fit, if none is given
     _judge_from_any_start     again with other first values, to say whether a violation rests on empty keys
     judge_by_options          again with simultaneous events in another order
 """
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -21,6 +23,7 @@ from splitbrain.harness.history.reader import find_run_folder
 from splitbrain.harness.judging.choosing import choose_checkers
 from splitbrain.harness.judging.judge import judge
 from splitbrain.harness.judging.loading import load_history, read_within
+from splitbrain.harness.judging.open_model import judge_by_any_model
 from splitbrain.harness.judging.options import CheckOptions
 from splitbrain.harness.judging.verifying import REFUTED
 from splitbrain.harness.verdicts.result import Result
@@ -49,7 +52,7 @@ def judge_file(options: CheckOptions, budget: Budget) -> tuple[History, Result]:
     if foreign_folder is not None:
         return _judge_foreign_folder(foreign_folder, options, budget)
     history = read_within(budget, options.path, load_history, options.path, options)
-    return _judge_from_any_start(history, options, budget)
+    return _judge_by_any_model(history, options, budget)
 
 
 def _judge_foreign_folder(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
@@ -60,7 +63,7 @@ def _judge_foreign_folder(path: Path, options: CheckOptions, budget: Budget) -> 
     folder = read_within(budget, path, read_folder, path)
     history = read_within(budget, options.path, load_history, options.path, options, folder.models)
     histories = foreign_runs.apply_folder(history, folder, path, has_initial=options.initial is not None)
-    judged = [_judge_from_any_start(variant, options, budget) for variant in histories]
+    judged = [_judge_by_any_model(variant, options, budget) for variant in histories]
     history, result = max(judged, key=_rank_by_severity)
     return history, foreign_runs.with_notes(result, histories, folder)
 
@@ -69,6 +72,15 @@ def _rank_by_severity(judged: tuple[History, Result]) -> tuple[bool, bool]:
     """Rank a violation highest, and a valid result lowest."""
     _, result = judged
     return result.outcome == "violation", result.outcome != "valid"
+
+
+def _judge_by_any_model(history: History, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
+    """Judge a history. If its model is open and the candidates disagree, choosing the checkers asks for one."""
+    if not history.header.model and not options.checkers:
+        judged = judge_by_any_model(history, partial(judge_by_options, options=options, budget=budget))
+        if judged is not None:
+            return judged
+    return _judge_from_any_start(history, options, budget)
 
 
 def _judge_from_any_start(history: History, options: CheckOptions, budget: Budget) -> tuple[History, Result]:

@@ -86,6 +86,13 @@ def test_a_set_without_a_hint_is_refused_with_its_candidates(check):
     assert "set-full or set-final or eventual-set" in error
 
 
+@pytest.mark.parametrize(("reads", "code"), [(["2", "2"], 0), (["0", "2"], 254), (["[2]", "[2 9]"], 1)])
+def test_a_model_is_asked_for_only_if_the_candidates_disagree(reads, code, check):
+    first, last = reads
+    events = [*operation(0, "add", "2"), *operation(1, "read", "nil", first), *operation(1, "read", "nil", last)]
+    assert check({"history.edn": as_edn(events)})[0] == code
+
+
 def test_the_figures_of_the_results_tell_the_model(check):
     assert check({"history.edn": LAGGING_SET, "results.edn": "{:valid? true, :stable-count 1}"})[0] == 0
 
@@ -294,7 +301,7 @@ MISSED_PUT = as_edn([*operation(0, "put", '"a"', more=":key 1"), *operation(0, "
         (MISSED_PUT, "--level serializable", 254),
         (SKEWED, "--nil-reads unknown", 254),
         (as_edn([*operation(0, "put", '"a"', more=':key "k"'), *operation(0, "delete", '"k"')]), "", 254),
-        (as_edn([*operation(0, "increment", "1"), *read(1, "1", more=FINAL)]), "", 254),
+        (as_edn([*operation(0, "increment", "1"), *read(1, "1", more=FINAL)]), "--level serializable", 254),
     ],
     ids=range(8),
 )
