@@ -34,7 +34,9 @@ class CheckOptions:
 
     Attributes:
         path: A history file or a run directory.
-        model, initial, fail_cas, nil_reads, level: Replace what the header of the history says; `initial` is JSON.
+        model, initial, fail_cas, nil_reads, level: Replace what the header of the history says; `initial` is JSON,
+            or "unknown".
+        names: What the file calls our fields and functions, as pairs such as "key=k".
         sessions: The definition of session guarantees, as words.
         checkers: Names of the checkers to use instead of the model's.
         budget: Seconds; None for the default: see `new_budget`.
@@ -49,6 +51,7 @@ class CheckOptions:
     fail_cas: str | None = None
     nil_reads: str | None = None
     level: str = ""
+    names: Sequence[str] = ()
     sessions: Sequence[str] = ()
     checkers: Sequence[str] | None = None
     budget: float | None = None
@@ -76,7 +79,7 @@ class CheckOptions:
     def meaning_arguments(self) -> list[str]:
         """Return the options that can change the verdict, as they are typed: `["--model=register"]`."""
         arguments = []
-        for name in ("model", "initial", "fail_cas", "nil_reads", "level", "sessions", "checkers"):
+        for name in ("model", "initial", "fail_cas", "nil_reads", "level", "names", "sessions", "checkers"):
             value = getattr(self, name)
             if not value:
                 continue
@@ -89,11 +92,14 @@ class CheckOptions:
         """Return the fields of the history's header that the options replace."""
         names = ("model", "level", "fail_cas", "nil_reads")
         fields = {name: getattr(self, name) for name in names if getattr(self, name)}
-        if self.initial is not None:
+        if self.initial == "unknown":
+            fields |= {"initial": None, "initial_unknown": True}
+        elif self.initial is not None:
+            fields["initial_unknown"] = False
             try:
                 fields["initial"] = msgspec.json.decode(self.initial)
             except msgspec.DecodeError as error:
-                raise UsageError(f"--initial must be JSON, not {self.initial!r}: {error}.") from error
+                raise UsageError(f"--initial must be JSON or unknown, not {self.initial!r}: {error}.") from error
         return fields
 
     def new_budget(self, progress: Progress, planned_s: float | None = None) -> Budget:
