@@ -78,9 +78,6 @@ async def wait_for_exit(cluster: LocalCluster, node: str) -> None:
 
 @pytest.mark.parametrize("habit", ["ends-main-thread", "daemon", "gives-up-root"])
 def test_a_server_with_a_habit_is_paused_killed_and_started_again(habit: str) -> None:
-    if habit == "gives-up-root" and not server.has_other_users():
-        pytest.skip("only the real root can change to another user")
-
     async def test(cluster: LocalCluster) -> None:
         first_pid = await read_greeting(cluster, "n1", 60)
         assert first_pid
