@@ -12,6 +12,7 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS
 from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.history.servers import NOT_LISTENING
 from splitbrain.harness.judging.run_facts import find_log_checkers, read_servers
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.promises import find_untested_promises
@@ -163,6 +164,16 @@ def upgrade_all_nodes_at_once(copy):
     copy.renumber()
 
 
+def keep_a_server_starting(copy):
+    copy.servers["states"]["n2"] = NOT_LISTENING
+    copy.servers["recovery"] = {"name": "recovery", "seconds": 30.0, "kind": "default"}
+
+
+def overrun_the_default_stop(copy):
+    limit = {"name": "stop", "seconds": 30.0, "kind": "default"}
+    copy.servers["overruns"] = [{"limit": limit, "node": "n2", "detail": "n2 was killed."}]
+
+
 # the name of a function in NEEDS: what takes away the evidence that it needs
 DAMAGES = {
     "_need_every_node_upgraded": ask_for_an_upgrade,
@@ -186,6 +197,8 @@ DAMAGES = {
     "_need_a_healthy_cluster": keep_the_cluster_unhealthy,
     "_need_no_stalled_part": lambda copy: copy.servers.update(stalled="no manager works"),
     "_need_watched_servers": lambda copy: copy.servers["states"].pop("n2"),
+    "_need_enough_time_to_recover": keep_a_server_starting,
+    "_need_enough_time_to_stop": overrun_the_default_stop,
     "_need_every_log": lambda copy: shutil.rmtree(copy.run.path / "nodes" / "n2"),
 }
 

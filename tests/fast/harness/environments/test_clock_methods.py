@@ -29,10 +29,12 @@ def arm_engine(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def missed_servers(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def why_missed(_clocks: SimClocks) -> str:
-        return REASON
+    # A subclass, because `isinstance` would remember for later tests that a patched `SimClocks` has this method.
+    class MissingClocks(SimClocks):
+        async def why_missed(self) -> str:
+            return REASON
 
-    monkeypatch.setattr(SimClocks, "why_missed", why_missed, raising=False)
+    monkeypatch.setattr("splitbrain.harness.environments.simulation.cluster.SimClocks", MissingClocks)
 
 
 def test_libfaketime_is_for_other_processors_unless_it_is_forced() -> None:

@@ -186,5 +186,6 @@ def test_a_fault_without_a_target_waits_as_long_as_an_election_may_take(refusals
 def test_a_run_sends_a_first_operation_that_is_listed_for_later(fields):
     write = {"at_s": 0.1, "f": "write", "key": "k", "value": 1}
     finished = run_plan({"nodes": 3, "seed": 1, "time_limit_s": 4, "quiet_s": 0.2, "operations": [write], **fields})
+    finished.assert_no_violation()
     assert [op.time for op in finished.history.events if op.f == "write" and op.type == "invoke"] == [100_000_000]
     assert "--rate" not in finished.result.reason
