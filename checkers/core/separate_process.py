@@ -46,7 +46,7 @@ from splitbrain.checkers.core.verdict_facts import (
     build_unknown_verdict,
     with_proven,
 )
-from splitbrain.harness.base import clock, output
+from splitbrain.harness.base import clock, output, plugin_files
 from splitbrain.harness.base.child_process import ChildProcess
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.memory import gc_paused
@@ -188,9 +188,10 @@ class BackgroundCall(Generic[T]):
 
 
 class _CheckerProcess(ChildProcess):
-    """A process that runs `serve`."""
+    """A process that runs `serve`. It knows the plug-in files that were named when it started."""
 
     def __init__(self) -> None:
+        self.plugin_files = plugin_files.list_files()
         super().__init__(f"{__name__}:serve")
 
     def send_task(self, task: bytes) -> None:
@@ -238,13 +239,13 @@ os.register_at_fork(after_in_child=_idle.clear)  # they belong to the parent
 
 
 def _take_process() -> _CheckerProcess:
-    """Take an idle process that is still alive, or else start a new one."""
+    """Take an idle process that is still alive and has the same plug-ins, or else start a new one."""
     while True:
         try:
             process = _idle.pop()
         except IndexError:
             return _CheckerProcess()
-        if process.is_alive():
+        if process.is_alive() and process.plugin_files == plugin_files.list_files():
             return process
         process.kill()
 

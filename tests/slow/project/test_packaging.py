@@ -75,7 +75,7 @@ def sdist(source: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 def source_files() -> set[str]:
     files = (path for package in PACKAGES for path in (ROOT / package).rglob("*") if path.is_file())
     inside = {f"splitbrain/{path.relative_to(ROOT)}" for path in files if "__pycache__" not in path.parts}
-    return inside | {"splitbrain/__init__.py", "splitbrain/py.typed"}
+    return inside | {"splitbrain/__init__.py", "splitbrain/__main__.py", "splitbrain/py.typed"}
 
 
 def test_the_wheel_installs_one_package_and_nothing_else(wheel: Path) -> None:

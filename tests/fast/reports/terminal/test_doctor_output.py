@@ -7,8 +7,7 @@ import io
 import pytest
 from rich.console import Console
 
-from splitbrain.harness.cli import main
-from splitbrain.harness.environments import doctor
+from splitbrain.harness.cli import doctor, main
 from splitbrain.harness.environments.doctor import Diagnosis
 from splitbrain.reports.terminal.doctor import print_details, print_overview
 

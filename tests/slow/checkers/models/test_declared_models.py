@@ -96,6 +96,14 @@ def test_its_anomaly_gives_the_report_and_the_page_their_headline(plugin, tmp_pa
     assert "A queue held more than it can" in page.read_text()
 
 
+def test_a_later_command_in_one_process_may_name_other_plugins(plugin, tmp_path):
+    history = str(ROOT / "examples" / "histories" / "small-queue.jsonl")
+    assert main(["check", history, "--plugin", str(plugin)]) == 1
+    renamed = tmp_path / "renamed.py"
+    renamed.write_text(plugin.read_text().replace("small-queue", "tiny-queue"))
+    assert main(["check", history, "--plugin", str(renamed), "--model", "tiny-queue"]) == 1
+
+
 def test_a_model_that_nothing_can_judge_is_refused():
     with pytest.raises(ValueError, match="give it a step, or checkers"):
         models.Model("idle", ("read",))

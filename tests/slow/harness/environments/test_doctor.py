@@ -55,8 +55,9 @@ def examine(monkeypatch: pytest.MonkeyPatch, engine: FakeEngine) -> dict[str, do
         return engine.way == "tunnel"
 
     node_image = None if engine.way == "no image" else "sha256:2"
-    monkeypatch.setattr("splitbrain.harness.environments.docker.trials.find_node_image", lambda _client: node_image)
-    monkeypatch.setattr("splitbrain.harness.environments.docker.environment.try_connection", try_connection)
+    monkeypatch.setattr(doctor, "find_node_image", lambda _client: node_image)
+    monkeypatch.setattr(doctor, "try_connection", try_connection)
+    monkeypatch.setattr(doctor, "connect", connect)
     monkeypatch.setattr("splitbrain.harness.environments.docker.availability._try_queue_in_container", lambda: None)
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine.connect", connect)
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine._ask_machine", lambda _host: engine.machine)
