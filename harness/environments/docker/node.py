@@ -32,7 +32,7 @@ from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGI
 from splitbrain.harness.environments.docker.host import ContainerOnHost
 from splitbrain.harness.environments.docker.kept_log import KeptLog
 from splitbrain.harness.environments.docker.loopback import Endpoint
-from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_CALLS, PYTHON, TRACER_STATE
+from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_CALLS, PYTHON, TRACED, TRACER_STATE
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import DATA, Volume
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
@@ -304,11 +304,15 @@ class DockerNode(SupervisedNode):
             is_lasting: Whether it runs the program itself, and not a one-off command.
             image: Replaces the node's image.
         """
+        if self.boot_id:
+            command = boot.wait_for_boot(self.boot_id, command)
+        if is_lasting and self._context.is_traced:
+            command = [TRACED, *command]
         spec = ProductContainerSpec(
             node=self._helper,
             image=image or self._context.image,
             mounts={self.data: self._volume},
-            command=boot.wait_for_boot(self.boot_id, command) if self.boot_id else command,
+            command=command,
             start=start,
             limits=self.containers[program].limits,
             program=program if is_lasting else "",

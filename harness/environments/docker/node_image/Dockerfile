@@ -12,6 +12,8 @@ RUN mkdir -p /tools/bin && cd /tools \
     && gcc -O2 -shared -fPIC -pthread -o preload.so /preload.c -ldl -lrt \
     && cp /usr/lib/*/faketime/libfaketime.so.1 /bin/true /bin/busybox . \
     && for name in sh cat cp env find ls mkdir mv rm sleep sync; do ln -s ../busybox "bin/$name"; done
+COPY traced.c /
+RUN gcc -O2 -static -s -o /tools/traced /traced.c
 
 FROM ${BASE}
 RUN if ! { [ -x /usr/sbin/sshd ] && command -v iptables-restore && command -v ip && command -v ping \

@@ -9,6 +9,7 @@
     faketime_clocks.py, preload.c    shift their clocks with libfaketime, on other processors
     sync_faults.py      makes writes and syncs fail, do nothing or wait
     file_calls.py       counts the server's file calls, and holds it at a crash point
+    traced.c            starts a server once that tracer is there, and lets its other calls pass at full speed
     disk_tool.py        tests the disk, finds the files that the server uses, and damages them
     capture.py          records packets in a pcap file
     sshd.conf           allows only logins with the run's key
@@ -36,6 +37,7 @@ FILES: Final = (
     "process_clocks.py",
     "sshd.conf",
     "sync_faults.py",
+    "traced.c",
     "vdso.c",
     "vdso.flags",
     "vdso.ld",
@@ -58,6 +60,7 @@ TOOLS_FOLDER: Final = "/opt/splitbrain/tools"
 """Also in the programs' containers: libfaketime, and in `bin` a shell and a few commands for images that lack them."""
 SYNC_FAULTS: Final = (*PYTHON, "/opt/splitbrain/node/sync_faults.py", "/run/splitbrain")
 FILE_CALLS: Final = (*PYTHON, "/opt/splitbrain/node/file_calls.py")
+TRACED: Final = f"{TOOLS_FOLDER}/traced"
 TRACER_STATE: Final = "/run/splitbrain/file_calls.json"
 DISK_TOOL: Final = (*PYTHON, "/opt/splitbrain/node/disk_tool.py")
 CONNECT: Final = (*PYTHON, "/opt/splitbrain/node/connect.py")

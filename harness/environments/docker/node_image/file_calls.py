@@ -1,7 +1,7 @@
 """Runs on a node: counts how a server creates, renames, syncs, truncates and deletes files, and holds it at one call.
 
     python3 file_calls.py run STATE DATA MASK PARENT COMMAND...    trace a command until it or the process PARENT ends
-    python3 file_calls.py attach STATE DATA MASK PID...            trace running processes, in the background
+    python3 file_calls.py attach STATE DATA MASK PID...            trace what traced.c starts, in the background
     python3 file_calls.py watch STATE < points.json                arm these crash points; print where it is held
     python3 file_calls.py hold STATE                               hold the next sync; print whether a thread is held
     python3 file_calls.py count STATE                              print the calls since the last `count`
@@ -14,7 +14,8 @@ static programs. strace cannot wait for our decision, and its own `when=` counts
 names. So it writes to a pipe that sends SIGSTOP to its writer (`F_SETSIG`): after each report, strace and the calling
 thread stand still until we continue them. At a crash point we don't, until the harness kills the server or gives up.
 
-With `run`, a seccomp filter lets all other calls pass at full speed. That is not possible with `attach`.
+A seccomp filter lets all other calls pass at full speed. So the other threads of a server that is held go on, and
+answer clients, until they open or sync a file themselves. With `run` strace installs that filter, and else traced.c.
 
 Limits: writes to a mapped file, `msync` and io_uring are not seen.
 """
@@ -337,30 +338,11 @@ def run(state: str, data: str, mask: str, parent: str, *command: str) -> int:
 
 def attach(state: str, data: str, mask: str, *pids: str) -> None:
     """Trace processes and their future children until they end. Returns when the first is traced, or gone."""
-    _attach_to(state, data, mask, pids, main=pids[0])
-    # A child that was born after the caller listed the processes, but before strace came, has escaped.
-    escaped = [pid for pid in _list_untraced_children(pids) if pid not in pids]
-    if escaped:
-        _attach_to(state, data, mask, escaped, main=pids[0])
-
-
-def _list_untraced_children(parents: Sequence[str]) -> list[str]:
-    children = []
-    for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):
-            status = (process / "status").read_text()
-            is_child = any(f"PPid:\t{parent}\n" in status for parent in parents)
-            if is_child and "TracerPid:\t0\n" in status:
-                children.append(process.name)
-    return children
-
-
-def _attach_to(state: str, data: str, mask: str, pids: Sequence[str], main: str) -> None:
     if os.fork() == 0:
         os.setsid()
         for descriptor in (0, 1, 2):
             os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
-        tracer = Tracer(state, data, mask, ["-p", ",".join(pids)], main=main)
+        tracer = Tracer(state, data, mask, ["--seccomp-bpf", "-p", ",".join(pids)], main=pids[0])
         os._exit(tracer.follow())
     for _ in range(int(ATTACH_S / PAUSE_S)):
         try:

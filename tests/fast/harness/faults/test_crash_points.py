@@ -2,12 +2,14 @@
 
 import asyncio
 import os
+import re
 from unittest.mock import ANY
 
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.environments.docker.node_image.file_calls import FileCall, StraceParser
+from splitbrain.harness.environments.docker.node_image import FOLDER
+from splitbrain.harness.environments.docker.node_image.file_calls import EVENTS, THREAD_STARTS, FileCall, StraceParser
 from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.catalogue import find_fault, validate_faults
 from splitbrain.harness.faults.crash_points import GATHER_S, HOLD_S, REST_S, REST_S_MAX, CrashPoints
@@ -139,6 +141,11 @@ def test_a_fault_that_cannot_strike_at_its_call_waits_for_the_next(index):
 def in_hex(path):
     """Quote a path as `strace -xx` does."""
     return '"' + "".join(f"\\x{byte:02x}" for byte in path.encode()) + '"'
+
+
+def test_the_filter_in_containers_reports_the_calls_that_the_tracer_follows():
+    reported = re.findall(r"REPORT\(SYS_(\w+)\)", (FOLDER / "traced.c").read_text())
+    assert sorted(reported) == sorted([*EVENTS, *THREAD_STARTS])
 
 
 def test_interleaved_reports_of_strace_are_told_apart():

@@ -24,7 +24,10 @@ import os, socketserver, sys
 host, port, data = sys.argv[1:]
 class Save(socketserver.BaseRequestHandler):
     def handle(self):
-        if self.request.recv(1):
+        request = self.request.recv(1)
+        if request == b"?":
+            self.request.sendall(b"alive")
+        elif request:
             os.chdir(data)
             with open("old-7", "w") as file:
                 file.write("old")
@@ -76,7 +79,7 @@ def up(request: pytest.FixtureRequest) -> Iterator[Up]:
             runner.run(context.__aexit__(None, None, None))
 
 
-async def ask_to_save(cluster) -> bytes:
+async def ask_to_save(cluster, request: bytes = b".") -> bytes:
     """The server's answer; nothing if it dies first."""
     while True:
         try:
@@ -85,7 +88,7 @@ async def ask_to_save(cluster) -> bytes:
         except OSError:
             await asyncio.sleep(0.02)
     try:
-        writer.write(b".")
+        writer.write(request)
         return await reader.read()
     except ConnectionResetError:
         return b""
@@ -126,6 +129,24 @@ def test_a_server_stands_still_at_each_kind_of_call_until_it_is_released(up: Up)
 
     for number, (point, files) in enumerate(POINTS):
         assert up.do(hold_and_release(number, point)) == files, point.describe()
+
+
+def test_other_threads_answer_while_one_is_held(up: Up) -> None:
+    async def main() -> None:
+        cluster = up.cluster
+        await ask_to_save(cluster, b"?")
+        reader, writer = await asyncio.open_connection(*cluster.address("n1"))
+        await ask_to_save(cluster, b"?")  # by now the connection before it has its thread
+        saving = await hold_at(cluster, 9, Trigger("sync"))
+        writer.write(b"?")
+        assert await asyncio.wait_for(reader.read(5), 20) == b"alive"
+        assert not saving.done()
+        writer.close()
+        await cluster.files.watch("n1", {})
+        assert await saving == b"saved"
+        await read_files(cluster, wipe=True)
+
+    up.do(main())
 
 
 def test_calls_of_all_threads_count_and_a_kill_before_a_call_prevents_it(up: Up) -> None:
