@@ -28,7 +28,7 @@ PYTEST := env PYTHONHASHSEED=0 $(BIN)/python -m pytest --no-fold-skipped
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help setup demo lint format type bench torture docs reference pictures lock clean develop
+.PHONY: help setup demo lint format type bench torture docs reference pictures dist lock clean develop
 .PHONY: test test-all test-slow test-system test-real-time slow-beside-system
 
 # Targets run one after another, even with -j. The only exception is `slow-beside-system`.
@@ -103,6 +103,11 @@ reference: setup ## write the reference pages and schemas that come from the cod
 
 pictures: develop ## take the pictures of the README and the tutorial from real runs (ONLY=demo); needs Chromium
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/images/make.py "$(ONLY)"
+
+dist: setup ## build the wheel and the source archive into dist/
+	rm -rf dist
+	$(BIN)/python -c 'import setuptools.build_meta as backend; backend.build_sdist("dist")'
+	$(PIP) wheel --quiet --no-build-isolation --no-deps --wheel-dir dist dist/*.tar.gz
 
 lock: develop ## update the lock files from pyproject.toml, keeping versions if possible (LOCK=--upgrade upgrades all)
 	@$(BIN)/python -c 'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["build-system"]["requires"], sep="\n")' \

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -15,14 +16,16 @@ from splitbrain.harness.archive.record import name_faults
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock, system_files
 from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.words import format_count
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.headroom import JobRange
-from splitbrain.harness.campaigns.hunt.campaign import Hunt
+from splitbrain.harness.campaigns.hunt.campaign import DEFAULT_LIMIT_S, Hunt
 from splitbrain.harness.campaigns.hunt.record import describe_hunt_configuration
 from splitbrain.harness.campaigns.night import summary
 from splitbrain.harness.campaigns.night.campaign import Night, NightConfiguration
 from splitbrain.harness.campaigns.night.file import (
     NightFile,
+    NightHunt,
     WrittenConfiguration,
     first_seed,
     list_configurations,
@@ -36,9 +39,9 @@ from splitbrain.harness.cli.subject import allow_system_file
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import format_flag
-from splitbrain.harness.runs.resolve import enter_namespace, select
+from splitbrain.harness.runs.resolve import enter_namespace, require_available, resolve, select
 
-_ONLY_FOR_RUN: Final = ("plan", "dry", "twice", "json", "base_image", "runs", "matrix")
+_ONLY_FOR_RUN: Final = ("plan", "twice", "json", "base_image", "runs", "matrix")
 """Arguments of `splitbrain run` that a night cannot honour."""
 
 
@@ -60,6 +63,7 @@ def build_parser() -> Parser:
         epilog="example:\n  splitbrain nightly examples/nightly.toml --jobs 4 --fail-on new\n",
     )
     parser.add_argument("file", type=Path, help="the night's description, or a plan (TOML)")
+    parser.add_argument("--dry", action="store_true", help="check the file and list what would run; start nothing")
     add_campaign_options(parser)
     parser.add_argument("--known", type=Path, metavar="FILE", help=f"marks (default: {KNOWN} beside FILE, else here)")
     summary.add_options(parser)
@@ -76,7 +80,7 @@ def main(argv: Sequence[str]) -> int:
     configurations = parse_configurations(night, args.file.parent, rest, seed)
     hunt_configurations = []
     for hunt_options in night.hunts:
-        only_this_hunt = NightFile((hunt_options.plan,), plan=night.plan)
+        only_this_hunt = NightFile(({"plan": hunt_options.plan},), plan=night.plan)
         hunt_configurations += parse_configurations(only_this_hunt, args.file.parent, rest, seed)
     environments = {select(written.fields).plan.on for written in [*configurations, *hunt_configurations]}
     if len(environments) == 1 and args.executor is None:
@@ -87,6 +91,12 @@ def main(argv: Sequence[str]) -> int:
     hunts = []
     for written, options in zip(hunt_configurations, night.hunts, strict=True):
         hunts.append(Hunt(written.fields, options, shard=shard))
+    if args.dry:
+        _print_night(resolved, hunts, night.hunts)
+        if args.executor is None:  # otherwise the runs are made on other machines
+            for plan in [*(each.case.plan for each in resolved), *(hunt.swarm.plan for hunt in hunts)]:
+                require_available(resolve(plan))
+        return 0
 
     runs = _build_night(resolved, hunts, shard, args.store)
     plans = [configuration.case.plan for configuration in resolved]
@@ -106,6 +116,21 @@ def main(argv: Sequence[str]) -> int:
     gaps = find_gaps(NightEvidence([read_job(args.store, [*manifests, *made])], is_one_shard=True))
     kept = [Run(args.store / folder) for folder in made]
     return last.finish(summary.finish_night(runs.night, kept, gaps, args))
+
+
+def _print_night(
+    configurations: Sequence[NightConfiguration], hunts: Sequence[Hunt], limits: Sequence[NightHunt]
+) -> None:
+    """Print a line for each configuration under each set of faults, and for each hunt."""
+    for configuration in configurations:
+        case = configuration.case
+        runs = format_count(configuration.runs, "run")
+        expectation = " ".join([case.expect, ", ".join(case.finds)]).strip()
+        sys.stdout.write(f"{runs} of {case.plan.time_limit_s:g} s: {case.name} ({expectation})\n")
+    for hunt, limit in zip(hunts, limits, strict=True):
+        length = format_count(limit.rounds, "round") if limit.rounds else f"{limit.time_limit_s or DEFAULT_LIMIT_S:g} s"
+        sys.stdout.write(f"a hunt of {length}: {describe_hunt_configuration(hunt.describe_plan()).key}\n")
+    sys.stdout.flush()
 
 
 def _build_night(
@@ -144,7 +169,7 @@ def parse_configurations(night: NightFile, folder: Path, words: Sequence[str], s
     """Return each configuration under each set of faults, with the options of the command line.
 
     Args:
-        folder: Where the night's file is. The path of a system's file is relative to it.
+        folder: Where the night's file is. The paths of plan files and of a system's file are relative to it.
         words: Further options of `splitbrain run`, for all configurations.
         seed: The first seed, unless a configuration or `words` sets one.
 
@@ -152,7 +177,7 @@ def parse_configurations(night: NightFile, folder: Path, words: Sequence[str], s
         PlanError, UsageError: A field or an option is wrong.
     """
     configurations = []
-    for written in list_configurations(night, seed):
+    for written in list_configurations(night, seed, lambda name: plan_arguments.read_plan_file(folder / name)):
         fields = written.fields
         if system_files.is_file(fields.get("system", "")):
             fields["system"] = allow_system_file(folder / fields["system"])

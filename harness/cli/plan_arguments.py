@@ -80,6 +80,11 @@ def parse_fields(
     return args, fields
 
 
+def read_plan_file(path: Path) -> dict[str, Any]:
+    """Return the fields that a plan file sets, as `splitbrain run FILE` reads them."""
+    return _read_subject(Subject(plan=path), {})
+
+
 def hint_at_time_limit(args: argparse.Namespace, plan: Plan) -> None:
     """Tell a user who seems to take --duration for the length of the run."""
     if args.duration_s is None:

@@ -9,10 +9,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from splitbrain.harness.archive.store import default_store, find_runs, latest_run, open_run
+from splitbrain.harness.archive.store import Run, default_store, find_runs, latest_run, open_run
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.cli.check_result import validate_page
+from splitbrain.harness.cli.check_result import CheckResult
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.runs.index import write_index
 from splitbrain.harness.cli.runs.listing import print_runs
@@ -20,10 +20,11 @@ from splitbrain.harness.cli.stored_runs import find_latest, find_run, read_hunt
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.publishing import keep, overview, stories
-from splitbrain.harness.publishing.progress import show_progress
 
 if TYPE_CHECKING:
     from splitbrain.harness.verdicts.hunt import HuntReport
+    from splitbrain.harness.verdicts.result import Result
+    from splitbrain.reports.story import Story
     from splitbrain.reports.viewer.app import Viewer
     from splitbrain.reports.viewer.loaded import LoadedRun
 
@@ -36,7 +37,7 @@ EXAMPLES: Final = """examples:
   splitbrain show --web                its page, in the browser
   splitbrain show --format markdown    its summary, for an issue
   splitbrain show store                all runs of a store
-  splitbrain show history.jsonl --web  the timeline of any history
+  splitbrain show history.jsonl        any history, judged first
 """
 
 
@@ -78,10 +79,10 @@ def main(argv: Sequence[str]) -> int:
             return 0
         path = find_run(path)
     if path.is_file():
-        _show_history(path, args.format, web=args.web)
-    elif not (path / "plan.json").exists() and find_runs(path):
+        return _show_history(path, args.format, web=args.web)
+    if not (path / "plan.json").exists() and find_runs(path):
         return _show_store(path, args.format, args.known, web=args.web)
-    elif args.web:
+    if args.web:
         sys.stdout.write(f"{open_page(path)}\n")
     elif args.format or not _has_terminal():
         _print_run(path, args.format or "terminal")
@@ -95,19 +96,22 @@ def _has_terminal() -> bool:
     return os.environ.get("TERM") != "dumb" and all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
 
 
-def _show_history(file: Path, form: str | None, *, web: bool) -> None:
-    """Write the page of a history file into the current folder."""
-    if form not in (None, "files"):
-        raise UsageError(f"{file} is a history file. Use `splitbrain check` to print its verdict.")
-    page = Path(f"{file.stem}.html")
-    from splitbrain.harness.cli.check_page import write_checked_page
+def _show_history(file: Path, form: str | None, *, web: bool) -> int:
+    """Judge a history file, and show it like a run."""
+    from splitbrain.harness.cli.check_page import check_file, write_temporary_page
 
-    validate_page(page, file)
-    with show_progress("reading the history") as step:
-        write_checked_page(file, page, step)
+    if form == "files":
+        raise UsageError(f"{file} is a history file. To write its page: splitbrain check {file} --html page.html")
+    checked = check_file(file)
     if web:
+        page = write_temporary_page(file, checked)
         _open_in_browser(page)
-    sys.stdout.write(f"{page}\n")
+        sys.stdout.write(f"{page}\n")
+    elif form or not _has_terminal():
+        _print_in_format(None, checked.result, checked.story, form or "terminal")
+    else:
+        return _run_viewer(make_history_viewer(file, checked))
+    return 0
 
 
 def _show_hunt(hunt: HuntReport, *, web: bool) -> None:
@@ -142,7 +146,10 @@ def _print_run(path: Path, form: str) -> None:
         keep.write_reports(run, result)
         sys.stdout.write(f"{run.report_path}\n{run.path / 'junit.xml'}\n")
         return
-    story = stories.build_run_story(run, result)
+    _print_in_format(run, result, stories.build_run_story(run, result), form)
+
+
+def _print_in_format(run: Run | None, result: Result, story: Story, form: str) -> None:
     if form == "markdown":
         from splitbrain.reports.ci.markdown import render_markdown
 
@@ -208,6 +215,21 @@ def make_viewer(run: Path | None, store: Path, known: Path | None = None) -> Vie
     if not triage.records:
         raise UsageError(f"There is no run in {store} yet. Make one with splitbrain run, or name a directory.")
     return Viewer(RunsScreen(store, triage, commands))
+
+
+def make_history_viewer(file: Path, checked: CheckResult) -> Viewer:
+    """Create the viewer of a history file, which has no logs."""
+    from splitbrain.harness.cli.check_page import write_temporary_page
+    from splitbrain.reports.viewer.app import Commands, RunScreen, Viewer
+    from splitbrain.reports.viewer.loaded import LoadedRun
+
+    def open_history_page(_file: Path) -> Path:
+        page = write_temporary_page(file, checked)
+        _open_in_browser(page)
+        return page
+
+    loaded = LoadedRun(checked.result, checked.story, checked.history, logs=[])
+    return Viewer(RunScreen(file, Commands(load=lambda _file: loaded, open_page=open_history_page)))
 
 
 def load_run(path: Path) -> LoadedRun:

@@ -9,6 +9,8 @@
     options = { replication = "async" }
     expect = "shows"                            # or "holds"; the default is "may break"
     finds = ["lost-write"]
+    [[configurations]]
+    plan = "valkey.toml"                        # a plan file; every `plan` of a night may be one
     [[hunts]]                                   # after the runs; each shard makes its share of the rounds
     time_limit_s = 600
     plan = { system = "etcd" }
@@ -19,7 +21,7 @@ A plan file describes a night, too: one configuration, one run.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import date
 from pathlib import Path
@@ -34,6 +36,7 @@ from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
 from splitbrain.harness.campaigns.night.campaign import NightCase, NightConfiguration, find_combination
 from splitbrain.harness.judging.findings import list_installed_kinds
 from splitbrain.harness.plan import Plan, read_plan
+from splitbrain.harness.plan.plan import merge_fields
 from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.resolve import Test, resolve
 
@@ -56,7 +59,7 @@ class NightHunt(HuntOptions, frozen=True, forbid_unknown_fields=True, kw_only=Tr
     """A hunt with the fields of its `plan`. It keeps going, because a known finding must not hide a new one."""
 
     keep_going: bool = True
-    plan: dict[str, Any] = msgspec.field(default_factory=dict)
+    plan: dict[str, Any] | str = msgspec.field(default_factory=dict)
 
 
 class NightFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -65,14 +68,14 @@ class NightFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     configurations: tuple[dict[str, Any], ...] = ()
     runs: Annotated[int, msgspec.Meta(ge=1, le=SEEDS_A_NIGHT)] = 1
     faults: tuple[tuple[str, ...], ...] = ()
-    plan: dict[str, Any] = {}
+    plan: dict[str, Any] | str = {}
     hunts: tuple[NightHunt, ...] = ()
 
     def __post_init__(self) -> None:
         if not self.configurations and not self.hunts:
             raise ValueError("it has neither configurations nor hunts")
         for shared in (self.plan, *(hunt.plan for hunt in self.hunts)):
-            if "expect" in shared or "finds" in shared:
+            if isinstance(shared, dict) and ("expect" in shared or "finds" in shared):
                 raise ValueError("`expect` and `finds` belong to one of the [[configurations]], not to a plan")
 
 
@@ -117,6 +120,8 @@ def read_night(path: Path) -> NightFile:
     """
     try:
         fields = msgspec.toml.decode(path.read_bytes())
+        if "plans" in fields:
+            raise ValueError('give each plan file its own [[configurations]], with plan = "FILE"')
         if "configurations" in fields or "hunts" in fields:
             return msgspec.convert(fields, NightFile)
     except OSError as error:
@@ -124,27 +129,38 @@ def read_night(path: Path) -> NightFile:
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise PlanError(f"{path}: this does not describe a night: {error}.") from error
     read_plan(path)  # only to validate it
-    return NightFile(configurations=(fields,))
+    return NightFile(configurations=({"plan": str(path.absolute())},))
 
 
-def list_configurations(night: NightFile, seed: int) -> list[WrittenConfiguration]:
-    """Return each configuration under each set of faults. `seed` is their default seed.
+def list_configurations(
+    night: NightFile, seed: int, read_plan_file: Callable[[str], dict[str, Any]]
+) -> list[WrittenConfiguration]:
+    """Return each configuration under each set of faults.
+
+    A configuration's own fields override those of its `plan`, which override those of the night's `plan`.
+
+    Args:
+        seed: Their default seed.
+        read_plan_file: Returns the fields of a plan file that the night names.
 
     Raises:
-        PlanError: A field is invalid.
+        PlanError: A field is invalid, or a plan file cannot be read.
     """
+    shared = read_plan_file(night.plan) if isinstance(night.plan, str) else night.plan
     configurations = []
     for number, written in enumerate(night.configurations, 1):
         own_fields = dict(written)
         expect = own_fields.pop("expect", "may break")
         finds = own_fields.pop("finds", [])
-        mistake = _find_mistake(expect, finds)
+        plan = own_fields.pop("plan", {})
+        mistake = _find_mistake(expect, finds, plan)
         if mistake:
             raise PlanError(f"Configuration {number} of this night is invalid: {mistake}")
-        if not all(isinstance(part.get("options", {}), dict) for part in (night.plan, own_fields)):
+        own_fields = merge_fields(read_plan_file(plan) if isinstance(plan, str) else plan, own_fields)
+        if not all(isinstance(part.get("options", {}), dict) for part in (shared, own_fields)):
             raise PlanError('The options of a configuration must be a table, such as { replication = "quorum" }.')
-        options = {**night.plan.get("options", {}), **own_fields.get("options", {})}
-        fields = {"seed": seed, **night.plan, **own_fields, "options": options}
+        options = {**shared.get("options", {}), **own_fields.get("options", {})}
+        fields = {"seed": seed, **shared, **own_fields, "options": options}
         variants = [fields]
         if night.faults and "nemesis" not in own_fields:
             variants = [{**fields, "nemesis": faults} for faults in night.faults]
@@ -157,8 +173,10 @@ def list_configurations(night: NightFile, seed: int) -> list[WrittenConfiguratio
     return configurations
 
 
-def _find_mistake(expect: object, finds: object) -> str:
-    """Say what is wrong with the `expect` and the `finds` of a configuration; "" if nothing is."""
+def _find_mistake(expect: object, finds: object, plan: object) -> str:
+    """Say what is wrong with these three fields of a configuration; "" if nothing is."""
+    if not isinstance(plan, str | dict):
+        return f'`plan` must name one file, such as "plan.toml", not {plan!r}.'
     if expect not in get_args(Expect):
         return f'`expect` must be "holds", "shows" or "may break", not {expect!r}.'
     if not isinstance(finds, list) or not all(isinstance(name, str) for name in finds):

@@ -3,14 +3,25 @@
 Every container and network has a label that identifies its creator by boot id, pid namespace, pid and start time. The
 start time is needed because pids are reused.
 
-Limits: a process on another machine or in another namespace cannot be checked, so it counts as alive. So does every
-process on a machine without /proc.
+A process in a container of the same engine also names that container. When the container has ended, so has the process.
+
+Limits: any other process on another machine or in another namespace cannot be checked, so it counts as alive. So does
+every process on a machine without /proc.
 """
 
 from __future__ import annotations
 
+import functools
 import os
+import re
+from contextlib import suppress
 from pathlib import Path
+
+import docker.errors
+from docker import DockerClient
+
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.environments.docker.engine import connect
 
 PROC = Path("/proc")
 DEAD_STATES = ("Z", "X", "x")
@@ -20,16 +31,47 @@ START_TIME_FIELD = 19
 
 def identify_this_process() -> str:
     """The label value that identifies this process."""
-    return f"{_read_pid_scope()}/{os.getpid()}/{_read_start_time(os.getpid())}"
+    process = f"{_read_pid_scope()}/{os.getpid()}/{_read_start_time(os.getpid())}"
+    container = _find_own_container()
+    return f"{container}@{process}" if container else process
 
 
 def is_alive(owner: str) -> bool:
     """Whether the process that a label names is, or may be, running."""
-    scope, _, rest = owner.partition("/")
+    container, _, process = owner.rpartition("@")
+    if container:
+        with connect() as client:
+            if not _is_running(client, container):
+                return False
+    scope, _, rest = process.partition("/")
     pid, _, started = rest.partition("/")
     if not scope or scope != _read_pid_scope() or not pid.isdigit():
         return True
     return _read_start_time(int(pid)) == started
+
+
+@functools.cache
+def _find_own_container() -> str:
+    """The id of the container that this process runs in; "" if there is none, or if it belongs to another engine."""
+    try:
+        mounts = (PROC / "self/mountinfo").read_text(errors="replace")
+    except OSError:
+        return ""
+    # The engine mounts this file from the container's own folder.
+    mount = re.search(r"/([0-9a-f]{64})/hostname /etc/hostname ", mounts)
+    if mount is None:
+        return ""
+    with suppress(InfrastructureError), connect() as client:
+        if _is_running(client, mount[1]):
+            return mount[1]
+    return ""
+
+
+def _is_running(client: DockerClient, container: str) -> bool:
+    try:
+        return bool(client.api.inspect_container(container)["State"]["Running"])
+    except docker.errors.NotFound:
+        return False
 
 
 def _read_pid_scope() -> str:

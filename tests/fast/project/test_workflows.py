@@ -36,8 +36,8 @@ def read_steps(path: Path) -> list[dict[str, Any]]:
     return steps
 
 
-def test_both_workflows_are_there() -> None:
-    assert [path.name for path in WORKFLOWS] == ["ci.yml", "nightly.yml"]
+def test_all_workflows_are_there() -> None:
+    assert [path.name for path in WORKFLOWS] == ["ci.yml", "nightly.yml", "release.yml"]
 
 
 @pytest.mark.parametrize("path", WORKFLOWS + ACTIONS, ids=file_name)

@@ -9,6 +9,7 @@ from xml.etree import ElementTree
 import pytest
 
 from splitbrain.harness.cli import main
+from tests.support import ROOT
 
 Output = pytest.CaptureFixture[str]
 SHORT = ["--nodes", "3", "--time-limit", "0.3", "--quiet-period", "0", "--faults", "none", "--json"]
@@ -77,3 +78,12 @@ def test_a_store_is_shown_as_the_list_of_its_runs_or_as_its_page(capsys: Output)
     assert output_of(capsys, "show", "store", "--web") == "store/index.html\n"
     assert run.name in Path("store/index.html").read_text()
     assert main(["show", "store", "--format", "junit"]) == 254
+
+
+def test_a_history_file_is_shown_like_a_run_and_leaves_no_file(capsys: Output, tmp_path: Path) -> None:
+    file = str(ROOT / "examples" / "histories" / "stale-read.jsonl")
+    assert "VIOLATION" in output_of(capsys, "show", file)
+    assert json.loads(output_of(capsys, "show", file, "--format", "json"))["outcome"] == "violation"
+    assert "missed" in output_of(capsys, "show", file, "--format", "markdown")
+    assert "<failure" in output_of(capsys, "show", file, "--format", "junit")
+    assert not list(tmp_path.iterdir())

@@ -31,10 +31,13 @@ def test_check_writes_a_page_beside_its_verdict(tmp_path, capsys):
 @pytest.mark.parametrize(("content", "headline"), [(STALE.read_text(), "was missed"), (STRANGE, "could not decide")])
 def test_report_writes_the_page_of_a_history_file(content, headline, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("CI", "true")  # no browser
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     Path("mine.jsonl").write_text(content)
-    assert main(["show", "mine.jsonl"]) == 0
-    assert capsys.readouterr().out == "mine.html\n"
-    text = Path("mine.html").read_text(encoding="utf-8")
+    assert main(["show", "mine.jsonl", "--web"]) == 0
+    page = Path(capsys.readouterr().out.strip())
+    assert page.parent.parent == tmp_path
+    text = page.read_text(encoding="utf-8")
     assert f"{headline}</h1>" in text
     assert 'id="columns"' in text
 

@@ -10,8 +10,10 @@ import pytest
 from textual.events import Key
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.cli.show import load_run, make_viewer
+from splitbrain.harness.cli.check_page import check_file
+from splitbrain.harness.cli.show import load_run, make_history_viewer, make_viewer
 from splitbrain.reports.viewer.app import Viewer
+from tests.support import ROOT
 from tests.support.made_runs import result_of, stale_anomaly, stale_history, write_run
 
 
@@ -128,3 +130,10 @@ def test_a_run_without_a_history_says_so_and_survives_every_key(tmp_path: Path) 
 def test_without_a_terminal_the_runs_are_listed(store: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["show", str(store)]) == 0
     assert len(capsys.readouterr().out.splitlines()) == len(list(store.glob("*/2*/plan.json"))) > 0
+
+
+@pytest.mark.parametrize("name", ["stale-read.jsonl", "jepsen.edn"])
+def test_a_history_file_opens_in_the_viewer(name: str) -> None:
+    file = ROOT / "examples" / "histories" / name
+    operations, _ = press(make_history_viewer(file, check_file(file)), "3", "1 2 4 n l 5 6 7 1 enter")
+    assert "write" in operations

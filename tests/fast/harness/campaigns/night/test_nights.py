@@ -11,6 +11,7 @@ from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.campaigns.night.campaign import Night
 from splitbrain.harness.campaigns.night.file import SEEDS_A_NIGHT, first_seed, read_night
 from splitbrain.harness.campaigns.options import WHOLE, Shard
+from splitbrain.harness.cli import main
 from splitbrain.harness.cli.nightly import parse_configurations
 from tests.support import ROOT
 
@@ -86,9 +87,44 @@ def test_an_invalid_file_is_refused_with_the_reason(text: str, message: str, tmp
         list_plans(read_night(path), [], 1)
 
 
-@pytest.mark.parametrize(
-    "word", ["--dry", "--twice", "--runs=2", "--base-image=x", str(ROOT / "examples" / "all-faults.toml")]
-)
+@pytest.mark.parametrize("word", ["--twice", "--runs=2", "--base-image=x", str(ROOT / "examples" / "all-faults.toml")])
 def test_an_argument_that_a_night_cannot_honour_is_refused(word: str) -> None:
     with pytest.raises(UsageError, match="does not take"):
         list_plans(read_night(ROOT / "examples" / "nightly.toml"), [word], 1)
+
+
+def test_a_configuration_overrides_its_plan_file_which_overrides_the_shared_plan(tmp_path: Path) -> None:
+    (tmp_path / "mine.toml").write_text('nodes = 3\nrate = 7\noptions = { replication = "async", keys = 2 }\n')
+    (tmp_path / "night.toml").write_text(
+        "plan = { nodes = 5, rate = 1, time_limit_s = 4 }\n"
+        '[[configurations]]\nplan = "mine.toml"\nrate = 9\noptions = { keys = 4 }\n'
+    )
+    [written] = parse_configurations(read_night(tmp_path / "night.toml"), tmp_path, [], 1)
+    plan = written.resolve(1).case.plan
+    assert (plan.time_limit_s, plan.nodes, plan.rate) == (4, 3, 9)
+    assert (plan.options["replication"], plan.options["keys"]) == ("async", 4)
+
+
+def test_a_dry_night_lists_its_runs_and_hunts_and_starts_none(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
+    store = tmp_path / "store"
+    assert main(["nightly", str(ROOT / "examples" / "nightly-plans.toml"), "--dry", "--store", str(store)]) == 0
+    first, _, hunt = capsys.readouterr().out.splitlines()
+    assert first.startswith("1 run of 10 s: ")
+    assert hunt.startswith("a hunt of 2 rounds: ")
+    assert not store.exists()
+
+
+@pytest.mark.parametrize(
+    ("night", "message"),
+    [
+        ('[[configurations]]\nplan = "absent.toml"', "absent.toml: the plan cannot be read"),
+        ('[[hunts]]\nplan = "misspelt.toml"', "misspelt.toml: there is no field 'nodse'"),
+        ('[[configurations]]\nplan = ["misspelt.toml"]', "`plan` must name one file"),
+        ('plans = ["misspelt.toml"]', 'with plan = "FILE"'),
+    ],
+)
+def test_a_dry_night_refuses_mistakes(night: str, message: str, tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
+    (tmp_path / "misspelt.toml").write_text("nodse = 3")
+    (tmp_path / "night.toml").write_text(night)
+    assert main(["nightly", str(tmp_path / "night.toml"), "--dry"]) == 254
+    assert message in " ".join(capsys.readouterr().err.split())
