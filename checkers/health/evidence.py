@@ -51,9 +51,9 @@ from splitbrain.harness.history.final_answers import (
     served_side_by_side,
 )
 from splitbrain.harness.history.functions import CONSUMER_FUNCTIONS
-from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
+from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL, Op
 from splitbrain.harness.history.operations import INFO, NEVER, OK
-from splitbrain.harness.history.profile import learn_profile
+from splitbrain.harness.history.profile import INFERRED, learn_profile, list_sightings, read_shard_leaders
 from splitbrain.harness.history.servers import FILE, RUNNING, Limit, ServerExit, Servers
 from splitbrain.harness.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.harness.plan import Plan
@@ -166,8 +166,25 @@ class RecordedRun:
         return int(np.count_nonzero(overlaps))
 
     @cached_property
+    def sightings(self) -> list[Op]:
+        return list_sightings(self.history.fault_events)
+
+    @cached_property
+    def shard_count(self) -> int:
+        """How many nodes said that they lead side by side; 0 if there were never several."""
+        return max((len(read_shard_leaders(sighting)) for sighting in self.sightings), default=0)
+
+    @property
+    def is_leaderless(self) -> bool:
+        """Whether no node stood out, so that faults took turns."""
+        return bool(self.sightings) and self.sightings[-1].value.get("node") is None
+
+    @cached_property
     def changes_of_leader(self) -> int | None:
         """A lower bound, from what the system said of itself; None if it never named a leader."""
+        if self.shard_count:
+            shard_leaders = [read_shard_leaders(sighting).keys() for sighting in self.sightings]
+            return sum(len(earlier - later) for earlier, later in pairwise(shard_leaders))
         polled_leaders = () if self.servers is None else self.servers.leaders
         leader_count = max(len(polled_leaders), self.count_leaders("status", "log"))
         if not leader_count:
@@ -187,8 +204,7 @@ class RecordedRun:
 
     def count_leaders(self, *sources: str) -> int:
         """Count the `LEADER_SEEN` events with one of these sources, which are keys of `profile.KNOWN_BY`."""
-        values = [op.value for op in self.history.fault_events if op.f == LEADER_SEEN and isinstance(op.value, dict)]
-        return sum(value.get("known_by") in sources for value in values)
+        return sum(sighting.value.get("known_by") in sources for sighting in self.sightings)
 
     def find_marker(self, f: str) -> int | None:
         """Find the index of the controller's event `f`, such as FINAL_READS."""
@@ -516,6 +532,8 @@ def _need_several_nodes(run: RecordedRun) -> Iterator[Gap]:
     detail = f"Only {run.answering[0]} of the {plan.nodes} nodes ever answered."
     if not plan.nemesis:
         yield Gap(detail, is_tolerated=True)
+    elif run.shard_count:
+        yield Gap(detail, is_tolerated=True, caveat="the keys of only one shard were tested")
     elif run.only_leader_answers:
         yield Gap(detail, is_tolerated=True, caveat="no change of leader was tested")
     else:
@@ -539,7 +557,7 @@ def _describe_nodes(run: RecordedRun) -> str:
 
 def _count_inferred_changes(run: RecordedRun) -> int:
     """Count the changes of leader that the harness inferred, as opposed to those that the system reported."""
-    return max(0, run.count_leaders("traffic", "answers") - 1)
+    return max(0, run.count_leaders(*INFERRED) - 1)
 
 
 def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
@@ -547,16 +565,32 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
         return
     if run.changes_of_leader or _count_inferred_changes(run):
         return
+    if run.is_leaderless and run.plan.options.get("leader_command"):
+        return
     if run.changes_of_leader is None and run.faults and run.plan.system == "own":
         yield Gap("No change of leader was seen: the leader is unknown (--leader-command).", is_tolerated=True)
     else:
         yield Gap("No change of leader was seen.", is_tolerated=True)
 
 
+def _count_hit_shards(run: RecordedRun) -> int:
+    """Count the shards whose leader was among the nodes of a fault that took effect."""
+    shards = set()
+    for fault in run.faults:
+        earlier = [sighting for sighting in run.sightings if sighting.index < fault.start_index]
+        if earlier and fault.had_effect:
+            shards |= {shard for node, shard in read_shard_leaders(earlier[-1]).items() if node in fault.nodes}
+    return min(len(shards), run.shard_count)  # a shard gets a new number if it is unclear whom its leader replaced
+
+
 def _describe_leaders(run: RecordedRun) -> str:
     sentences = []
     inferred = _count_inferred_changes(run)
-    if run.changes_of_leader:
+    if run.shard_count:
+        sentences.append(f"Faults hit the leaders of {_count_hit_shards(run)} of {run.shard_count} shards.")
+    if run.changes_of_leader and run.shard_count:
+        sentences.append(f"A leader changed at least {format_times(run.changes_of_leader)}.")
+    elif run.changes_of_leader:
         sentences.append(f"The leader changed at least {format_times(run.changes_of_leader)}.")
     elif inferred:
         sentences.append(f"The leader probably changed {format_times(inferred)}.")

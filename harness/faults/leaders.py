@@ -8,7 +8,9 @@ It uses the first of these sources that works:
     answers   the only node that acknowledges writes
     turns     no leader can be seen, so faults target each node in turn
 
-Each change is an event of the history (`LEADER_SEEN`).
+Each change is an event of the history (`LEADER_SEEN`). Only a status can show several leaders (`shards.py`). Nothing
+is inferred where the history speaks against a single leader: where nodes take writes side by side, each for its own
+keys, or where the guess keeps changing without a fault.
 
 >>> star = {("n2", "n1"): Traffic(40, 9000), ("n1", "n2"): Traffic(40, 3000), ("n2", "n3"): Traffic(40, 9000)}
 >>> find_hubs(star)
@@ -24,12 +26,15 @@ import re
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Set
 from contextlib import asynccontextmanager, suppress
-from typing import Final
+from dataclasses import replace
+from typing import Any, Final
 
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.faults.shards import Shards
 from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.history.functions import may_write
-from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op, encode_canonical
+from splitbrain.harness.history.profile import INFERRED
 from splitbrain.harness.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFilters, Traffic
 from splitbrain.harness.verdicts.fault_facts import find_facts
 
@@ -52,10 +57,14 @@ CLEAR_RATIO: Final = 1.3
 """If a pair has exchanged so many packets, and one sends this many times as many bytes as the other, that one leads."""
 HUB_SHARE: Final = 0.85
 """A leader takes part in all packets, apart from some gossip. In a mesh of three, each node has two thirds."""
+PARTNER_SHARE: Final = 0.25
+"""A follower has at least this share of the packets of the busiest one. A node with fewer only gossips."""
 WRITES_MIN: Final = 5
 """How many writes in a row one node must acknowledge to count as the leader."""
 ANSWERS_S: Final = 1.0
 """How long to rely on traffic alone at first. It is better evidence than answers, as a client may ask only one node."""
+CALM_CHANGES_MAX: Final = 2
+"""An inferred leader that changes more often between two faults is only the node that clients happen to ask."""
 NO_TRAFFIC: Final = Traffic(packets=0, bytes=0)
 
 
@@ -67,7 +76,7 @@ class Leaders:
         elected: A regular expression for the log line of a new leader; "" to ignore the logs.
 
     Attributes:
-        leader: The node that was last seen to lead.
+        leader: The node that was last seen to lead; of several, the newest.
         known_by: The source of that knowledge (see the module docstring); "" until something is known.
     """
 
@@ -80,6 +89,9 @@ class Leaders:
         self._logged_leader: str | None = None
         self._announce: Callable[[Op], None] | None = None  # set while `follow` is active
         self._latest: ClusterStatus | None = None  # the result of the last poll
+        self._shards = Shards()
+        self._announced_shards: dict[str, int] = {}  # leader → its shard
+        self._hit: dict[str, Set[str]] = {}  # fault → its nodes
 
         # For inferring the leader.
         self._samples: deque[tuple[float, Links]] = deque()  # (time, total traffic so far), oldest first
@@ -87,6 +99,8 @@ class Leaders:
         self._silenced: dict[str, Set[str]] = {}  # fault → the nodes that it has killed or paused
         self._fault_changes = 0  # how often a fault has been injected or lifted
         self._expects_leader = True  # at the start and after a fault, until a new leader is seen
+        self._owners = KeyOwners()  # since the last fault ended
+        self._calm_changes = 0  # of the inferred leader, since then
 
         if elected and isinstance(cluster, ObservesNodes):
             cluster.listen(self._read_log)
@@ -95,14 +109,14 @@ class Leaders:
         """Return the result of the last poll, without waiting. If nothing polls, ask the system."""
         if self.known_by == "turns":
             return ClusterStatus(None, is_known=False)
-        return self._latest or await self._ask()
+        return self._latest or await self._ask_nodes()
 
     @asynccontextmanager
     async def follow(self, announce: Callable[[Op], None], *, is_optional: bool = False) -> AsyncIterator[None]:
         """Call `announce` with an event for each new leader while the block runs.
 
         Args:
-            is_optional: Do nothing if the system can be asked who leads.
+            is_optional: Do nothing if the system can be asked who leads, and has only one leader.
         """
         polling = None
         if self._logged_leader is not None:
@@ -110,14 +124,14 @@ class Leaders:
             self._announce = announce
             self._note(self._logged_leader, "log")
         else:
-            first = await self._ask()
-            can_ask = first.is_known
+            first = await self._ask_nodes()
+            can_ask = first.is_known or self._shards.all_lead
             if not can_ask:
                 await self._measure_traffic()  # this installs the counters, which must not race with a cut
-            if not (can_ask and is_optional):
+            if first.shards or not (can_ask and is_optional):
                 self._announce = announce
-                self._latest = ClusterStatus(first.leader)
-                self._note(first.leader, "status")
+                self._latest = ClusterStatus(first.leader, shards=first.shards)
+                self._note_status(first)
                 polling = asyncio.create_task(self._poll(can_ask=can_ask), name="follow the leader")
         try:
             yield
@@ -135,28 +149,68 @@ class Leaders:
             return
         if may_write(op):
             self._acknowledgers.append(op.node)
+            if not self._hit and self.known_by in ("", *INFERRED):
+                self._owners.note_write(op)
         elif op.process == NEMESIS and isinstance(op.value, dict):
             self._fault_changes += 1
             if op.f.startswith("start-"):
                 self._expects_leader = True
+                self._hit[op.value.get("fault", "")] = set(op.value.get("nodes", ()))
+            else:
+                self._hit.pop(op.value.get("fault", ""), None)
             # What was measured before this fault began or ended says nothing about the leader after it.
             self._samples.clear()
             self._acknowledgers.clear()
+            self._owners = KeyOwners()
+            self._calm_changes = 0
             if op.f.startswith("start-") and find_facts(op.f.removeprefix("start-")).silences:
                 self._silenced[op.value["fault"]] = set(op.value["nodes"])
             else:
                 self._silenced.pop(op.value.get("fault", ""), None)
 
+    async def _ask_nodes(self) -> ClusterStatus:
+        """Ask the system. If each node answers for itself, tell shards from leaders that were replaced."""
+        status = await self._ask()
+        if not status.answers and len(self._shards.leaders) < 2:
+            return status
+        hit = {node for nodes in self._hit.values() for node in nodes}
+        is_calm = self._announce is not None and not self._fault_changes  # faults are seen only while following
+        self._shards.update(status.answers, hit, is_calm=is_calm)
+        if self._shards.all_lead:
+            return ClusterStatus(None, is_known=False)
+        shards = self._shards.describe()
+        newest_leader = shards[-1].leader if shards else None
+        if len(shards) < 2:
+            return replace(status, leader=status.leader or newest_leader)
+        return replace(status, leader=newest_leader, claimants=frozenset(self._shards.replaced), shards=shards)
+
+    def _note_status(self, status: ClusterStatus) -> None:
+        if self._shards.all_lead:
+            self._note(None, "turns")
+            return
+        if not status.shards:
+            self._note(status.leader, "status")
+            return
+        leaders = {node: shard for shard, node in self._shards.leaders.items()}
+        newcomers = [node for node in leaders if node not in self._announced_shards]
+        if newcomers:
+            self._announced_shards = leaders
+            self._record({"node": newcomers[-1], "known_by": "status", "leaders": leaders})
+
     def _note(self, leader: str | None, known_by: str) -> None:
         """Announce a new leader, or that faults take turns from now on. `leader` is None if none was seen."""
         is_new_leader = leader is not None and leader != self.leader
         begins_turns = known_by == "turns" and self.known_by != "turns"
-        if self._announce is None or not (is_new_leader or begins_turns):
+        if is_new_leader or begins_turns:
+            self._record({"node": leader, "known_by": known_by})
+
+    def _record(self, value: dict[str, Any]) -> None:
+        if self._announce is None:
             return
-        self.leader = leader
-        self.known_by = known_by
+        self.leader = value["node"]
+        self.known_by = value["known_by"]
         self._expects_leader = False
-        self._announce(Op(process=NEMESIS, type="info", f=LEADER_SEEN, value={"node": leader, "known_by": known_by}))
+        self._announce(Op(process=NEMESIS, type="info", f=LEADER_SEEN, value=value))
 
     def _read_log(self, node: str, event: str, text: str) -> None:
         if event == "log" and re.search(self._election_pattern, text):
@@ -170,15 +224,15 @@ class Leaders:
             asked_s = loop.time()
             with suppress(InfrastructureError):  # a node that cannot be reached is reported by the fault that needs it
                 if can_ask:
-                    self._latest = await self._ask()
-                    self._note(self._latest.leader, "status")
+                    self._latest = await self._ask_nodes()
+                    self._note_status(self._latest)
                 else:
                     await self._infer(may_use_answers=asked_s - began_s >= ANSWERS_S)
                     self._latest = ClusterStatus(self.leader)
             if self.leader is None and loop.time() - began_s >= LEARN_S:
                 self._note(None, "turns")
-                if not can_ask:
-                    return  # under faults, a system without a leader would seem to have one
+            if self.known_by == "turns" and not can_ask:
+                return  # under faults, a system without a leader would seem to have one
             pause_s = POLL_S if can_ask or self._expects_leader else CALM_POLL_S
             # Poll less often if polling is slow, so that it does not starve the servers.
             poll_took_s = loop.time() - asked_s
@@ -186,14 +240,33 @@ class Leaders:
 
     async def _infer(self, *, may_use_answers: bool) -> None:
         """Guess the leader from traffic or from answers. Once one of the two has shown a leader, use only that."""
+        if self._owners.are_apart or self._calm_changes > CALM_CHANGES_MAX:
+            self._note(None, "turns")
+            return
+        earlier_guess = self.leader
         only_writer = None
         if len(self._acknowledgers) == WRITES_MIN and len(set(self._acknowledgers)) == 1:
             only_writer = self._acknowledgers[0]
         if self.known_by != "answers":
             links = await self._measure_traffic()
-            self._note(choose_hub(links, self.leader, only_writer), "traffic")
-        if self.known_by != "traffic" and may_use_answers:
+            hub = choose_hub(links, self.leader, only_writer)
+            if self.leader is not None or self._reaches_most_nodes(hub, links):
+                self._note(hub, "traffic")
+        stands_out = self.leader is not None or len(self._owners.nodes) < 2
+        if self.known_by != "traffic" and may_use_answers and stands_out:
             self._note(only_writer, "answers")
+        if earlier_guess not in (None, self.leader) and not self._hit:
+            self._calm_changes += 1
+
+    def _reaches_most_nodes(self, hub: str | None, links: Links) -> bool:
+        """Whether a hub and the nodes that it is busy with are a majority. The leader of one shard has fewer."""
+        packets: Counter[str] = Counter()
+        for link, traffic in links.items():
+            if hub in link:
+                packets.update({node: traffic.packets for node in link if node != hub})
+        busiest = max(packets.values(), default=0)
+        partners = [node for node, count in packets.items() if count and count >= PARTNER_SHARE * busiest]
+        return 2 * (1 + len(partners)) > len(self._cluster.nodes)
 
     async def _measure_traffic(self) -> Links:
         """Return the latest traffic between running servers that is enough to judge by; {} if there is too little."""
@@ -223,6 +296,38 @@ class Leaders:
             if sum(traffic.packets for traffic in links.values()) >= PACKETS_MIN:
                 return links
         return {}
+
+
+class KeyOwners:
+    """Notes which nodes acknowledge the writes of each key.
+
+    Attributes:
+        nodes: All that have acknowledged a write.
+    """
+
+    def __init__(self) -> None:
+        self.nodes: set[str] = set()
+        self._first_writes: dict[bytes, Op] = {}  # by key
+        self._owners: list[str] = []  # the node of each write that went where another client's had gone; no repeats
+        self._is_shared = False
+
+    @property
+    def are_apart(self) -> bool:
+        """Whether several nodes take writes side by side, and each key has its own node, whichever client writes."""
+        has_returned = len(self._owners) > len(set(self._owners))  # n1, n2 may be an election; n1, n2, n1 is none
+        return has_returned and not self._is_shared
+
+    def note_write(self, write: Op) -> None:
+        if write.node is None:
+            return
+        self.nodes.add(write.node)
+        if write.key is None or self._is_shared or self.are_apart:
+            return
+        first = self._first_writes.setdefault(encode_canonical(write.key), write)
+        if first.node != write.node:
+            self._is_shared = True
+        elif first.process != write.process and self._owners[-1:] != [write.node]:
+            self._owners.append(write.node)
 
 
 def _subtract(totals: Links, earlier: Links, silenced: Set[str]) -> Links:

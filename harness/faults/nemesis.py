@@ -6,6 +6,8 @@ Each fault has a runner with a random stream of its own, so what one of them dra
 from __future__ import annotations
 
 import asyncio
+import dataclasses
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
@@ -20,7 +22,7 @@ from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import NO_ROLES, VOTER, ClusterView, needs_leader, resolve_cuts
-from splitbrain.harness.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, ClusterStatus
+from splitbrain.harness.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, ClusterStatus, Shard
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -74,6 +76,8 @@ class FaultNemesis:
         self._leader: str | None = None
         self._old_leader: str | None = None
         self._stand_in_index = -1
+        self._shard_of_episode: dict[str, int] = {}
+        self._leader_hits: Counter[int] = Counter()  # by shard
         if isinstance(cluster.disks, TearsWrites) and any(find_fault(fault.kind).loses_unsynced for fault in faults):
             cluster.disks.watch_names()  # only now: the set-up stands for an installation that was made long ago
 
@@ -186,9 +190,16 @@ class FaultNemesis:
         lifted_ago_s = None
         if self._last_lifted_s is not None:
             lifted_ago_s = asyncio.get_running_loop().time() - self._last_lifted_s
-        leader = self._choose_leader(runner, cluster_status, others)
-        self._note_leader(leader)
-        roles = self._find_roles(leader, cluster_status.lease_holder, others)
+        if cluster_status.shards:
+            shard = self._choose_shard(planned, cluster_status.shards)
+            cluster_status = dataclasses.replace(cluster_status, leader=shard.leader)
+            leader = shard.leader
+            self._old_leader = shard.old_leader
+            roles = self._find_roles_in_shard(shard, cluster_status, others)
+        else:
+            leader = self._choose_leader(runner, cluster_status, others)
+            self._note_leader(leader)
+            roles = self._find_roles(self._list_others(leader), cluster_status.lease_holder, others)
         view = _build_view(self._cluster, others, leader=leader, roles=roles, taken=_nodes_hit_by(rivals))
         if has_exact_cuts:
             rival = _find_rival_on_same_link(runner, rivals, view)
@@ -210,6 +221,9 @@ class FaultNemesis:
 
         if not cluster_status.is_known:
             return completion
+        self._leader_hits.update(
+            shard.number for shard in cluster_status.shards if shard.leader in completion.value["nodes"]
+        )
         roles_hit = [cluster_status.role(node, roles.get(OLD_LEADER)) for node in completion.value["nodes"]]
         value = {**completion.value, "roles": roles_hit, "phase": cluster_status.phase(lifted_ago_s)}
         return replace(completion, value=value)
@@ -252,18 +266,43 @@ class FaultNemesis:
         nodes = self._cluster.nodes
         return nodes[self._stand_in_index % len(nodes)]
 
+    def _choose_shard(self, fault: PlannedFault, shards: Sequence[Shard]) -> Shard:
+        """Choose the shard whose leader was hit least often. All faults of an episode aim at the same one."""
+        for shard in shards:
+            if shard.number == self._shard_of_episode.get(fault.episode):
+                return shard
+        # Short runs would all begin with the same shard, if the fault's seed did not decide among equals.
+        shuffled = sorted(shards, key=lambda shard: shard.number)
+        Streams(fault.draw).stream("shards").shuffle(shuffled)
+        chosen = min(shuffled, key=lambda shard: (shard.leader is None, self._leader_hits[shard.number]))
+        if fault.episode:
+            self._shard_of_episode[fault.episode] = chosen.number
+        return chosen
+
+    def _find_roles_in_shard(
+        self, shard: Shard, cluster_status: ClusterStatus, others: Sequence[FaultRunner]
+    ) -> Mapping[str, str]:
+        """Like `_find_roles`. The followers are the nodes that lead no shard, those of this shard first."""
+        followers = [node for node in self._cluster.nodes if cluster_status.role(node) != LEADER]
+        followers.sort(key=lambda node: node not in shard.members)
+        numbered = {f"follower-{number}": node for number, node in enumerate(followers, 1)}
+        return {**self._find_roles(followers, cluster_status.lease_holder, others), **numbered}
+
+    def _list_others(self, leader: str | None) -> list[str]:
+        return [node for node in self._cluster.nodes if node != leader]
+
     def _note_leader(self, leader: str | None) -> None:
         if leader is not None and leader != self._leader:
             self._old_leader = self._leader
             self._leader = leader
 
     def _find_roles(
-        self, leader: str | None, lease_holder: str | None, others: Sequence[FaultRunner]
+        self, followers: Sequence[str], lease_holder: str | None, others: Sequence[FaultRunner]
     ) -> Mapping[str, str]:
         """Return the node of each role other than leader. A role that no node has is left out."""
         # A node with slow links or a wrong clock still votes.
         hit_nodes = _nodes_hit_by(other for other in others if other.kind.holds or not other.kind.is_condition)
-        healthy_followers = [node for node in self._cluster.nodes if node != leader and node not in hit_nodes]
+        healthy_followers = [node for node in followers if node not in hit_nodes]
         roles = {
             OLD_LEADER: self._old_leader,
             VOTER: healthy_followers[0] if healthy_followers else None,

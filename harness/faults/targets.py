@@ -31,7 +31,8 @@ class ClusterView:
         leader: The current leader; None if there is none, or if it does not matter.
         held: Nodes whose process another fault has stopped. A second fault there could be neither proven nor lifted.
         offline: Nodes without power. No traffic to or from them arrives, whether or not the link is cut.
-        roles: The node of each other known role, such as "old-leader".
+        roles: The node of each other known role, such as "old-leader". Where several nodes lead, it also has
+            "follower-1" and so on, because cluster order does not tell them.
         taken: Nodes that are hit by another fault with the same `FaultKind.slot`.
     """
 
@@ -122,9 +123,14 @@ def _find_node(name: str, nodes: Sequence[str], view: ClusterView) -> str | None
     match = FOLLOWER.fullmatch(name)
     if match is None or view.leader is None:
         return None
-    followers = [node for node in nodes if node != view.leader]
+    followers = _list_followers(nodes, view.leader, view.roles)
     number = int(match[1])
     return followers[number - 1] if number <= len(followers) else None
+
+
+def _list_followers(nodes: Sequence[str], leader: str | None, roles: Mapping[str, str]) -> list[str]:
+    named = [node for role, node in roles.items() if FOLLOWER.fullmatch(role)]
+    return named or [node for node in nodes if node != leader]
 
 
 def resolve(
@@ -160,7 +166,7 @@ def resolve(
         case "majority":
             chosen = random.sample(nodes, count // 2 + 1)
         case "followers":
-            chosen = tuple(node for node in nodes if node != leader)
+            chosen = _list_followers(nodes, leader, roles)
         case "all":
             chosen = nodes
         case "random":

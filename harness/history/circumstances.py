@@ -21,8 +21,8 @@ their own `System.cluster_status` have the phase "catching up".
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
 from itertools import product
 from typing import Final
 
@@ -47,6 +47,22 @@ Circumstance = tuple[str, str, str]
 
 
 @dataclass(frozen=True)
+class Shard:
+    """A part of the data that has a leader of its own.
+
+    Attributes:
+        number: It stays the same when the leader changes.
+        leader, old_leader: Who leads it now, and who did before; None if nobody does, or did.
+        members: The nodes that are known to belong to it.
+    """
+
+    number: int
+    leader: str | None
+    old_leader: str | None = None
+    members: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True)
 class ClusterStatus:
     """The state of a cluster, as its nodes report it.
 
@@ -56,6 +72,10 @@ class ClusterStatus:
         catching_up: Nodes that lack entries which others have had for a while, and are receiving them.
         is_known: False if the nodes cannot be asked. Faults then record neither roles nor a phase.
         lease_holder: The second leader of a system that `has_lease`; None if nobody is known to hold the lease.
+        answers: For a system that may have several leaders: by each node that answered, the leader that it names. That
+            is itself if it leads, and "" if it says only that it does not.
+        shards: Empty unless several nodes lead side by side. `faults/leaders.py` derives them from `answers`, and
+            `leader` is then that of one shard.
     """
 
     leader: str | None
@@ -63,10 +83,22 @@ class ClusterStatus:
     catching_up: frozenset[str] = frozenset()
     is_known: bool = True
     lease_holder: str | None = None
+    answers: Mapping[str, str] = field(default_factory=dict)
+    shards: tuple[Shard, ...] = ()
+
+    @classmethod
+    def from_answers(cls, answers: Mapping[str, str], node_count: int) -> ClusterStatus:
+        """Take the node that most answers name for the leader. If several say that they lead, it needs a majority."""
+        votes = Counter(leader for leader in answers.values() if leader)
+        leader = max(votes, key=votes.__getitem__, default=None)
+        claim_count = sum(node == named for node, named in answers.items())
+        if leader is not None and claim_count > 1 and 2 * votes[leader] <= node_count:
+            leader = None
+        return cls(leader, answers=answers)
 
     def role(self, node: str, led_before: str | None = None) -> str:
         """Return a node's role; `led_before` is the previous leader."""
-        if node == self.leader:
+        if node == self.leader or any(node == shard.leader for shard in self.shards):
             return LEADER
         if node in self.claimants or node == led_before:
             return OLD_LEADER

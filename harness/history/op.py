@@ -37,7 +37,11 @@ FINAL_READS: Final = "final-reads"
 READS_CUT: Final = "final-reads-cut"
 """The `f` of the event that says that the time for the final reads ran out. Its value says what was left out."""
 LEADER_SEEN: Final = "leader"
-"""The `f` of the event that names a new leader: `{"node": "n2", "known_by": "traffic"}` (`faults/leaders.py`)."""
+"""The `f` of the event that names a new leader: `{"node": "n2", "known_by": "traffic"}` (`faults/leaders.py`).
+
+If several nodes lead, "leaders" has them all, each with the number of its shard: `{"n2": 1, "n3": 2}`. If "node" is
+null, no node stands out, and leaders that were inferred before were a mistake.
+"""
 NOT_WELL: Final = "not-well"
 """The `f` of the event that says the system did not recover before the final reads. Its value is the reason."""
 

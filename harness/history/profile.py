@@ -28,6 +28,8 @@ KNOWN_BY: Final = {
     "answers": "The leader was inferred from which node acknowledges writes.",
     "turns": "No leader could be seen, so faults targeted each node in turn.",
 }
+INFERRED: Final = ("traffic", "answers")
+"""The keys of `KNOWN_BY` that are guesses."""
 
 
 class Profile(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,10 +75,30 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         return " ".join(sentences)
 
 
+def list_sightings(events: Iterable[Op]) -> list[Op]:
+    """List the events that say who leads, without the guesses that were taken back."""
+    sightings: list[Op] = []
+    for op in events:
+        if op.process != NEMESIS or op.f != LEADER_SEEN or not isinstance(op.value, dict):
+            continue
+        if op.value.get("node") is None:
+            sightings = [earlier for earlier in sightings if earlier.value.get("known_by") not in INFERRED]
+        sightings.append(op)
+    return sightings
+
+
+def read_shard_leaders(sighting: Op) -> dict[str, int]:
+    """Return the shard of each node that leads, according to one event; {} if there is only one leader."""
+    leaders = sighting.value.get("leaders")
+    if not isinstance(leaders, dict):
+        return {}
+    return {node: shard for node, shard in leaders.items() if isinstance(shard, int)}
+
+
 def learn_profile(events: Sequence[Op]) -> Profile:
     """Measure a system in the whole history of a run."""
     windows = fault_windows(events)
-    sightings = [op for op in events if op.process == NEMESIS and op.f == LEADER_SEEN and isinstance(op.value, dict)]
+    sightings = list_sightings(events)
     leader_known_by = ""
     if sightings:
         leader_known_by = str(sightings[-1].value.get("known_by", ""))

@@ -61,12 +61,14 @@ class Status:
         term: The generation of the leader that it knows. Of two leaders, the one with the higher term is the real one.
         missing: What keeps the node from serving, in a few words; "" if nothing does.
         version: The version of the running server.
+        follows: The name of the node that it replicates; "" if it does not say. Among shards, this tells its own.
     """
 
     leads: bool
     term: int = 0
     missing: str = ""
     version: str = ""
+    follows: str = ""
 
 
 @dataclass(frozen=True)

@@ -112,6 +112,7 @@ class System:
         applies_in_order: Whether every replica applies all writes in one order. Then a replica that shows a later write
             and lacks an earlier one is wrong at once. Otherwise an audit waits for a repair.
         disk_mib: The space that a new node needs, if that is much. A hunt then gives it no small disk of its own.
+        has_shards: Whether several nodes may lead side by side, each a part of the data. Faults then aim at each.
         has_lease: Whether it has a second leader, which holds a lease and may be on another node. `cluster_status` then
             names that node, for the target "lease-holder".
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
@@ -155,6 +156,7 @@ class System:
     only_leader_answers: bool = False
     applies_in_order: bool = False
     disk_mib: int = 0
+    has_shards: bool = False
     has_lease: bool = False
     events: Mapping[str, str] = EMPTY
     kept_folders: Sequence[str] = ()
@@ -422,7 +424,7 @@ class System:
         leaders = [name for name, status in statuses.items() if status.leads]
         if not leaders:
             return "no node leads"
-        if len(leaders) > 1:
+        if len(leaders) > 1 and not self.has_shards:
             return f"{' and '.join(leaders)} lead"
         return ""
 
@@ -438,6 +440,12 @@ class System:
 
     def find_leaders(self, statuses: Mapping[str, Status]) -> ClusterStatus:
         """Find the leader: of the nodes that claim to lead, the one with the highest term. `statuses` are by node."""
+        if self.has_shards:
+            answers = {}
+            for name, status in statuses.items():
+                if status.leads or status.follows or not status.missing:
+                    answers[name] = name if status.leads else status.follows
+            return ClusterStatus.from_answers(answers, len(statuses))
         claims = sorted((status.term, name) for name, status in statuses.items() if status.leads)
         if not claims:
             return ClusterStatus(None)

@@ -1,6 +1,6 @@
 """A server in any language: `splitbrain run --server "node server.js --port {port}" --client "node client.js"`.
 
-In the commands `{node}`, `{host}`, `{port}`, `{peers}` and `{data}` are filled in. `--server` runs on the node. The
+`placeholders.py` lists what is filled in, such as `{host}` and `{port}`. `--server` runs on the node. The
 init, the ready and the leader command run on this machine, which reaches every node. `choices.py` explains
 `{choose:20,5000}`.
 """
@@ -10,11 +10,12 @@ from __future__ import annotations
 import asyncio
 import copy
 import re
-import shlex
 import signal
 import subprocess
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from itertools import cycle
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, Self
@@ -24,20 +25,38 @@ from splitbrain.harness.base.errors import InfrastructureError, PlanError, Setup
 from splitbrain.harness.history.circumstances import ClusterStatus
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.lifecycle import NORMAL_EXITS
-from splitbrain.harness.interfaces.product_protocol import Members, Node, Start, is_listening
+from splitbrain.harness.interfaces.product_protocol import Address, Members, Node, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Option
-from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.interfaces.system import POLL_S, System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.products.choices import insert_values
 from splitbrain.harness.products.client_programs import format_address
-from splitbrain.harness.products.placeholders import PLACEHOLDER, refuse_typos
+from splitbrain.harness.products.placeholders import (
+    fill_placeholders,
+    list_port_names,
+    refuse_typos,
+    refuse_unknown_ports,
+    treats_first_apart,
+)
 
 Addresses = Mapping[str, tuple[str, int]]
 DEFAULT_PORT: Final = 7000
+PORT_MAX: Final = 65535
 LEADER_COMMAND_S: Final = 3.0
+STRAGGLER_S: Final = 0.5
+"""Once most nodes have answered the leader command, the others get this long. A paused node would take seconds."""
+NO_LEADER: Final = "none"
+"""The leader command of a system in which no node stands out."""
+ROLE: Final = re.compile(r"""\W*(?:(?:role|mode|state|(?:is.?)?leader)\W*[:=]\W*)?([a-z]+)\W*""", re.IGNORECASE)
+"""Matches an output such as `yes`, `role:master` or `{"isLeader": true}`."""
+LEADING: Final = ("yes", "true", "t", "leader", "master", "primary")
+FOLLOWING: Final = ("no", "false", "f", "follower", "candidate", "replica", "slave", "secondary", "standby")
 READY_COMMAND_S: Final = 10.0
 INIT_COMMAND_S: Final = 30.0
+"""A longer `--start-limit` extends these two."""
+FIRST_NODE_S: Final = 10.0
+"""How long the other nodes wait for a first node that starts differently, if that does not listen."""
 INIT_LINES: Final = 5
 """How many lines of a failed init command are quoted."""
 COMMAND_OPTIONS: Final = ("server", "upgrade_server", "init_command", "ready_command", "leader_command")
@@ -57,10 +76,29 @@ def fill_in(command: str, node: str, addresses: Addresses, data: str = "") -> st
     >>> fill_in("serve {port} {peers}", "n1", {"n1": ("10.0.0.1", 80), "n2": ("10.0.0.2", 80)})
     'serve 80 n1=10.0.0.1:80,n2=10.0.0.2:80'
     """
-    host, port = addresses[node]
-    peers = ",".join(f"{name}={format_address(*address)}" for name, address in addresses.items())
-    values = {"node": node, "host": host, "port": str(port), "peers": peers, "data": data}
-    return PLACEHOLDER.sub(lambda match: shlex.quote(values[match[1]]), insert_values(command))
+    nodes = [Address(name, host, {"client": port}, data) for name, (host, port) in addresses.items()]
+    members = Members(tuple(nodes))
+    return _fill_in_for(command, members[node], members)
+
+
+def _fill_in_for(command: str, node: Node, members: Members) -> str:
+    return fill_placeholders(insert_values(command), node, members.nodes)
+
+
+def read_answer(output: str, node: str, names: Mapping[str, Sequence[str]]) -> str | None:
+    """Return the leader that a node's leader command names; "" if it only says "not I", and None if it says neither.
+
+    >>> read_answer("role:master", "n2", {}), read_answer("no", "n2", {}), read_answer("no leader", "n2", {})
+    ('n2', '', None)
+    """
+    role = ROLE.fullmatch(output)
+    word = role[1].lower() if role else ""
+    named_node = find_named_node(output, names)
+    if named_node is None and word in LEADING:
+        return node
+    if named_node is None and word in FOLLOWING:
+        return ""
+    return named_node
 
 
 def find_named_node(output: str, names: Mapping[str, Sequence[str]]) -> str | None:
@@ -96,10 +134,10 @@ class OwnServer(System):
         Option("server", "", "command that starts a node: fills in {node} {host} {port} {peers} {data}"),
         Option("upgrade_server", "", "command of the next version, which replaces node after node during the run"),
         Option("server_files", "", "files and folders that the server needs, copied to each node (docker, ssh)"),
-        Option("server_port", 0, "port of each server (0: 7000, or on compose the lowest exposed port)", most=65535),
+        Option("server_port", 0, "port of each server (0: 7000, or on compose the lowest exposed port)", most=PORT_MAX),
         Option("init_command", "", "forms the cluster: runs once, when every port is open; placeholders as for n1"),
         Option("ready_command", "", "succeeds once a node is ready; empty: when its port is open"),
-        Option("leader_command", "", "prints the name or the address of the leader; empty: it is inferred"),
+        Option("leader_command", "", "prints the leader's name or address, or yes or no for its node; none: no leader"),
         Option("only_leader_answers", False, "whether clients are served by the leader alone"),
         NORMAL_EXITS,
     )
@@ -123,12 +161,14 @@ class OwnServer(System):
         needs_image = any(option.name == "image" for option in environment.options)
         if needs_image and not settings.get("image"):
             raise PlanError("Say which image your server runs in: --image IMAGE, such as python:3.12.")
+        ports = _number_ports(int(settings["server_port"]) or DEFAULT_PORT, settings)
         for name in COMMAND_OPTIONS:
             refuse_typos(format_flag(name), settings[name])
+            refuse_unknown_ports(format_flag(name), insert_values(settings[name]), ports)
 
         system = copy.copy(self)
         system.settings = settings
-        system.ports = {"client": int(settings["server_port"]) or DEFAULT_PORT}
+        system.ports = ports
         system.only_leader_answers = bool(settings["only_leader_answers"])
         # Outside a container, a server that is not given our folder may have one of its own.
         system.may_hold_old_data = not needs_image and "{data}" not in insert_values(settings["server"])
@@ -139,9 +179,12 @@ class OwnServer(System):
 
     # ── starting servers ─────────────────────────────────────────────────────────────────────────────────────────────
 
-    def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Start:
+    async def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Start:
         """On this machine, the server runs in the current folder. Elsewhere it runs among its files, if it has any."""
-        command = ["sh", "-c", fill_in(options["server"], node.name, _collect_addresses(cluster), node.data)]
+        first = cluster.nodes[0]
+        if treats_first_apart(options["server"]) and node.name != first.name and not cluster.formed:
+            await _wait_until_listening(first)  # a server may give up if the node that it is to join is not there
+        command = ["sh", "-c", _fill_in_for(options["server"], node, cluster)]
         if self._current_folder:
             return Start(command, working_directory=self._current_folder)
         files = self.files()
@@ -180,87 +223,123 @@ class OwnServer(System):
 
     async def form(self, cluster: Members, options: Mapping[str, Any]) -> None:
         """Run the init command once, with the placeholders of the first node."""
-        first = cluster.nodes[0]
-        command = fill_in(self.settings["init_command"], first.name, _collect_addresses(cluster), first.data)
-        succeeded, output = await _run("--init-command", command, INIT_COMMAND_S, lines=INIT_LINES)
+        command = _fill_in_for(self.settings["init_command"], cluster.nodes[0], cluster)
+        succeeded, output = await _run("--init-command", command, self._extend(INIT_COMMAND_S), lines=INIT_LINES)
         if not succeeded:
             raise SetupError(f"--init-command failed: {output}")
 
+    def _extend(self, timeout_s: float) -> float:
+        return max(timeout_s, self.lifecycle.start_s or 0.0)
+
     async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
-        """Return the leader that most nodes name."""
+        """Return what each node says about its leader."""
         if not self.settings["leader_command"]:
             return ClusterStatus(None, is_known=False)
-        leader, _ = await self._ask_for_leader(cluster)
-        return ClusterStatus(leader)
+        answers, _ = await self._ask_for_leaders(cluster)
+        return ClusterStatus.from_answers(answers, len(cluster.nodes))
 
-    async def _ask_for_leader(self, cluster: Cluster) -> tuple[str | None, str]:
-        """Run the leader command for each node, or once if it has no placeholders. Returns the leader and an output."""
-        addresses = _collect_addresses(self.members_of(cluster))
-        distinct_commands = dict.fromkeys(
-            fill_in(self.settings["leader_command"], node, addresses) for node in addresses
-        )
-        names = _list_names(addresses, cluster.aliases)
-        tasks = [
-            asyncio.create_task(_run("--leader-command", command, LEADER_COMMAND_S)) for command in distinct_commands
-        ]
-        votes: Counter[str] = Counter()
+    async def _ask_for_leaders(self, cluster: Cluster) -> tuple[dict[str, str], str]:
+        """Run the leader command for each node, or once if it has no placeholders.
+
+        Returns:
+            The answers, as in `ClusterStatus.answers`, and one output.
+        """
+        members = self.members_of(cluster)
+        if self.settings["leader_command"] == NO_LEADER:
+            return {node.name: node.name for node in members.nodes}, ""
+        commands = {node.name: _fill_in_for(self.settings["leader_command"], node, members) for node in members.nodes}
+        tasks = {
+            command: asyncio.create_task(_run("--leader-command", command, LEADER_COMMAND_S))
+            for command in dict.fromkeys(commands.values())
+        }
+        names = _list_names(members, cluster.aliases)
+        answers: dict[str, str] = {}
+        output = ""
+        pending = set(tasks.values())
         try:
-            for answer in asyncio.as_completed(tasks):
-                succeeded, output = await answer
-                node = find_named_node(output, names) if succeeded else None
-                if not node:
-                    continue
-                votes[node] += 1
-                if 2 * votes[node] > len(tasks):
-                    return node, output  # don't wait for the rest: a paused node would take seconds to answer
+            while pending and not _has_majority(answers, len(commands)):
+                timeout_s = STRAGGLER_S if 2 * len(answers) > len(commands) else None
+                done, pending = await asyncio.wait(pending, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+                if not done:
+                    break
+                for node in [node for node, command in commands.items() if tasks[command] in done]:
+                    succeeded, output = tasks[commands[node]].result()
+                    answer = read_answer(output, node, names) if succeeded else None
+                    if answer is not None:
+                        answers[node] = answer
         finally:
-            for task in tasks:
+            for task in tasks.values():
                 task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-        leader = max(votes, key=votes.__getitem__, default=None)
-        return leader, tasks[0].result().output
+            await asyncio.gather(*tasks.values(), return_exceptions=True)
+        return {node: answers[node] for node in commands if node in answers}, output
 
     async def find_version(self, cluster: Cluster, node: str) -> str | None:
         """Commands report no version, so this says only whether the node is ready."""
         return "" if await self.is_node_ready(cluster, node) else None
 
     async def is_node_ready(self, cluster: Cluster, node: str) -> bool:
-        addresses = _collect_addresses(self.members_of(cluster))
-        return not await _why_not_ready(self.settings["ready_command"], node, addresses)
+        members = self.members_of(cluster)
+        return not await self._why_not_ready(members[node], members)
 
     async def find_missing(self, cluster: Cluster) -> str:
         """The cluster is ready once every node is, and the leader command, if there is one, names a leader."""
-        addresses = _collect_addresses(self.members_of(cluster))
-        command = self.settings["ready_command"]
-        reasons = await asyncio.gather(*(_why_not_ready(command, node, addresses) for node in addresses))
-        missing = "; ".join(f"{node}: {reason}" for node, reason in zip(addresses, reasons, strict=True) if reason)
+        members = self.members_of(cluster)
+        reasons = await asyncio.gather(*(self._why_not_ready(node, members) for node in members.nodes))
+        by_node = zip(members.nodes, reasons, strict=True)
+        missing = "; ".join(f"{node.name}: {reason}" for node, reason in by_node if reason)
         if missing or not self.settings["leader_command"]:
             return missing
-        leader, output = await self._ask_for_leader(cluster)
-        if leader:
+        answers, output = await self._ask_for_leaders(cluster)
+        if any(answers.values()):
             return ""
-        return f"--leader-command must print the name or address of one node, but gave {output!r}"
+        if answers:
+            return f"no node says that it leads (if none ever does, give --leader-command {NO_LEADER})"
+        return f"--leader-command must print the name or address of one node, or yes or no, but gave {output!r}"
+
+    async def _why_not_ready(self, node: Node, members: Members) -> str:
+        """Say why a node is not ready; "" if it is."""
+        if self.settings["ready_command"]:
+            command = _fill_in_for(self.settings["ready_command"], node, members)
+            timeout_s = READY_COMMAND_S if members.formed else self._extend(READY_COMMAND_S)
+            is_ready, output = await _run("--ready-command", command, timeout_s)
+            return "" if is_ready else f"--ready-command failed: {output}"
+        if await is_listening(node.host, node.ports["client"]):
+            return ""
+        return f"nothing listens at {format_address(node.host, node.ports['client'])}"
 
 
-def _list_names(addresses: Addresses, aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
+def _number_ports(client_port: int, settings: Mapping[str, Any]) -> dict[str, int]:
+    """Give the ports that the servers' commands name the numbers next to the clients' port."""
+    names = list_port_names(insert_values(f"{settings['server']} {settings['upgrade_server']}"))
+    step = 1 if client_port + len(names) <= PORT_MAX else -1
+    return {name: client_port + step * offset for offset, name in enumerate(["client", *names])}
+
+
+async def _wait_until_listening(node: Node) -> None:
+    """Wait until one of a node's ports is open, or for `FIRST_NODE_S`."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(FIRST_NODE_S):
+            for port in cycle(node.ports.values()):
+                if await is_listening(node.host, port):
+                    return
+                await asyncio.sleep(POLL_S)
+
+
+def _has_majority(answers: Mapping[str, str], node_count: int) -> bool:
+    votes = Counter(leader for leader in answers.values() if leader)
+    return 2 * max(votes.values(), default=0) > node_count
+
+
+def _list_names(members: Members, aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
     """List, for each node, the names by which a command's output may refer to it."""
     all_aliases = {alias for node_aliases in aliases.values() for alias in node_aliases}
     names = {}
-    for node, (host, port) in addresses.items():
-        names[node] = [host, format_address(host, port), *aliases.get(node, ())]
-        if node not in all_aliases:  # the user's "n1" may be our "n2"
-            names[node].append(node)
+    for node in members.nodes:
+        addresses = [format_address(node.host, port) for port in node.ports.values()]
+        names[node.name] = [node.host, *addresses, *aliases.get(node.name, ())]
+        if node.name not in all_aliases:  # the user's "n1" may be our "n2"
+            names[node.name].append(node.name)
     return names
-
-
-async def _why_not_ready(command: str, node: str, addresses: Addresses) -> str:
-    """Say why a node is not ready; "" if it is."""
-    if command:
-        is_ready, output = await _run("--ready-command", fill_in(command, node, addresses), READY_COMMAND_S)
-        return "" if is_ready else f"--ready-command failed: {output}"
-    if await is_listening(*addresses[node]):
-        return ""
-    return f"nothing listens at {format_address(*addresses[node])}"
 
 
 class _ShellResult(NamedTuple):
@@ -321,10 +400,6 @@ def _read_and_close(process: subprocess.Popen[bytes], timeout_s: float) -> tuple
         for pipe in (process.stdout, process.stderr):
             if pipe is not None:
                 pipe.close()
-
-
-def _collect_addresses(cluster: Members) -> dict[str, tuple[str, int]]:
-    return {node.name: (node.host, node.ports["client"]) for node in cluster.nodes}
 
 
 SYSTEM = OwnServer()

@@ -1,5 +1,12 @@
 """The placeholders in a user's shell commands, such as `{port}`, and typos in them.
 
+    {node} {number} {host} {port} {data}     of the node that the command is for
+    {port:raft}                              another port of it
+    {peers} {addresses} {others} {each}      lists of nodes (`LISTS`); `{first}` is a list of one
+    {addresses:raft}                         a list with another port
+    {addresses:http://{host}:{port}}         a list with this text for each node
+    {if-first:TEXT} {unless-first:TEXT}      text for the first node only, or for all others
+
 Braces have other uses: `${VAR}`, JSON, awk, jq, templates. So a word in braces is refused only if it resembles a
 placeholder. Those other uses are nearly always quoted, so between quotes only two swapped letters count as a typo.
 """
@@ -8,16 +15,159 @@ from __future__ import annotations
 
 import difflib
 import re
-from typing import Final
+import shlex
+from collections.abc import Collection, Iterator, Sequence
+from typing import Final, NamedTuple
 
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.base.errors import PlanError, suggest_name
+from splitbrain.harness.interfaces.product_protocol import Node
+from splitbrain.harness.products.client_programs import format_address
 
-NAMES: Final = ("node", "host", "port", "peers", "data")
-PLACEHOLDER: Final = re.compile(r"(?<!\$)\{(" + "|".join(NAMES) + r")\}")
+VALUES: Final = ("node", "host", "port", "data", "number")
+LISTS: Final = ("peers", "addresses", "others", "each", "first")
+CONDITIONS: Final = ("if-first", "unless-first")
+NAMES: Final = (*VALUES, *LISTS)
+CLIENT_PORT: Final = "client"
+OPENING: Final = re.compile(r"(?<!\$)\{(" + "|".join((*NAMES, *CONDITIONS)) + r")([:}])")
+PORT_NAME: Final = re.compile(r"[A-Za-z][\w-]*")
 WORD_IN_BRACES: Final = re.compile(r"(?<![$%{])\{([A-Za-z][\w-]*)\}")
 """Not `${VAR}` of a shell, `%{http_code}` of curl, or `{{name}}` of a template."""
+WORD_BEFORE_COLON: Final = re.compile(r"(?<![$%{])\{([A-Za-z][\w-]*):")
+ANOTHER_PORT: Final = re.compile(r"port[_-]?(\d+)|port[_-](\w+)|(\w+?)[_-]?port", re.IGNORECASE)
+"""Matches "port2", "port_raft" and "raft_port"."""
 QUOTED: Final = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\"""", re.DOTALL)
 SIMILARITY_MIN: Final = 0.75
+SYNONYMS: Final = {
+    "{number}": "id index n i num nr node_id node_index node_number node_num nodeid server_id",
+    "{addresses}": "addrs hosts nodes members cluster seeds endpoints servers peer_list peer_addresses",
+    "{host}:{port}": "address addr endpoint",
+    "{host}": "ip",
+    "{node}": "name",
+    "{data}": "dir",
+    "{first}": "seed join leader primary master first_node first_address",
+    "{first:{host}}": "first_host",
+    "{first:{port}}": "first_port",
+    "{if-first:TEXT}": "is_first if_first bootstrap",
+}
+"""By what is to be written, the words that people try instead."""
+
+
+class _Placeholder(NamedTuple):
+    """`argument` is the text after the colon, or None. `start` and `stop` are indexes in the command."""
+
+    name: str
+    argument: str | None
+    start: int
+    stop: int
+
+
+# ── filling in ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def fill_placeholders(command: str, node: Node, nodes: Sequence[Node]) -> str:
+    """Replace the placeholders in a command by values that are quoted for the shell.
+
+    Args:
+        node: The node that the command is for.
+        nodes: All nodes, in order. They have every port that the command names.
+    """
+    parts = []
+    position = 0
+    for placeholder in _find_placeholders(command):
+        parts += [command[position : placeholder.start], _fill(placeholder, node, nodes)]
+        position = placeholder.stop
+    return "".join([*parts, command[position:]])
+
+
+def _fill(placeholder: _Placeholder, node: Node, nodes: Sequence[Node]) -> str:
+    name = placeholder.name
+    number = [other.name for other in nodes].index(node.name) + 1
+    if name in CONDITIONS:
+        applies = (number == 1) == (name == "if-first")
+        return fill_placeholders(placeholder.argument or "", node, nodes) if applies else ""
+    if name in LISTS:
+        return _fill_list(placeholder, node, nodes)
+    if name == "port":
+        return str(node.ports[placeholder.argument or CLIENT_PORT])
+    values = {"node": node.name, "number": str(number), "host": node.host, "data": node.data}
+    return shlex.quote(values[name])
+
+
+def _fill_list(placeholder: _Placeholder, node: Node, nodes: Sequence[Node]) -> str:
+    name = placeholder.name
+    listed = nodes
+    if name == "first":
+        listed = nodes[:1]
+    elif name == "others":
+        listed = [other for other in nodes if other.name != node.name]
+
+    argument = placeholder.argument or CLIENT_PORT
+    entries = []
+    for other in listed:
+        if PORT_NAME.fullmatch(argument):
+            label = f"{other.name}=" if name == "peers" else ""
+            entries.append(shlex.quote(label + format_address(other.host, other.ports[argument])))
+        else:
+            entries.append(fill_placeholders(argument, other, nodes))
+    return (" " if name == "each" else ",").join(entries)
+
+
+def list_port_names(command: str) -> list[str]:
+    """List the ports that a command names besides the clients' port, in the order of their first use.
+
+    >>> list_port_names("db --raft {port:raft} --join {others:raft} --web {first:{host}:{port:web}}")
+    ['raft', 'web']
+    """
+    names: list[str] = []
+    for placeholder in _find_placeholders(command):
+        argument = placeholder.argument or ""
+        if placeholder.name not in CONDITIONS and PORT_NAME.fullmatch(argument):
+            names.append(argument)
+        else:
+            names += list_port_names(argument)
+    return [name for name in dict.fromkeys(names) if name != CLIENT_PORT]
+
+
+def treats_first_apart(command: str) -> bool:
+    """Whether the first node runs another command than the others."""
+    return any(match[1] in CONDITIONS for match in OPENING.finditer(command))
+
+
+def _find_placeholders(command: str) -> Iterator[_Placeholder]:
+    """Yield the outermost placeholders. What only begins like one, such as jq's `{host: .name}`, is none."""
+    position = 0
+    while match := OPENING.search(command, position):
+        name, ending = match.groups()
+        position = match.end()
+        if ending == "}":
+            if name not in CONDITIONS:
+                yield _Placeholder(name, None, match.start(), position)
+            continue
+        closing = _find_closing_brace(command, position)
+        if closing is not None and _takes_argument(name, command[position:closing]):
+            yield _Placeholder(name, command[position:closing], match.start(), closing + 1)
+            position = closing + 1
+
+
+def _find_closing_brace(command: str, start: int) -> int | None:
+    """Return the index of the brace that closes the one before `start`; None if there is none."""
+    depth = 1
+    for index in range(start, len(command)):
+        depth += {"{": 1, "}": -1}.get(command[index], 0)
+        if depth == 0:
+            return index
+    return None
+
+
+def _takes_argument(name: str, argument: str) -> bool:
+    if name in CONDITIONS:
+        return True
+    if PORT_NAME.fullmatch(argument):
+        return name == "port" or name in LISTS
+    return name in LISTS and any(_find_placeholders(argument))
+
+
+# ── mistakes ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def refuse_typos(flag: str, command: str) -> None:
@@ -27,13 +177,21 @@ def refuse_typos(flag: str, command: str) -> None:
             if word in _swap_neighbours(name):
                 raise PlanError(f"{flag}: {{{word}}} is no placeholder. Did you mean {{{name}}}?")
     for word in _find_unquoted(command):
-        if word in NAMES:
-            continue
-        meant = _find_similar(word)
-        if meant:
+        advice = "" if word in NAMES else _advise_on(word)
+        if advice:
             raise PlanError(
-                f"{flag}: {{{word}}} is no placeholder. Did you mean {{{meant}}}?"
-                f" To pass it on as it is, quote it: '{{{word}}}'."
+                f"{flag}: {{{word}}} is no placeholder. {advice} To pass it on as it is, quote it: '{{{word}}}'."
+            )
+    _refuse_wrong_arguments(flag, QUOTED.sub(_blank_unless_filled, command))
+
+
+def refuse_unknown_ports(flag: str, command: str, known: Collection[str]) -> None:
+    """Raise PlanError if the command of this option names a port at which no server was told to listen."""
+    for name in list_port_names(command):
+        if name not in known:
+            raise PlanError(
+                f"{flag}: there is no port {name!r}.{suggest_name(name, known)}"
+                f" A port exists once --server has {{port:{name}}}. If its number is fixed, write the number."
             )
 
 
@@ -47,6 +205,36 @@ def refuse_in_client(command: str) -> None:
             )
 
 
+def _refuse_wrong_arguments(flag: str, unquoted: str) -> None:
+    """Raise PlanError for a word and a colon after a brace, if that resembles a placeholder and is none."""
+    for match in WORD_BEFORE_COLON.finditer(unquoted):
+        word = match[1]
+        rest = unquoted[match.start() :]
+        placeholder = next(_find_placeholders(rest), None)
+        if placeholder is not None and placeholder.start == 0:
+            continue
+        start = f"{flag}: {{{word}:…}}"
+        if word in (*NAMES, *CONDITIONS) and _find_closing_brace(rest, 1) is None:
+            raise PlanError(f"{start} is not closed.")
+        if word == "port":
+            raise PlanError(f"{start} takes a name, as in {{port:raft}}. splitbrain chooses the number.")
+        if word in LISTS:
+            raise PlanError(
+                f"{start} takes the name of a port, as in {{{word}:raft}}, or a text with placeholders, as in"
+                f" {{{word}:http://{{host}}:{{port}}}}. Text for the first node alone is {{if-first:TEXT}}."
+            )
+        if word in VALUES:
+            raise PlanError(f"{start} takes nothing after a colon. For other nodes, write {{addresses:{{{word}}}}}.")
+        close = difflib.get_close_matches(word.lower(), ["port", *LISTS, *CONDITIONS], n=1, cutoff=SIMILARITY_MIN)
+        if close:
+            raise PlanError(f"{start} is no placeholder. Did you mean {{{close[0]}:…}}?")
+
+
+def _blank_unless_filled(quoted: re.Match[str]) -> str:
+    """Replace quoted text. If it has a placeholder, one stays, because a list around it needs that."""
+    return "{host} " if any(_find_placeholders(quoted[0])) else " "
+
+
 def _find_unquoted(command: str) -> list[str]:
     """Find the words in braces that are outside the shell's quotes."""
     return WORD_IN_BRACES.findall(QUOTED.sub(" ", command))
@@ -58,11 +246,15 @@ def _swap_neighbours(name: str) -> set[str]:
     return swapped - {name}
 
 
-def _find_similar(word: str) -> str | None:
-    """Find the placeholder that a word such as "PORT", "peer" or "data_dir" probably means."""
-    word = word.lower()
-    for name in NAMES:
-        if word.startswith(name):
-            return name
-    close = difflib.get_close_matches(word, NAMES, n=1, cutoff=SIMILARITY_MIN)
-    return close[0] if close else None
+def _advise_on(word: str) -> str:
+    """Say what to write instead of a word such as "PORT", "port2" or "data_dir"; "" if it resembles no placeholder."""
+    word = word.lower().replace("-", "_")
+    for meant, synonyms in SYNONYMS.items():
+        if word in synonyms.split():
+            return f"Did you mean {meant}?"
+    if match := ANOTHER_PORT.fullmatch(word):
+        name = match[2] or match[3] or "raft"
+        return f"For another port, choose a name: {{port:{name}}} is this node's, and {{addresses:{name}}} lists all."
+    prefixes = [name for name in NAMES if word.startswith(name)]
+    close = prefixes or difflib.get_close_matches(word, NAMES, n=1, cutoff=SIMILARITY_MIN)
+    return f"Did you mean {{{close[0]}}}?" if close else ""

@@ -24,6 +24,7 @@ from typing import Final
 from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.nemesis import FaultNemesis
+from splitbrain.harness.history.circumstances import LEADER
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.servers import ServerExit
 from splitbrain.harness.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
@@ -222,7 +223,7 @@ class RollingUpgrade:
         """Replace a follower if one is left, as soon as no fault occupies it. Returns the node."""
         while True:
             cluster_status = await self._cluster_status()
-            followers = [node for node in pending if node != cluster_status.leader]
+            followers = [node for node in pending if cluster_status.role(node) != LEADER]
             candidates = followers or pending
             async with self._nemesis.lock:
                 free = [node for node in candidates if node not in self._nemesis.find_occupied()]

@@ -31,9 +31,9 @@ def list_run(result: Result, sources: StorySources, anomaly: Anomaly | None) -> 
 
 def _list_entries(result: Result, sources: StorySources) -> Iterator[tuple[int, str]]:
     """Yield (time in nanoseconds, sentence), in no particular order."""
-    earlier_leaders = [event.node for event in sources.events if event.kind == "elected" and event.time_ns < 0]
-    if earlier_leaders:
-        yield 0, f"{earlier_leaders[-1]} leads."
+    earlier = [event for event in sources.events if event.kind == "elected" and event.time_ns < 0]
+    for shard, leader in {event.shard: event.node for event in earlier}.items():
+        yield 0, f"{leader} leads a shard." if shard else f"{leader} leads."
     for event in sources.events:
         if event.kind in _ROLE_CHANGES and event.time_ns >= 0:
             yield event.time_ns, f"{event.node} {_ROLE_CHANGES[event.kind]}."

@@ -36,7 +36,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history.op import LEADER_SEEN, Op, Version
+from splitbrain.harness.history.op import Op, Version
+from splitbrain.harness.history.profile import INFERRED, list_sightings, read_shard_leaders
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.text import LABEL_LIMIT, sanitize
 
@@ -90,6 +91,7 @@ class LogEvent:
         log: None for an election that the harness saw itself.
         log_end: The (generation, index) of the last entry in the node's replicated log.
         is_inferred: Whether the harness guessed the leader, because the system does not name it.
+        shard: Where several nodes lead, the number of the shard that the event is about; else 0.
     """
 
     time_ns: int
@@ -102,6 +104,7 @@ class LogEvent:
     after: int | None = None
     log_end: Version | None = None
     is_inferred: bool = False
+    shard: int = 0
 
 
 @dataclass(frozen=True)
@@ -182,18 +185,28 @@ def read_events(
 
 
 def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
-    """Return the changes of leader that the harness recorded in a history, as elections."""
-    elections: list[LogEvent] = []
-    for op in fault_events:
-        if op.f != LEADER_SEEN or not isinstance(op.value, dict) or not isinstance(op.value.get("node"), str):
+    """Return the changes of leader that the harness recorded in a history, as elections.
+
+    Where several nodes lead, one that has lost its shard to an unknown successor gets the event "deposed".
+    """
+    events: list[LogEvent] = []
+    earlier: dict[str, int] = {}  # leader → its shard
+    for op in list_sightings(fault_events):
+        if not isinstance(op.value.get("node"), str):
             continue
-        time_ns = op.time or 0
-        if not elections:
-            time_ns = -1  # the first leader was elected before the history began
-        node = sanitize(op.value["node"], LABEL_LIMIT)
-        is_inferred = op.value.get("known_by") in ("traffic", "answers")
-        elections.append(LogEvent(time_ns=time_ns, node=node, kind="elected", log=None, is_inferred=is_inferred))
-    return elections
+        leaders = read_shard_leaders(op) or {op.value["node"]: 0}
+        is_inferred = op.value.get("known_by") in INFERRED
+        changes = [("elected", node, shard) for node, shard in leaders.items() if earlier.get(node) != shard]
+        for node, shard in earlier.items():
+            if shard not in leaders.values() and node not in leaders:
+                changes.append(("deposed", node, shard))
+        # The first leaders were elected before the history began.
+        time_ns = (op.time or 0) if earlier else -1
+        for kind, node, shard in changes:
+            name = sanitize(node, LABEL_LIMIT)
+            events.append(LogEvent(time_ns, node=name, kind=kind, log=None, is_inferred=is_inferred, shard=shard))
+        earlier = leaders
+    return events
 
 
 def read_lines(

@@ -235,6 +235,9 @@ class Narrator:
         winner = election.node
         if election.is_inferred:
             return f"{winner} probably leads now."
+        if election.shard:
+            predecessor = self.relations.find_predecessor(election)
+            return f"{winner} takes over {f'the shard of {predecessor}' if predecessor else 'a shard'}."
         twin = self.relations.find_twin(election)
         if twin is not None and twin.time_ns <= election.time_ns:
             return f"{winner} is elected for the same generation as {twin.node}."
@@ -246,6 +249,8 @@ class Narrator:
 
     def _find_old_leader(self, election: LogEvent) -> NodeRow | None:
         """Return the row of another node that was leading just before this election."""
+        if election.shard:
+            return self.relations.nodes.get(self.relations.find_predecessor(election))
         for row in self.relations.nodes.values():
             role = role_at(row, election.time_ns - 1)
             if row.node != election.node and role is not None and role.state == "leader":

@@ -65,7 +65,9 @@ def _build_row(
     node: str, events: Sequence[LogEvent], faults: Sequence[FaultEvidence], end_ns: int, upgrade: NodeUpgrade | None
 ) -> NodeRow:
     own_events = [event for event in events if event.node == node]
-    rival_elections = [event for event in events if event.node != node and event.kind == "elected"]
+    shards = {event.shard for event in own_events if event.kind == "elected"}
+    elections = [event for event in events if event.kind == "elected" and event.shard in shards]
+    rival_elections = [election for election in elections if election.node != node]
     fault_spans = _find_fault_spans(node, faults, upgrade)
     outages = [span for span in fault_spans if span.condition == "off"]
     roles = _find_roles(_with_restarts(node, own_events, outages), outages, end_ns)

@@ -20,6 +20,8 @@ A fault is related if:
 - it was active when a change that is lost was acknowledged;
 - nothing else explains why the victim lacks the change, and it hit the victim shortly before the change was made.
 
+Where several nodes lead, only the elections of the shards that served the operations count.
+
 An upgrade is related if it came between the operations. If none did, the last one before them is.
 
 For a write that was applied again, only the faults that can have made it repeat are selected: those that hit it, and
@@ -218,6 +220,12 @@ class Relations:
                 return election
         return earlier[-1] if earlier else None
 
+    def find_predecessor(self, election: LogEvent) -> str:
+        """Return the node that led the same shard before this election; "" if none is known."""
+        same_shard = [other for other in self._all_elections if other.shard == election.shard]
+        earlier = [other for other in same_shard if other.time_ns < election.time_ns]
+        return earlier[-1].node if earlier else ""
+
     def find_twin(self, election: LogEvent) -> LogEvent | None:
         """Return the election of another node for the same generation."""
         if election.generation == 0:  # the log does not say
@@ -230,6 +238,20 @@ class Relations:
     @cached_property
     def _all_elections(self) -> list[LogEvent]:
         return [event for event in self.events if event.kind == "elected"]
+
+    def _hits_leader(self, fault: FaultEvidence) -> bool:
+        """Whether a fault hit a leader, and not just that of a shard which has nothing to do with the example."""
+        shard_leaders = {election.node for election in self._all_elections if election.shard}
+        return "leader" in fault.roles and not (shard_leaders and shard_leaders.isdisjoint(fault.nodes))
+
+    def _touches(self, fault: FaultEvidence, call: ClientCall) -> bool:
+        """Whether a fault hit an operation's node while it ran, or hit the leader that it waited for."""
+        start_ns, stop_ns = _span_ns(call)
+        if not _overlaps(fault, start_ns, stop_ns):
+            return False
+        if call.node in fault.nodes or not call.node:
+            return True
+        return self._hits_leader(fault) and (call.status != "ok" or fault.start_ns >= start_ns)
 
     def _list_elections(self, since_ns: int, until_ns: int) -> list[LogEvent]:
         return [election for election in self._all_elections if since_ns <= election.time_ns <= until_ns]
@@ -285,7 +307,7 @@ class Relations:
         if self.origin is not None and not self.example.fault:
             until_ns = answer_ns(self.origin)
         for fault in faults:
-            if fault.roles == ("leader",):
+            if fault.roles == ("leader",) and self._hits_leader(fault):
                 later = self._list_elections(fault.start_ns, until_ns)
                 successors = [election for election in later if election.node not in fault.nodes]
                 yield from successors[:1]
@@ -309,7 +331,7 @@ class Relations:
                     yield from self._list_elections(role.start_ns, role.start_ns)
             # A leader that was hit may have been replaced, although no log shows that it went on leading.
             for fault in self.faults:
-                if call.node in fault.nodes and fault.roles == ("leader",) and _touches(fault, call):
+                if call.node in fault.nodes and fault.roles == ("leader",) and self._touches(fault, call):
                     until_ns = min(self.end_ns, fault.stop_ns or self.end_ns)
                     yield from self._list_elections(fault.start_ns, until_ns)[:1]
 
@@ -335,7 +357,7 @@ class Relations:
         """Yield a fault and a weight for each rule that applies, so a fault may come more than once."""
         for call in self.calls:
             for fault in faults:
-                if _touches(fault, call) and not self._is_late_cut(fault):
+                if self._touches(fault, call) and not self._is_late_cut(fault):
                     yield fault, TOUCHES
 
         if self.example.is_loss and self.example.missed is not None:
@@ -381,7 +403,7 @@ class Relations:
         """A request is sent again if a fault delays its answer, and a log is applied again after a restart."""
         since_ns = 0 if self.origin is None else answer_ns(self.origin)
         restarts = [fault for fault in faults if fault.facts.crashes and _overlaps(fault, since_ns, self.end_ns)]
-        return [fault for fault in faults if _touches(fault, write)] + restarts[-1:]
+        return [fault for fault in faults if self._touches(fault, write)] + restarts[-1:]
 
     def _is_late_cut(self, fault: FaultEvidence) -> bool:
         """Whether a partition began long after the follower that answered should have had the origin's change."""
@@ -392,7 +414,10 @@ class Relations:
     def _find_cause_of_election(self, election: LogEvent) -> list[FaultEvidence]:
         """Return the one fault that ended the leadership before an election; [] if no fault did."""
         earlier = [event for event in self._all_elections if event.time_ns < election.time_ns]
+        earlier = [event for event in earlier if event.shard == election.shard]
         faults = [fault for fault in self.faults if fault.start_ns <= election.time_ns]
+        if not earlier and election.shard:
+            return []  # the fault on a leader may be one on another shard
         if not earlier:
             on_a_leader = [fault for fault in faults if "leader" in fault.roles]
             return on_a_leader[-1:]
@@ -458,10 +483,31 @@ class Relations:
             unsaved = [fault for fault in restarts[:1] if fault.facts.loses_unsynced or origin.version is None]
             return on_victim + unsaved + restarts[-1:]
         # No log shows the elections. The first fault that hit the origin's node or a leader may have caused one.
-        suspects = [fault for fault in later if origin.node in fault.nodes or "leader" in fault.roles]
+        suspects = [fault for fault in later if origin.node in fault.nodes or self._hits_leader(fault)]
         if not suspects and not origin.node:
             suspects = [fault for fault in later if fault.facts.crashes]
         return on_victim + restarts[:1] + suspects[:1]
+
+
+def select_shards(events: Sequence[LogEvent], example: AnomalyExample) -> Sequence[LogEvent]:
+    """Leave out the events of the shards whose leaders acknowledged none of the example's operations.
+
+    If it is unknown which shard served them, no election is left: any of them might be of another shard.
+    """
+    elections = [event for event in events if event.shard and event.kind == "elected"]
+    if not elections or example.fault:
+        return events
+    successes = [call for call in example.calls if call.status == "ok"]
+    shards = set()
+    for call in successes:
+        own = [election for election in elections if election.node == call.node]
+        earlier = [election for election in own if election.time_ns <= answer_ns(call)]
+        # A new leader may answer before the harness has noticed it.
+        shards |= {election.shard for election in earlier[-1:] or own[:1]}
+    first_shards = {election.shard for election in elections if election.time_ns < 0}
+    if len(shards & first_shards) > 1 and len(example.keys) < 2:
+        shards.clear()  # nodes of several shards answered for one key, so they pass requests on
+    return [event for event in events if not event.shard or event.shard in shards]
 
 
 def answer_ns(call: ClientCall) -> int:
@@ -502,13 +548,3 @@ def _span_ns(call: ClientCall) -> tuple[int, int]:
 
 def _overlaps(fault: FaultEvidence, start_ns: int, stop_ns: int) -> bool:
     return fault.start_ns <= stop_ns and (fault.stop_ns is None or fault.stop_ns >= start_ns)
-
-
-def _touches(fault: FaultEvidence, call: ClientCall) -> bool:
-    """Whether a fault hit an operation's node while it ran, or hit the leader that it waited for."""
-    start_ns, stop_ns = _span_ns(call)
-    if not _overlaps(fault, start_ns, stop_ns):
-        return False
-    if call.node in fault.nodes or not call.node:
-        return True
-    return "leader" in fault.roles and (call.status != "ok" or fault.start_ns >= start_ns)

@@ -21,6 +21,7 @@ from splitbrain.harness.verdicts.result import Result
 from splitbrain.reports.story.build import StorySources
 from splitbrain.reports.story.logs import (
     COMMON_EVENTS,
+    LogEvent,
     Origin,
     TimedLogLine,
     find_seen_leaders,
@@ -87,9 +88,8 @@ def read_run_contents(
     events = read_events(logs_folder, patterns or COMMON_EVENTS, origin, _find_error_lines(result), skewed_nodes)
 
     history, history_error = _try_read_history(run.history_path)
-    if history is not None and not any(event.kind == "elected" for event in events):
-        events += find_seen_leaders(history.fault_events)
-        events.sort(key=lambda event: event.time_ns)
+    if history is not None:
+        events = _with_seen_leaders(events, find_seen_leaders(history.fault_events))
 
     experiments = read_experiments(run)
     instruments = experiments.instruments
@@ -107,6 +107,15 @@ def read_run_contents(
     return RunContents(
         sources=sources, history_error=history_error, logs_folder=logs_folder, origin=origin, skewed_nodes=skewed_nodes
     )
+
+
+def _with_seen_leaders(logged: list[LogEvent], seen: list[LogEvent]) -> list[LogEvent]:
+    """Add the elections that the harness saw, unless the logs have them. A log does not say of which shard."""
+    if any(event.shard for event in seen):
+        logged = [event for event in logged if event.kind not in ("elected", "deposed", "following")]
+    if any(event.kind == "elected" for event in logged):
+        return logged
+    return sorted([*logged, *seen], key=lambda event: event.time_ns)
 
 
 def _find_skewed_nodes(result: Result) -> set[str]:

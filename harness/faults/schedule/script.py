@@ -65,7 +65,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
         refusals: How often its start was refused.
         began_ns, ended_ns: When it took effect, and when it was lifted. Both are set when it is given up.
         node: The first node that it hit.
-        leader: Who led when it took effect.
+        leader: Who led when it took effect. Of several leaders, the one that it hit; None if it hit not just one.
         elected_ns, served_ns: When another leader was seen, and when a write was acknowledged after that.
         missed_writes, lagged_ns: How many writes were acknowledged since it took effect, up to the fault's `writes`,
             and when the last of these was.
@@ -110,7 +110,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         healed_ns: When the previous episode ended.
         recovered_ns: When a write succeeded after that; None if none has.
         waits_for_audit: Whether an audit of the replicas holds up the next episode.
-        leader: The leader that was seen last.
+        leaders: The leader that was seen last, or that of each shard.
         is_leader_hidden: Whether no leader can be seen in this system.
         writers: The processes whose write began after an episode's last start or stop. Only their success shows that
             the system serves now.
@@ -131,7 +131,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     healed_ns: int = 0
     recovered_ns: int | None = None
     waits_for_audit: bool = False
-    leader: str | None = None
+    leaders: frozenset[str] = frozenset()
     is_leader_hidden: bool = False
     writers: frozenset[int | str] = frozenset()
 
@@ -355,7 +355,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if event.f == AUDITING:
             return replace(self, waits_for_audit=event.value["running"])
         if event.f == LEADER_SEEN:
-            return self._follow_leader(event.value["node"], now_ns)
+            return self._follow_leaders(event.value, now_ns)
         index = event.value.get("planned")
         if not isinstance(index, int) or index not in self.states:
             return self
@@ -391,9 +391,10 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         node = nodes[0] if nodes else None
         # A successor may have been seen during the injection. Then the leader that was hit is already replaced.
         has_hit_leader = completion.value.get("roles") == ["leader"]
-        leader = node if has_hit_leader else self.leader
+        only_leader = min(self.leaders) if len(self.leaders) == 1 else None
+        leader = node if has_hit_leader else only_leader
         state = replace(state, stage="in force", began_ns=now_ns, node=node, leader=leader)
-        if self.leader is not None and self.leader != leader:
+        if leader is not None and self.leaders and leader not in self.leaders:
             return replace(state, elected_ns=now_ns)
         return state
 
@@ -506,14 +507,15 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             states[index] = state
         return replace(self, pace=pace, states=states)._plan_next()
 
-    def _follow_leader(self, leader: str | None, now_ns: int) -> FaultScript:
+    def _follow_leaders(self, sighting: Mapping[str, Any], now_ns: int) -> FaultScript:
+        leaders = frozenset(sighting.get("leaders") or filter(None, [sighting["node"]]))
         pace = self.pace
         states = dict(self.states)
         for index in self.episode:
             state = states[index]
-            is_successor = leader is not None and leader != state.leader
+            is_successor = bool(leaders) and state.leader not in leaders
             if state.stage == "in force" and state.elected_ns is None and is_successor:
                 states[index] = replace(state, elected_ns=now_ns)
                 if state.began_ns is not None and self.faults[index].until in ("elected", "served"):
                     pace = pace.with_election(now_ns - state.began_ns)
-        return replace(self, leader=leader, is_leader_hidden=leader is None, pace=pace, states=states)
+        return replace(self, leaders=leaders, is_leader_hidden=not leaders, pace=pace, states=states)
