@@ -206,6 +206,7 @@ class Kafka(sb.System):
     """A cluster of Kafka. It belongs to no family, so it brings its own client: `kafka_client.py`."""
 
     name = "kafka"
+    bypasses_proxy = True
     summary = "replicated logs of messages, in KRaft mode"
     version = "4.1.0"
     image = "apache/kafka:{version}"

@@ -34,6 +34,7 @@ from typing import Any
 
 from splitbrain.harness import cli
 from splitbrain.harness.base import registry
+from splitbrain.harness.runs.default_faults import CLIENT_KINDS
 
 ROOT = Path(__file__).resolve().parents[1]
 SHARED = ROOT.parent / "shared"
@@ -83,7 +84,7 @@ SENTENCES = {
 
 def list_commands() -> Iterator[str]:
     """Yield the arguments of every command to record. A history's path is relative to the shared folder."""
-    options = [f"--nemesis {fault}" for fault in registry.names("faults")]
+    options = [f"--nemesis {fault}" for fault in registry.names("faults") if fault not in CLIENT_KINDS]
     for workload in registry.names("workloads"):
         options += [f"--workload {workload}"] * len(SETTINGS)  # once with each setting
     for seed, (option, setting) in enumerate(zip(options, cycle(SETTINGS)), 1):

@@ -249,6 +249,7 @@ def describe_faults() -> Blocks:
     # A fault appears under the first heading that fits. Faults of disks also need "processes", so disks come before.
     headings = {
         "net": "Network",
+        "clients": "Between clients and servers",
         "disks": "Disks",
         "clocks": "Clocks",
         "processes": "Processes and machines",

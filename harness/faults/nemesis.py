@@ -328,7 +328,7 @@ def _with_crash_point(completion: Op, runner: FaultRunner, trigger_node: str | N
 
 
 def _occupies_nodes(kind: FaultKind) -> bool:
-    return not kind.facts.hits_network and kind.effect != "shifts clocks"
+    return not kind.facts.hits_network and kind.effect not in ("shifts clocks", "disturbs clients")
 
 
 def _nodes_hit_by(runners: Iterable[FaultRunner]) -> frozenset[str]:

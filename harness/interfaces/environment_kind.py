@@ -48,7 +48,7 @@ class Environment:
 
     @property
     def faults(self) -> frozenset[str]:
-        """Its fault interfaces ("net", "processes", "clocks", "disks"), names of CAPABILITIES, and CRASH_POINTS."""
+        """Its fault interfaces ("net", "processes", "clocks", "disks"), CAPABILITIES, CRASH_POINTS and CLIENTS."""
         return frozenset()
 
     def cluster(

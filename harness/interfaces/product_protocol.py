@@ -14,6 +14,7 @@ from typing import Final, Protocol
 from splitbrain.harness.base.errors import InfrastructureError
 
 CONNECT_S: Final = 2.0
+LOOPBACK: Final = "127.0.0.1"
 OFFICIAL: Final = "official"
 RECIPE: Final = "recipe"
 """The values of `--image` that say where the product's image comes from, instead of naming one."""
@@ -149,21 +150,27 @@ class Members:
         formed: Whether the cluster has served before. A node without data then joins instead of founding a cluster.
         password: Random, and new in every run; "" for a cluster that somebody else has started. A server that can run
             code or read files for a client must demand it. Pass it in files or variables: any user sees a command line.
+        behind: If these nodes have the addresses of a proxy: the same nodes at their own addresses.
     """
 
     nodes: tuple[Node, ...]
     formed: bool = False
     password: str = field(default="", repr=False)
+    behind: Members | None = field(default=None, repr=False)
 
     def __getitem__(self, name: str) -> Node:
         return next(node for node in self.nodes if node.name == name)
 
     def find(self, host: str, port: int) -> Node | None:
-        """Return the node that has this address. The host alone does not tell: nodes may share one."""
+        """Return the node that has this address. The host alone does not tell: nodes may share one.
+
+        A client that a server sends elsewhere connects to the node that this returns, so that it passes any proxy.
+        """
         for node in self.nodes:
             if node.host == host and port in node.ports.values():
                 return node
-        return None
+        real_node = self.behind.find(host, port) if self.behind else None
+        return self[real_node.name] if real_node else None
 
 
 @dataclass

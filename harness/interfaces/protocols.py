@@ -57,7 +57,7 @@ ProcessState = Literal["running", "paused", "stopped", "partly running"]
 
 @runtime_checkable
 class Net(Protocol):
-    """Fault interface: the network between nodes. Clients always reach every node."""
+    """Fault interface: the network between nodes. It does not affect clients."""
 
     async def cut(self, cuts: Iterable[Cut]) -> None:
         """Replace all active one-way cuts with these."""
@@ -360,10 +360,25 @@ CAPABILITIES: Final[Mapping[str, type]] = {
     "rates": DriftsClocks,
 }
 """Capabilities by the name that faults use to require them."""
+CLIENTS: Final = "clients"
+"""What an environment offers if its clients connect over real TCP, so that a proxy can stand in their way."""
 POWER_OFF: Final = "power off"
 """What an environment lacks if its disks cannot lose unsynced data on this machine."""
 TRACER: Final = "tracer"
 """In `FaultKind.uses`: on real nodes the fault traces the servers, so a plan that has it cannot trace their files."""
+
+
+class Proxy(Protocol):
+    """Stands between the clients and the nodes (`faults/client_proxy.py`).
+
+    Attributes:
+        cluster: The cluster with the proxy's addresses.
+    """
+
+    cluster: Cluster
+
+    def on_event(self, op: Op) -> None:
+        """Follow the history."""
 
 
 class Cluster:
@@ -373,6 +388,7 @@ class Cluster:
         nodes: Names, in order.
         net, processes, clocks, disks: The fault interfaces; None where the environment lacks one.
         files: None unless real servers are traced.
+        proxy: None unless the plan has faults between clients and servers. The controller sets it.
         members: The nodes as the system sees them, for the whole run; None in the simulation.
         image: What the servers run in; None if the harness did not choose an image.
         upgrade_image: What a rolling upgrade installs; the same as `image` if it installs no other.
@@ -388,6 +404,7 @@ class Cluster:
     clocks: Clocks | None = None
     disks: Disks | None = None
     files: Files | None = None
+    proxy: Proxy | None = None
     members: Members | None = None
     image: Image | None = None
     upgrade_image: Image | None = None
@@ -399,6 +416,10 @@ class Cluster:
     def address(self, node: str) -> tuple[str, int]:
         """Return the host and port where a client reaches the node's server."""
         raise NotImplementedError
+
+    def for_clients(self) -> Cluster:
+        """Return the cluster whose addresses clients get: this one, unless there is a proxy."""
+        return self if self.proxy is None else self.proxy.cluster
 
     async def collect_logs(self, folder: Path) -> None:
         """Write every node's logs to `folder/<node>/`. For an unreachable node, write a note instead of raising."""

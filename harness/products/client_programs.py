@@ -327,7 +327,7 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
 
     async def wait_ready(cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
         await system.wait_ready(cluster, options, timeout_s)
-        await programs.prepare(cluster, options)
+        await programs.prepare(cluster.for_clients(), options)
 
     def client(cluster: Cluster, home: str, options: Mapping[str, Any], _seed: int) -> ProgramClient:
         return ProgramClient(programs, cluster, home, options)

@@ -14,7 +14,7 @@ from ssl import PROTOCOL_TLS_CLIENT, SSLContext
 from tempfile import NamedTemporaryFile
 from typing import Final
 
-from splitbrain.harness.interfaces.product_protocol import Members
+from splitbrain.harness.interfaces.product_protocol import LOOPBACK, Members
 
 # A clock fault must not make the certificate expire.
 VALID_FROM: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -36,7 +36,8 @@ def make_certificate(cluster: Members) -> TlsCertificate:
 
 def make_tls_context(cluster: Members) -> SSLContext:
     """Return the context of a client that trusts only the cluster's certificate, and shows it if a server asks."""
-    return _make_context(cluster.password, tuple(node.host for node in cluster.nodes))
+    servers = cluster.behind or cluster
+    return _make_context(cluster.password, tuple(node.host for node in servers.nodes))
 
 
 def _make_certificate(password: str, hosts: tuple[str, ...]) -> TlsCertificate:
@@ -46,7 +47,7 @@ def _make_certificate(password: str, hosts: tuple[str, ...]) -> TlsCertificate:
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
     names: list[x509.GeneralName] = []
-    for host in hosts:
+    for host in dict.fromkeys([*hosts, LOOPBACK]):  # a proxy for the clients listens on loopback
         try:
             names.append(x509.IPAddress(ip_address(host)))
         except ValueError:

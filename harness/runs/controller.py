@@ -36,6 +36,7 @@ import msgspec
 from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError, StoreError
 from splitbrain.harness.faults.blind_spots import describe_blind_spot, describe_blind_spots
+from splitbrain.harness.faults.client_proxy import ClientProxy
 from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_calls
 from splitbrain.harness.faults.fault import cancel_repeating_faults
 from splitbrain.harness.faults.leaders import Leaders
@@ -56,7 +57,7 @@ from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.interfaces.environment_kind import Environment, environment_traits
 from splitbrain.harness.interfaces.options import unprefix_options
-from splitbrain.harness.interfaces.protocols import Client, Cluster, MayMissPrograms, Traced
+from splitbrain.harness.interfaces.protocols import CLIENTS, Client, Cluster, MayMissPrograms, Traced
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation, PlannedFault
@@ -222,7 +223,7 @@ class Controller:
 
         self._enter_phase("provision")
         cluster_context = self.environment.cluster(self.system, self.plan.node_names(), self.settings, self.run.run_id)
-        async with _provision_with_deadlines(cluster_context) as cluster:
+        async with _provision_with_deadlines(cluster_context) as cluster, self._proxy_clients(cluster):
             try:
                 with _reporting_full_disk(cluster):
                     await self._test_cluster(cluster, streams, stop)
@@ -230,6 +231,12 @@ class Controller:
                 await self.system.close_clients()
                 await self._collect_logs(cluster)
                 self._enter_phase("tear down")
+
+    def _proxy_clients(self, cluster: Cluster) -> AbstractAsyncContextManager[object]:
+        """Return a context in which clients pass a proxy, if the plan's faults need one."""
+        if CLIENTS not in self.environment.needs:
+            return nullcontext()
+        return ClientProxy.open(cluster, self.system.members_of(cluster))
 
     async def _test_cluster(self, cluster: Cluster, streams: Streams, stop: asyncio.Event) -> None:
         """Run the phases from "set up" to "final reads"."""
@@ -262,6 +269,8 @@ class Controller:
         # The history begins here.
         recorder = self._open_history(holders, stop)
         recorder.listeners.append(fault_nemesis.phases.on_event)
+        if cluster.proxy is not None:
+            recorder.listeners.append(cluster.proxy.on_event)
         self.crashed_in = fault_nemesis.phases.crashed_in
         self.started_ns = self.environment.now_ns()
         servers.begin()
@@ -785,7 +794,7 @@ class Controller:
         """
         options = self.settings | {"deadline_s": timeout_s or self.plan.op_timeout_s, "hops": hops}
         seed = streams.stream(f"client/{process}").getrandbits(32)
-        client = self.system.client(cluster, home, options, seed)
+        client = self.system.client(cluster.for_clients(), home, options, seed)
         workload = self.workload.without(self._find_unsupported_operations())
         client = workload.wrap_client(client, self.plan, self.system.find_value_bytes_max())
         prefix = self._choose_key_prefix(cluster)

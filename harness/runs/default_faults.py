@@ -2,6 +2,7 @@
 
 A default run cuts the leader off, kills it and pauses it. It sets clocks where the environment can, and cuts the power
 if that is possible and the system is meant to survive it. A system that keeps no data loses only one node at a time.
+Where the servers are out of reach, it disturbs the connections of the clients.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ from splitbrain.harness.runs.promises import ResolvedTest, find_promised, may_ki
 NEEDED: Final = ("partition", "kill")
 """A default run that cannot inject these would test little. It is refused, with advice."""
 KINDS: Final = (*NEEDED, "pause", "clock", "power")
+CLIENT_KINDS: Final = ("lost-answer", "lost-request", "client-delay", "client-reset")
+"""The default where servers are only known by their addresses."""
 FIRST_EPISODES: Final = (
     "cut-leader",
     "kill-leader",
@@ -62,6 +65,8 @@ def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:
     """
     plan = test.plan
     kinds = [kind for kind in KINDS if kind in available]
+    if not kinds and test.environment.attaches and set(CLIENT_KINDS).issubset(available):
+        return replace(plan, nemesis=CLIENT_KINDS)
     if plan.nodes == 1 or not set(NEEDED).issubset(kinds):
         return plan
     if "power" in kinds:

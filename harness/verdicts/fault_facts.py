@@ -23,7 +23,9 @@ from splitbrain.harness.base.errors import PlanError, UsageError
 
 FAULTS_FILE: Final = "faults.json"
 
-Effect = Literal["cuts", "degrades", "kills", "restarts", "pauses", "shifts clocks", "fails over", "other"]
+Effect = Literal[
+    "cuts", "degrades", "kills", "restarts", "pauses", "shifts clocks", "fails over", "disturbs clients", "other"
+]
 Damage = Literal["none", "while active", "while recovering", "until restarted", "permanent"]
 
 
@@ -57,6 +59,7 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
         effect: "cuts": nodes cannot talk to each other. "degrades": links are slow or unreliable. "kills": servers are
             down until it is lifted. "restarts": servers end and start again while it lasts. "pauses": servers stand
             still until it is lifted. "shifts clocks": wall clocks are wrong. "fails over": another node is promoted.
+            "disturbs clients": messages between clients and servers are lost or late.
         damage: When a server that it hit may exit. "none": never. "while active": if it ran during the fault. "while
             recovering": also if it was started just after the fault. "until restarted": as "while active", and it may
             also refuse to serve until its next start. "permanent": at any later time, and for good.
@@ -105,12 +108,15 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
         """Whether a system may be unable to tell this fault from the other, plainer one.
 
         Lost packets can cut a node off, a slow machine stands still at times, and a server that exits is as good as
-        killed. A disk that fails can lose what was not synced.
+        killed. A disk that fails can lose what was not synced. A client whose messages are lost or late is like one
+        that is cut off or paused: its lease may run out.
         """
         if self is UNKNOWN or other.damage != "none":
             return False
         if other.loses_unsynced:
             return self.loses_unsynced or self.damage in ("until restarted", "permanent")
+        if self.effect == "disturbs clients":
+            return other.effect in ("cuts", "pauses")
         if other.effect == "cuts":
             return self.hits_network or self.damage == "while recovering"
         if other.effect == "kills":

@@ -25,7 +25,7 @@ from splitbrain.harness.campaigns.hunt.settings import find_plan_option
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
 from splitbrain.harness.faults.disk import nodes_to_damage
 from splitbrain.harness.faults.schedule.episodes import EPISODES, MINOR, find_episode, list_feasible
-from splitbrain.harness.interfaces.protocols import Tunable
+from splitbrain.harness.interfaces.protocols import CLIENTS, Tunable
 from splitbrain.harness.plan.script import CATCH_UP, PlannedFault
 from splitbrain.harness.randomness.streams import Random
 from splitbrain.harness.runs.default_faults import FIRST_EPISODES, drop_unasked_kills
@@ -87,6 +87,8 @@ def _find_obstacles(test: Test) -> dict[str, str]:
         obstacles[name] = kind.why_lacking(lacking)
         if not obstacles[name] and not kind.needs <= environment.faults | of_system:
             obstacles[name] = f"the {test.plan.on} environment does not have them"
+        if not obstacles[name] and CLIENTS in kind.needs and test.system.bypasses_proxy:
+            obstacles[name] = "its clients connect to addresses that the servers name"
     return obstacles
 
 
@@ -104,6 +106,7 @@ class FaultDraws:
         """Take the user's test, whose plan names all kinds of faults that rounds may have."""
         plan = test.plan
         self._is_listed = bool(plan.episodes) or plan.faults is not None
+        self._attaches = test.environment.attaches
         self._list_feasible = cache(list_feasible)
         self._find_episode = cache(find_episode)
         self._promised: dict[Hashable, bool] = {}  # caches `is_promised`
@@ -218,6 +221,8 @@ class FaultDraws:
         kind = find_fault(name)
         if kind.system or "membership" in kind.needs:
             return PRODUCTIVE
+        if self._attaches and CLIENTS in kind.needs:  # such servers are often applications, whose callers retry
+            return 1.0
         if not self.uses_episodes and kind.is_instant:
             return PRODUCTIVE
         return MINOR  # the table's episodes cut, crash and pause in more ways

@@ -34,7 +34,7 @@ from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
 from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import Cluster, Option, list_capabilities
+from splitbrain.harness.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
 from splitbrain.harness.interfaces.system import System
 
 LABEL: Final = "com.docker.compose"
@@ -48,7 +48,7 @@ class ComposeEnvironment(Environment):
     """Also implements `Tunable` and `Counted` of `harness.interfaces.protocols`."""
 
     name = "compose"
-    faults = frozenset({"net", "processes"}) | list_capabilities(HelperNet, UserProcesses)
+    faults = frozenset({"net", "processes", CLIENTS}) | list_capabilities(HelperNet, UserProcesses)
     options = OPTIONS
 
     def __init__(self, base_image: str | None) -> None:

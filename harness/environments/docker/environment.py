@@ -42,7 +42,7 @@ from splitbrain.harness.environments.docker.volume import SIZE_BYTES
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.options import unprefix_options
 from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE, Image
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, TRACER, Cluster, list_capabilities
+from splitbrain.harness.interfaces.protocols import CLIENTS, CRASH_POINTS, TRACER, Cluster, list_capabilities
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Setting
 
@@ -57,7 +57,7 @@ class DockerEnvironment(Environment):
     """
 
     name = "docker"
-    faults = frozenset({"net", "processes", "clocks", "disks", CRASH_POINTS}) | list_capabilities(
+    faults = frozenset({"net", "processes", "clocks", "disks", CRASH_POINTS, CLIENTS}) | list_capabilities(
         IptablesNet, DockerProcesses, DockerClocks, DockerDisks
     )
     options = OPTIONS

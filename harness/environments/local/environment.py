@@ -45,7 +45,7 @@ from splitbrain.harness.environments.server import read_tail
 from splitbrain.harness.environments.supervised import NodeProcesses, SupervisedCluster, start_nodes
 from splitbrain.harness.environments.traced_files import TracedFiles, why_no_tracing
 from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import CRASH_POINTS, POWER_OFF, TRACER, Cluster, list_capabilities
+from splitbrain.harness.interfaces.protocols import CLIENTS, CRASH_POINTS, POWER_OFF, TRACER, Cluster, list_capabilities
 from splitbrain.harness.interfaces.system import System
 
 LOOPBACK = "127.0.0.1"
@@ -64,7 +64,7 @@ class LocalEnvironment(Environment):
     @property
     def faults(self) -> frozenset[str]:
         """Network faults need namespaces. `lacking` says which of the others this machine does not allow."""
-        faults = frozenset({"processes", "clocks", "disks", CRASH_POINTS}) | list_capabilities(
+        faults = frozenset({"processes", "clocks", "disks", CRASH_POINTS, CLIENTS}) | list_capabilities(
             NodeProcesses, LocalClocks, LocalDisks
         )
         if self.no_net:

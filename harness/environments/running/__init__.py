@@ -1,1 +1,1 @@
-"""The `running` environment: servers that already run somewhere. It injects no faults."""
+"""The `running` environment: servers that already run somewhere. It controls only their clients."""

@@ -10,7 +10,7 @@ from typing import Any
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.product_protocol import members_at
-from splitbrain.harness.interfaces.protocols import Cluster, Option
+from splitbrain.harness.interfaces.protocols import CLIENTS, Cluster, Option
 from splitbrain.harness.interfaces.system import System
 
 
@@ -18,7 +18,7 @@ class RunningEnvironment(Environment):
     """Also implements `Tunable` and `Counted` of `harness.interfaces.protocols`."""
 
     name = "running"
-    faults = frozenset[str]()
+    faults = frozenset({CLIENTS})
     options = (Option("addresses", default="", help="running: HOST:PORT of each server, with commas"),)
 
     def count(self, options: Mapping[str, Any]) -> int:

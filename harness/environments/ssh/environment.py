@@ -26,7 +26,7 @@ from splitbrain.harness.environments.ssh.login import SshSettings
 from splitbrain.harness.environments.ssh.machines import SshMachine, parse_machine, read_machines
 from splitbrain.harness.environments.supervised import NodeProcesses
 from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import Cluster, Option, list_capabilities
+from splitbrain.harness.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
 from splitbrain.harness.interfaces.system import System
 
 THREADS_PER_MACHINE: Final = 8
@@ -47,7 +47,7 @@ class SshEnvironment(Environment):
     """Also implements `Tunable` and `Counted` of `harness.interfaces.protocols`."""
 
     name = "ssh"
-    faults = frozenset({"net", "processes"}) | list_capabilities(IptablesNet, NodeProcesses)
+    faults = frozenset({"net", "processes", CLIENTS}) | list_capabilities(IptablesNet, NodeProcesses)
     options = OPTIONS
 
     def refused(self, options: Mapping[str, Any]) -> str | None:

@@ -7,8 +7,6 @@ begins, and most faults last until a successor serves. So the same list suits fa
 >>> faults = draw_episodes(["kill-in-cut"], Profile(), 10.0, Streams(1).stream("schedule"))
 >>> [(fault.episode, fault.kind, fault.target) for fault in faults[:2]]
 [('kill-in-cut#1', 'partition', 'leader'), ('kill-in-cut#1', 'kill', 'there')]
-
-Limits: clients always reach every node, so only replies between servers can be lost.
 """
 
 from __future__ import annotations
@@ -478,6 +476,8 @@ def find_episode(name: str) -> Episode:
 
     def draw_single_fault(draw: FaultMaker) -> list[PlannedFault]:
         target = draw.random.choice(("leader", "leader", "one"))  # the leader two times in three
+        if kind.effect == "disturbs clients":
+            target = "all"  # clients may call any node, or never the leader
         duration_s = PHASE_S if kind.is_phase else draw.elections(0.5, 6.0)
         return [draw.fault(name, target, duration_s)]
 

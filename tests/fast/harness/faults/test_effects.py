@@ -21,6 +21,7 @@ from splitbrain.harness.interfaces.protocols import LinkShape
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Streams
+from splitbrain.harness.runs.default_faults import CLIENT_KINDS
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.fake_machines import NODES, FakeMachines, run_virtual
 from tests.support.oracle.single_faults import SingleFaults
@@ -77,7 +78,7 @@ def run_faults(
 IMPOSSIBLE = {("partition", "all"), ("reset", "all"), ("port", "all")}
 ALL_KINDS = [
     (kind, target)
-    for kind in sorted(general_faults().keys() - {"membership"})
+    for kind in sorted(general_faults().keys() - {"membership", *CLIENT_KINDS})
     for target in ("n2", "all", "n1,n3")
     if (kind, target) not in IMPOSSIBLE
 ]

@@ -30,6 +30,7 @@ from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.interfaces.protocols import BreaksDisks, CutsPorts
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products import Members, Node, Recipe, Start, Status, System
+from splitbrain.harness.runs.default_faults import CLIENT_KINDS
 from tests.support import ROOT
 from tests.support.containers import NODES, Up, engine, eventually
 from tests.support.oracle.single_faults import SingleFaults
@@ -259,7 +260,7 @@ def offered(faults: Set[str]) -> list[str]:
     return [
         kind
         for kind, fault in general_faults().items()
-        if fault.needs <= faults and kind not in HIDDEN | TESTED_SEPARATELY
+        if fault.needs <= faults and kind not in HIDDEN | TESTED_SEPARATELY | set(CLIENT_KINDS)
     ]
 
 

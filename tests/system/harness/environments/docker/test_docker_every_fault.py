@@ -19,6 +19,7 @@ from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import BreaksDisks, DriftsClocks, LimitsProcesses, LinkShape, ShapesLinks
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.default_faults import CLIENT_KINDS
 from tests.support.containers import NODES, OPTIONS, Up, engine, eventually
 from tests.support.counting_system import CountingSystem, read_greeting, wait_for_server
 from tests.support.oracle.single_faults import SingleFaults
@@ -26,7 +27,7 @@ from tests.support.oracle.single_faults import SingleFaults
 pytestmark = [pytest.mark.docker, pytest.mark.loop]
 
 TRACED = {"disk-error", "disk-lying-fsync", "disk-failed-write", "disk-failed-sync"}
-KINDS = sorted(general_faults().keys() - {"membership", "corrupt", "freeze"} - TRACED)
+KINDS = sorted(general_faults().keys() - {"membership", "corrupt", "freeze", *CLIENT_KINDS} - TRACED)
 """Membership is the store's (test_docker_store_faults.py); a damaged counter does not start again, and syncs only when
 it starts (see test_products_feel_faults.py)."""
 DATA = "/var/lib/splitbrain/disk/data"

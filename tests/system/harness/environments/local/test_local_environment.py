@@ -116,7 +116,8 @@ def test_network_faults_need_namespaces(up: Up) -> None:
     assert up.cluster.net is None
     environment = LocalEnvironment()
     environment.no_net = "not asked for"
-    assert environment.faults == {"processes", "stops", "clocks", "rates", "disks", "breakages", "crash-points"}
+    offered = {"processes", "stops", "clocks", "rates", "disks", "breakages", "crash-points", "clients"}
+    assert environment.faults == offered
 
 
 @pytest.mark.namespaces

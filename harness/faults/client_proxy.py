@@ -1,0 +1,240 @@
+"""A TCP proxy between the clients and the nodes, through which faults disturb requests and answers.
+
+    async with ClientProxy.open(cluster, members) as proxy:
+        proxy.cluster.address("n1")         # ("127.0.0.1", 41213), which leads to n1
+
+Only a run whose plan has such a fault opens one. It listens on loopback, at one port for each port of each node.
+
+It knows no protocol. A *message* is what one read returns: a request if the client sent it, and else an answer. A
+connection that has lost a message never delivers another, because TCP leaves no gaps, and reorders nothing.
+
+Limits: a client that connects to an address that a server has named bypasses the proxy. A client that checks the
+server's name, as TLS does, sees 127.0.0.1.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import socket
+import struct
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from typing import Any, Final, Literal, Protocol
+
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.interfaces.product_protocol import CONNECT_S, LOOPBACK, Members, Node, is_listening
+from splitbrain.harness.interfaces.protocols import Cluster
+
+Direction = Literal["request", "answer"]
+MESSAGE_BYTES_MAX: Final = 256 * 1024
+BACKLOG: Final = 1024
+POLL_S: Final = 0.05
+"""How often the proxy asks whether a server that is down has returned."""
+SUCCESSES_PER_REQUEST_MAX: Final = 10
+"""If more operations succeed for each request that passes the proxy, the clients have found a way around it."""
+
+
+class Connection:
+    """A client's connection to a node, in two halves.
+
+    Attributes:
+        is_broken: Whether it has lost a message. It then delivers nothing more, in either direction.
+        awaits_answer: Whether the latest message was a request.
+    """
+
+    def __init__(self, node: str, to_client: asyncio.StreamWriter, to_server: asyncio.StreamWriter) -> None:
+        self.node = node
+        self.is_broken = False
+        self.awaits_answer = False
+        self._writers = (to_client, to_server)
+
+    def reset(self) -> None:
+        """End the connection, so that the client and the server both get a TCP reset."""
+        self.is_broken = True
+        for writer in self._writers:
+            _reset(writer)
+
+
+class Disturbance(Protocol):
+    """An active fault, as the proxy sees it."""
+
+    async def on_message(self, connection: Connection, direction: Direction) -> None:
+        """Called before a message is delivered. It may wait, or break the connection."""
+
+
+class ClientProxy:
+    """The proxy of one run.
+
+    Attributes:
+        cluster: The cluster as clients see it: its addresses are the proxy's.
+        disturbances: The active faults. They add and remove themselves.
+        connections: The open connections, oldest first.
+        called_nodes: The nodes to which a client has sent a request.
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = copy.copy(cluster)
+        self.disturbances: list[Disturbance] = []
+        self.connections: list[Connection] = []
+        self.called_nodes: set[str] = set()
+        self._request_count = 0
+        self._success_count = 0
+
+    @classmethod
+    @asynccontextmanager
+    async def open(cls, cluster: Cluster, members: Members) -> AsyncIterator[ClientProxy]:
+        """Listen for every port of the `members`, and make `cluster.for_clients()` lead there."""
+        proxy = cls(cluster)
+        seen = Members((), formed=True, password=members.password, behind=members)
+        async with AsyncExitStack() as stack:
+            for node in members.nodes:
+                ports = {}
+                for name in node.ports:
+                    listener = _Listener(proxy, node.name, _locate(cluster, node, name))
+                    ports[name] = await stack.enter_async_context(listener.listening())
+                proxied: Any = _ProxiedNode(node, ports, seen)
+                seen.nodes += (proxied,)
+            # The cluster may be of any class, so its copy gets instance attributes, which hide those of the class.
+            vars(proxy.cluster).update(members=seen, address=lambda node: (LOOPBACK, seen[node].ports["client"]))
+            cluster.proxy = proxy
+            yield proxy
+
+    def on_event(self, op: Op) -> None:
+        """Follow the history, to notice operations that do not pass the proxy."""
+        if op.type == "ok" and op.process != NEMESIS:
+            self._success_count += 1
+
+    def describe_bypass(self) -> str:
+        """Say in a clause that the clients do not use the proxy; "" if they do."""
+        if self._success_count <= SUCCESSES_PER_REQUEST_MAX * self._request_count:
+            return ""
+        return (
+            f"the clients bypass the proxy, which saw {self._request_count:,} requests while {self._success_count:,}"
+            " operations succeeded; a client must connect to the address that it is given, not to one that it knows"
+            " or that a server names"
+        )
+
+    async def pass_on(
+        self, connection: Connection, direction: Direction, source: asyncio.StreamReader, sink: asyncio.StreamWriter
+    ) -> None:
+        """Deliver the messages of one direction until it ends."""
+        try:
+            while message := await source.read(MESSAGE_BYTES_MAX):
+                if direction == "request":
+                    self._request_count += 1
+                    self.called_nodes.add(connection.node)
+                for disturbance in list(self.disturbances):
+                    if not connection.is_broken:
+                        await disturbance.on_message(connection, direction)
+                if not connection.is_broken:
+                    connection.awaits_answer = direction == "request"
+                    sink.write(message)
+                    await sink.drain()
+            if connection.is_broken:
+                connection.reset()
+            else:
+                sink.write_eof()
+        except OSError:
+            connection.reset()
+
+
+class _Listener:
+    """Stands in for one port of one node.
+
+    While the server is down, it refuses connections. Otherwise every operation would be indeterminate, and not failed.
+    """
+
+    def __init__(self, proxy: ClientProxy, node: str, find_address: Callable[[], tuple[str, int]]) -> None:
+        self._proxy = proxy
+        self._node = node
+        self._find_address = find_address
+        self._is_down = asyncio.Event()
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    @asynccontextmanager
+    async def listening(self) -> AsyncIterator[int]:
+        """Listen during the block, and yield the port."""
+        with socket.socket() as reservation:  # keeps the port ours while nothing listens
+            reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            reservation.bind((LOOPBACK, 0))
+            self._port = reservation.getsockname()[1]
+            await self._listen()
+            following = asyncio.create_task(self._follow_server())
+            try:
+                yield self._port
+            finally:
+                self._server.close()
+                tasks = [following, *self._tasks]
+                for task in tasks:
+                    task.cancel()
+                await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _listen(self) -> None:
+        self._server = await asyncio.start_server(self._accept, LOOPBACK, self._port, backlog=BACKLOG)
+
+    async def _follow_server(self) -> None:
+        while True:
+            await self._is_down.wait()
+            self._server.close()
+            while not await is_listening(*self._find_address()):  # noqa: ASYNC110 - only a new attempt tells
+                await asyncio.sleep(POLL_S)
+            self._is_down.clear()
+            await self._listen()
+
+    def _accept(self, from_client: asyncio.StreamReader, to_client: asyncio.StreamWriter) -> None:
+        task = asyncio.create_task(self._serve(from_client, to_client))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(lambda _: to_client.close())
+
+    async def _serve(self, from_client: asyncio.StreamReader, to_client: asyncio.StreamWriter) -> None:
+        try:
+            async with asyncio.timeout(CONNECT_S):
+                from_server, to_server = await asyncio.open_connection(*self._find_address())
+        except OSError:
+            self._is_down.set()
+            _reset(to_client)
+            return
+        proxy = self._proxy
+        connection = Connection(self._node, to_client, to_server)
+        proxy.connections.append(connection)
+        try:
+            await asyncio.gather(
+                proxy.pass_on(connection, "request", from_client, to_server),
+                proxy.pass_on(connection, "answer", from_server, to_client),
+            )
+        except asyncio.CancelledError:
+            connection.reset()
+            raise
+        finally:
+            proxy.connections.remove(connection)
+            to_server.close()
+
+
+class _ProxiedNode:
+    """A `Node` at the proxy's address. All else is the real node's."""
+
+    host = LOOPBACK
+
+    def __init__(self, node: Node, ports: Mapping[str, int], members: Members) -> None:
+        self.ports = ports
+        self.members = members
+        self._node = node
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._node, name)
+
+
+def _locate(cluster: Cluster, node: Node, port_name: str) -> Callable[[], tuple[str, int]]:
+    """Return a function that finds a port's present address. A container may get another when it starts again."""
+    if port_name == "client":
+        return lambda: cluster.address(node.name)
+    return lambda: (node.host, node.ports[port_name])
+
+
+def _reset(writer: asyncio.StreamWriter) -> None:
+    linger_for_no_time = struct.pack("ii", 1, 0)
+    with suppress(OSError):  # it is closed already
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger_for_no_time)
+    writer.transport.abort()

@@ -1,0 +1,207 @@
+"""Faults between the clients and a node: requests and answers get lost or come late, and connections are reset.
+
+They act in the proxy of `client_proxy.py`, and count what they hit. The event that lifts one has that count as its
+evidence, and `"reached": false` if it hit nothing, or if the clients bypass the proxy.
+
+Only some messages are hit. If all were, no client would get past its login, and no write would ever lose its answer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from splitbrain.harness.faults.client_proxy import ClientProxy, Connection, Direction
+from splitbrain.harness.faults.fault import Evidence, Fault, FaultContext, FaultKind, Nodes, NotNow, draw_log_uniform
+from splitbrain.harness.faults.targets import ClusterView, resolve
+from splitbrain.harness.interfaces.protocols import CLIENTS
+from splitbrain.harness.verdicts.fault_facts import Verbs
+
+SHARES: Final = (0.1, 0.4)
+"""The range of the share of messages that a fault hits."""
+SILENT_SHARE: Final = 0.25
+"""The share of losses after which the connection stays silent. The others reset it, so that the client goes on."""
+DELAY_TIMEOUTS: Final = (0.1, 1.5)
+"""The range of a fault's longest delay, in multiples of the clients' timeout."""
+DRAWN_TARGETS: Final = ("random", "one", "minority", "majority")
+
+
+class ClientFault:
+    """What these faults share. It implements `ChoosesTargets` and `Disturbance`.
+
+    Attributes:
+        counted: What its count means, as in "answers lost".
+    """
+
+    counted = ""
+
+    def __init__(self, context: FaultContext) -> None:
+        assert isinstance(context.cluster.proxy, ClientProxy)
+        self.view = ClusterView()
+        self._context = context
+        self._proxy = context.cluster.proxy
+        self._random = context.random
+        self._share = context.random.uniform(*SHARES)
+        self._nodes: Nodes = ()
+        self._count = 0
+        self._is_lifted = asyncio.Event()
+
+    def choose_targets(self) -> Nodes:
+        """A target that is left to chance is drawn from the nodes that clients call."""
+        target = self._context.target
+        nodes = self._context.cluster.nodes
+        if target in DRAWN_TARGETS:
+            nodes = tuple(node for node in nodes if node in self._proxy.called_nodes) or nodes
+        targets = resolve(target, nodes, self.view.leader, self._random, self.view.roles)
+        if not targets:
+            raise NotNow(f"the cluster has no {target}")
+        return targets
+
+    async def inject(self, nodes: Nodes) -> Evidence:
+        self._nodes = nodes
+        self._proxy.disturbances.append(self)
+        open_count = len(self._list_connections())
+        return Evidence(f"{self._describe()}; open connections of clients: {open_count}", proven=True)
+
+    async def lift(self, nodes: Nodes) -> Evidence:
+        self._proxy.disturbances.remove(self)
+        self._is_lifted.set()
+        for connection in self._list_connections():
+            if connection.is_broken:
+                connection.reset()
+        why_not_reached = self._proxy.describe_bypass()
+        if not why_not_reached and not self._count:
+            why_not_reached = f"no client exchanged a message with {' '.join(nodes)} meanwhile"
+        text = why_not_reached or f"{self.counted}: {self._count:,}"
+        return Evidence(text, proven=True, figures={"reached": not why_not_reached})
+
+    async def on_message(self, connection: Connection, direction: Direction) -> None:
+        if self._is_lifted.is_set() or connection.node not in self._nodes or not self._suits(connection, direction):
+            return
+        is_first = self._count == 0  # even a short fault is to hit something
+        if is_first or self._random.random() < self._share:
+            self._count += 1
+            await self._hit(connection)
+
+    def _list_connections(self) -> list[Connection]:
+        return [connection for connection in self._proxy.connections if connection.node in self._nodes]
+
+    def _suits(self, connection: Connection, direction: Direction) -> bool:
+        """Whether it may hit this message."""
+        return True
+
+    def _describe(self) -> str:
+        raise NotImplementedError
+
+    async def _hit(self, connection: Connection) -> None:
+        raise NotImplementedError
+
+
+class _Loss(ClientFault):
+    async def _hit(self, connection: Connection) -> None:
+        connection.is_broken = True
+        if self._random.random() >= SILENT_SHARE:
+            connection.reset()
+
+
+class LostRequest(_Loss):
+    """Drops requests, so that the server never sees them."""
+
+    counted = "requests lost"
+
+    def _suits(self, connection: Connection, direction: Direction) -> bool:
+        return direction == "request"
+
+    def _describe(self) -> str:
+        return f"the proxy drops {self._share:.0%} of the requests"
+
+
+class LostAnswer(_Loss):
+    """Drops what a server sends in reply to a request, which it has therefore received."""
+
+    counted = "answers lost"
+
+    def _suits(self, connection: Connection, direction: Direction) -> bool:
+        return direction == "answer" and connection.awaits_answer
+
+    def _describe(self) -> str:
+        return f"the proxy drops {self._share:.0%} of the answers"
+
+
+class ClientDelay(ClientFault):
+    """Holds messages back, at most until it is lifted. A request is delivered even if its client has given up."""
+
+    counted = "requests and answers delayed"
+
+    def __init__(self, context: FaultContext) -> None:
+        super().__init__(context)
+        self._delay_s_max = context.plan.op_timeout_s * draw_log_uniform(context.random, DELAY_TIMEOUTS)
+
+    def _describe(self) -> str:
+        return f"the proxy delays {self._share:.0%} of the messages by up to {self._delay_s_max:.2f} s"
+
+    async def _hit(self, connection: Connection) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._random.uniform(0, self._delay_s_max)):
+                await self._is_lifted.wait()
+
+
+class ClientReset(ClientFault):
+    """Resets every open connection, busy or idle, and then more of them as messages pass."""
+
+    counted = "connections reset"
+
+    async def inject(self, nodes: Nodes) -> Evidence:
+        evidence = await super().inject(nodes)
+        for connection in self._list_connections():
+            self._count += 1
+            connection.reset()
+        return evidence
+
+    def _describe(self) -> str:
+        return f"the proxy resets all connections, and then one at {self._share:.0%} of the messages"
+
+    async def _hit(self, connection: Connection) -> None:
+        connection.reset()
+
+
+def _client_fault(
+    summary: str, make: Callable[[FaultContext], Fault], start: tuple[str, str], real_event: str
+) -> FaultKind:
+    return FaultKind(
+        summary=summary,
+        needs={CLIENTS},
+        make=make,
+        effect="disturbs clients",
+        verbs=Verbs(start=start, end=("is reached by clients as usual", "are reached by clients as usual")),
+        real_event=real_event,
+        differs="A proxy does it, so TCP's own timers notice nothing, and the server sees the proxy as its client.",
+    )
+
+
+LOST_REQUEST: Final = _client_fault(
+    "lose requests of clients before the server sees them",
+    LostRequest,
+    ("misses some requests of clients", "miss some requests of clients"),
+    "A load balancer or a firewall has forgotten a connection.",
+)
+LOST_ANSWER: Final = _client_fault(
+    "lose answers to clients after the server has acted",
+    LostAnswer,
+    ("acts on requests, but some answers get lost", "act on requests, but some answers get lost"),
+    "A connection breaks while the server works, so the client cannot know what happened.",
+)
+CLIENT_DELAY: Final = _client_fault(
+    "delay requests and answers, some beyond the client's timeout",
+    ClientDelay,
+    ("has slow connections to clients", "have slow connections to clients"),
+    "A congested network or a busy load balancer holds messages back.",
+)
+CLIENT_RESET: Final = _client_fault(
+    "reset the connections of clients",
+    ClientReset,
+    ("has its connections to clients reset", "have their connections to clients reset"),
+    "A load balancer or a connection pool restarts.",
+)
