@@ -9,6 +9,7 @@ A plug-in is a file that the user names (see `plugin_files`), or one line in the
 from __future__ import annotations
 
 import inspect
+import traceback
 from dataclasses import is_dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
@@ -60,7 +61,19 @@ def load(group: str, name: str) -> Any:
                 advice = describe_installation("products")
                 raise MissingDriverError(f"The {noun} {name!r} needs the driver {package}: {advice}.") from error
         reason = f"{type(error).__name__}: {error}"
+        if driver := _find_raising_driver(error):
+            message = f"The {noun} {name!r} needs the driver {driver}, which is installed but broken: {reason}."
+            raise MissingDriverError(message) from error
         raise PlanError(f"The {noun} {name!r} ({entry.value}) cannot be loaded: {reason}.") from error
+
+
+def _find_raising_driver(error: Exception) -> str:
+    """Return the driver whose own code has raised an error; "" if none has."""
+    for frame, _ in traceback.walk_tb(error.__traceback__):
+        package = frame.f_globals.get("__name__", "").partition(".")[0]
+        if package in DRIVERS:
+            return package
+    return ""
 
 
 def advise_on_name(group: str, name: str) -> str:

@@ -11,6 +11,7 @@ import pytest
 
 from splitbrain.harness import cli
 from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import MissingDriverError
 from splitbrain.harness.faults.catalogue import general_faults
 
 COMMAND = f"{shlex.quote(sys.executable)} -m pip install -e '.[products]'"
@@ -41,3 +42,11 @@ def test_all_systems_are_still_listed(capsys: pytest.CaptureFixture[str]) -> Non
 def test_the_product_s_faults_do_not_hide_the_others() -> None:
     assert "kill" in general_faults()
     assert cli.main(["run", "leader-follower", "--matrix", "--dry"]) == 0
+
+
+def test_a_broken_driver_hides_only_its_product(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "redis.py").write_text("import what_the_driver_needs\n")
+    monkeypatch.delitem(sys.modules, "redis")
+    assert "kill" in general_faults()
+    with pytest.raises(MissingDriverError, match=r"redis, which is installed but broken: .*what_the_driver_needs"):
+        registry.load("systems", "cache")
