@@ -236,6 +236,16 @@ class FaultKind:
         return self.is_instant and self.effect == "kills"
 
     @property
+    def changes_members(self) -> bool:
+        """Whether it removes a node from the cluster, and adds it again without its data."""
+        return "membership" in self.needs
+
+    @property
+    def system_needs(self) -> frozenset[str]:
+        """Those of its `needs` that a system satisfies. The others are up to the environment."""
+        return frozenset(need for need in self.needs if need == "membership" or need.startswith("system "))
+
+    @property
     def is_condition(self) -> bool:
         """Whether it only makes the links, clocks, disks or machines worse, so that hunts lay it under other faults."""
         worsens_machine = self.effect == "other" and not self.needs.isdisjoint({"breakages", "limits"})

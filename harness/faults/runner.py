@@ -116,7 +116,7 @@ class FaultRunner:
 
     async def _lift_on(self, nodes: Nodes) -> Evidence:
         self.phases.leave(nodes, self.context.kind)
-        if "membership" in self.kind.needs:
+        if self.kind.changes_members:
             # A new member makes its files only once. They must not count as those of a node that serves or restarts.
             await self.phases.enter(nodes, JOIN)
         has_lagged = self.context.planned.writes > 0

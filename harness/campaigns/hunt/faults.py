@@ -55,7 +55,7 @@ def choose_kinds(test: Test, user_fields: Collection[str], *, uses_episodes: boo
     kinds = []
     for name, reason in _find_obstacles(test).items():
         kind = find_fault(name)
-        lasts = kind.damage == "permanent" or "membership" in kind.needs
+        lasts = kind.damage == "permanent" or kind.changes_members
         # Only a condition spares a majority. And running servers that the user has lent us must stay as they are.
         is_too_harmful = lasts and (not uses_episodes or test.environment.attaches)
         if not reason and not is_too_harmful and not kind.is_tailored:
@@ -81,8 +81,7 @@ def _find_obstacles(test: Test) -> dict[str, str]:
     lacking = environment.lacking(test.plan.options) if isinstance(environment, Tunable) else {}
     obstacles = {}
     for name, kind in usable_faults().items():
-        of_any_system = {need for need in kind.needs if need == "membership" or need.startswith("system ")}
-        if not of_any_system <= of_system or find_episode(name).nodes_min > test.plan.nodes:
+        if not kind.system_needs <= of_system or find_episode(name).nodes_min > test.plan.nodes:
             continue
         obstacles[name] = kind.why_lacking(lacking)
         if not obstacles[name] and not kind.needs <= environment.faults | of_system:
@@ -202,7 +201,7 @@ class FaultDraws:
         return names
 
     def _adds_members(self, name: str) -> bool:
-        return any("membership" in find_fault(kind).needs for kind in self.find_kinds([name]))
+        return any(find_fault(kind).changes_members for kind in self.find_kinds([name]))
 
     def _choose_unpromised(self, candidates: Sequence[str], count: int, picks: Picks) -> list[str]:
         """Fill a round with faults under which nothing is promised, so that they spoil no other round."""
@@ -219,7 +218,7 @@ class FaultDraws:
         if name in EPISODES:
             return EPISODES[name].weight * (PRODUCTIVE if name in FIRST_EPISODES else 1.0)
         kind = find_fault(name)
-        if kind.system or "membership" in kind.needs:
+        if kind.system_needs:
             return PRODUCTIVE
         if self._attaches and CLIENTS in kind.needs:  # such servers are often applications, whose callers retry
             return 1.0

@@ -482,7 +482,7 @@ def find_episode(name: str) -> Episode:
         return [draw.fault(name, target, duration_s)]
 
     ends_process = kind.facts.crashes or (kind.holds and kind.effect != "pauses")
-    loses_node = "membership" in kind.needs or (kind.effect == "kills" and kind.damage == "permanent")
+    loses_node = kind.changes_members or (kind.effect == "kills" and kind.damage == "permanent")
     nodes_min = 2 if "net" in kind.needs or kind.effect == "fails over" else 1
     is_in_table = any(name in episode.kinds for episode in EPISODES.values())
     return Episode(
