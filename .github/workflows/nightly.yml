@@ -274,7 +274,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        mode: [hunt, plans, correct]
+        mode: [hunt, run, plans, correct]
     env:
       MODE: ${{ matrix.mode }}
     steps:

@@ -1,14 +1,14 @@
 """Measure how soon splitbrain finds bugs that it knows nothing about: see README.md beside this file.
 
-    python benchmarks/bugs/measure.py hunt       for each bug: the time to the first finding, and one default run
-    python benchmarks/bugs/measure.py run        for each bug: only the default run
+    python benchmarks/bugs/measure.py hunt       for each bug: the time to the first finding
+    python benchmarks/bugs/measure.py run        for each bug: one default run
     python benchmarks/bugs/measure.py plans      for each mistake of the store: its hand-made plan
     python benchmarks/bugs/measure.py correct    hunt the correct store, in each of its modes, for false alarms
 
     python benchmarks/bugs/measure.py released-plans    for each bug of released/: its plan, on both releases
     python benchmarks/bugs/measure.py released-hunt     hunt each of those releases, without a hint
 
-Without a mode it only lists the bugs, because a hunt for all of them can take an hour and a half.
+Without a mode it only lists the bugs, because a hunt for all of them can take an hour.
 The exit code is 1 if splitbrain gave no result, or if it accused the correct store or a fixed release.
 """
 
@@ -51,7 +51,6 @@ class Subject:
     area: str = ""
     summary: str = ""
     report: str = ""
-    old_run: str = ""
     reads: str = "linearizable"
     pysyncobj: str = ""
     product: str = ""
@@ -87,10 +86,10 @@ class Result:
 
 @dataclass(frozen=True)
 class Row:
-    """One line of the table. Not every mode hunts."""
+    """One line of the table. Only the correct store gets both a hunt and a run."""
 
     subject: Subject
-    run: Result
+    run: Result | None = None
     hunt: Result | None = None
 
     @property
@@ -186,9 +185,11 @@ def measure(subject: Subject, options: argparse.Namespace) -> Row:
         plan = HERE / "plans" / f"{subject.name}.toml"
         words = ["run", str(plan), "--leader-command", f"{RAFTSTORE} leader {{host}}:{{port}}"]
         return Row(subject, run=call_splitbrain(subject, words, options))
-    hunt = None
-    if options.mode != "run":
-        hunt = call_splitbrain(subject, ["hunt", "--time-limit", options.time_limit, "--no-shrink"], options)
+    if options.mode == "run":
+        return Row(subject, run=call_splitbrain(subject, ["run"], options))
+    hunt = call_splitbrain(subject, ["hunt", "--time-limit", options.time_limit, "--no-shrink"], options)
+    if options.mode == "hunt":
+        return Row(subject, hunt=hunt)
     return Row(subject, hunt=hunt, run=call_splitbrain(subject, ["run"], options))
 
 
@@ -198,7 +199,7 @@ def measure(subject: Subject, options: argparse.Namespace) -> Row:
 def format_heading(mode: str) -> str:
     """Format the head of the table. It is Markdown, so that it can be pasted."""
     columns = {
-        "hunt": ["bug", "hunt", "rounds", "default run", "run of 20cd828", "what the hunt found", "by which means"],
+        "hunt": ["bug", "hunt", "rounds", "what the hunt found", "by which means"],
         "run": ["bug", "default run", "what it found"],
         "plans": ["bug", "plan", "what it found"],
         "correct": ["store", "hunt", "rounds", "default run", "what the hunt found", "by which means"],
@@ -216,6 +217,7 @@ def format_cells(cells: Sequence[str]) -> str:
 def format_row(row: Row) -> str:
     """Format the cells under `format_heading`."""
     if row.hunt is None:
+        assert row.run is not None
         headline = row.run.document["headline"] if row.run.is_violation else ""
         return format_cells([row.subject.name, row.run.describe(), headline])
     hunt = row.hunt.document
@@ -226,9 +228,9 @@ def format_row(row: Row) -> str:
         outcome = f"{hunt['first_finding_s']:.0f} s"
         anomaly = hunt["findings"][0]["anomaly"]
         means = hunt["findings"][0]["means"]
-    cells = [row.subject.name, outcome, str(hunt.get("rounds", "")), row.run.describe()]
-    if not row.subject.is_correct:
-        cells.append(row.subject.old_run)
+    cells = [row.subject.name, outcome, str(hunt.get("rounds", ""))]
+    if row.run:
+        cells.append(row.run.describe())
     return format_cells([*cells, anomaly, means])
 
 
@@ -244,9 +246,9 @@ def summarize(rows: Sequence[Row]) -> list[str]:
         median_s = statistics.median(times_s + [math.inf] * missed)
         median = "beyond the time limit" if median_s == math.inf else f"{median_s:.0f} s"
         lines.append(f"Hunts found {found} of the store's {len(hunts)} mistakes; the median time is {median}.")
-    if mistakes:
-        found = sum(row.run.is_violation for row in mistakes)
-        lines.append(f"One run each found {found} of the store's {len(mistakes)} mistakes.")
+    if runs := [row.run for row in mistakes if row.run]:
+        found = sum(run.is_violation for run in runs)
+        lines.append(f"One run each found {found} of the store's {len(runs)} mistakes.")
     return lines
 
 
@@ -413,7 +415,7 @@ def main() -> int:
     if options.mode is None:
         for subject in subjects:
             print(f"{subject.name:22}{subject.area:17}{subject.summary} {subject.report}")
-        print("\nNothing was measured. `python benchmarks/bugs/measure.py hunt` takes up to six minutes per bug.")
+        print("\nNothing was measured. `python benchmarks/bugs/measure.py hunt` takes up to five minutes per bug.")
         return 0
     build(subjects)
     print(format_heading(options.mode), flush=True)
