@@ -120,6 +120,10 @@ class Picks:
         random = None if self.is_plain else self.random
         return self._balancer.choose(weights, self.chosen, random)
 
+    def happens(self, name: str, share: float) -> bool:
+        """Decide whether this round has something that a `share` of all rounds have. A coin would leave long gaps."""
+        return self._balancer.choose({(name, True): share, (name, False): 1 - share}, [], self.random)[1]
+
     def choose_beside(self, weights: Mapping[Alternative, float], related: Iterable[Hashable]) -> Alternative:
         """Choose a value that has seldom met the `related` ones, whatever else the round has chosen."""
         alternative = self._balancer.choose(weights, list(related))

@@ -193,18 +193,26 @@ class SetupDraws:
             sizes = {size: weight for size, weight in self._sizes.items() if size not in self._dropped_sizes}
             setup = self._prefer(replace(setup, nodes=int(picks.choose(sizes).value)), setup)
         setup = self._prefer(replace(setup, configuration=self._promises.choose(picks)), setup)
-        unusual = []
-        options = self._list_options(workload)
-        for option, values in options.items():
-            _, *others = values
-            share = min(UNUSUAL_SHARE_MAX, UNUSUAL_OPTIONS / len(options))
-            if others and not picks.is_plain and picks.random.random() < share:
-                unusual.append((option, values[picks.choose(dict.fromkeys(others, 1.0))]))
-        setup = self._add_options(setup, unusual)
+        if not picks.is_plain:
+            setup = self._add_options(setup, self._choose_unusual_options(workload, picks))
 
         test = self._find_test(setup)
         assert test is not None
         return test, *self._label(setup)
+
+    def _choose_unusual_options(self, workload: str, picks: Picks) -> list[tuple[str, Setting]]:
+        """Choose the options of a workload that leave their usual value, and their values."""
+        needs = self.tests[workload].workload.option_needs
+        options = self._list_options(workload)
+        unusual = []
+        for option, values in options.items():
+            usual, *others = values
+            # Deletes or large values are added to the usual operations, so they take nothing away from a round.
+            adds_operation = option in needs and not values[usual]
+            share = UNUSUAL_SHARE_MAX if adds_operation else min(UNUSUAL_SHARE_MAX, UNUSUAL_OPTIONS / len(options))
+            if others and picks.happens(f"{option} of {workload}", share):
+                unusual.append((option, values[picks.choose(dict.fromkeys(others, 1.0))]))
+        return unusual
 
     def _prefer(self, wanted: Setup, plainer: Setup) -> Setup:
         return plainer if self._find_test(wanted) is None else wanted
