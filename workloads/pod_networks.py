@@ -78,7 +78,7 @@ class PodNetworksWorkload(Workload):
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Ask for the Nodes that may exist but whose network is unknown. Then create a Node at every API server."""
         lookups = [Op(f=GENERATE, key=op.key) for op in events if op.f == GENERATE and op.type == "info"]
-        creations = [Op(f=GENERATE, key=f"last-{node}", node=node) for node in plan.node_names()]
+        creations = [Op(f=GENERATE, key=f"last-{node}", node=node) for node in plan.called_nodes()]
         return time_limit(READ_BACK_S, [*lookups, *creations])
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:

@@ -179,7 +179,7 @@ class ReadBack:
 
 def read_back(plan: Plan, questions: Iterable[Question]) -> Generator:
     """Ask the plan's nodes these questions, beginning with the first."""
-    return ReadBack(questions=tuple(questions), nodes=plan.node_names())
+    return ReadBack(questions=tuple(questions), nodes=plan.called_nodes())
 
 
 def ask_for_latest(events: Iterable[Op]) -> Question | None:
@@ -198,4 +198,4 @@ def ask_every_node(plan: Plan, reads: Iterable[Op]) -> Generator:
 
 def once_per_node(plan: Plan, ops: Iterable[Op]) -> Sequence[Op]:
     """Address each operation to every node, without retries: for operations that change something or may be refused."""
-    return [msgspec.structs.replace(op, node=node) for op in ops for node in plan.node_names()]
+    return [msgspec.structs.replace(op, node=node) for op in ops for node in plan.called_nodes()]

@@ -278,7 +278,7 @@ class RegisterWorkload(Workload):
         On a real cluster, also look for writes that were reported as failed. A simulation makes up for that by its
         many runs, in which they show on hot keys.
         """
-        questions = list(_list_questions(events, plan.nodes))
+        questions = list(_list_questions(events, len(plan.called_nodes())))
         if not environment_traits(plan.on).is_simulated:
             questions += _list_refused(events)
         return read_back(plan, questions)

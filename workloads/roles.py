@@ -40,7 +40,7 @@ def assign_roles(plan: Plan, *, with_readers: bool) -> Roles:
     >>> assign_roles(Plan(nodes=3, concurrency=7), with_readers=True).readers
     {4: 'n2', 5: 'n3', 6: 'n1'}
     """
-    nodes = plan.node_names()
+    nodes = plan.called_nodes()
     if plan.concurrency < len(nodes) + WRITERS_MIN:
         return Roles()
     reader_count = len(nodes) if with_readers else 0

@@ -144,7 +144,7 @@ class SessionWorkload(Workload):
         keys = RotatingKeys.of(int(plan.options["keys"]), int(plan.options["ops-per-key"]))
         mean_reads = (1 + READS_MAX) / 2
         operations_per_visit = 1 + mean_reads
-        return SessionOps(keys=keys, nodes=plan.node_names(), gap_ns=operations_per_visit / plan.rate * 1e9)
+        return SessionOps(keys=keys, nodes=plan.called_nodes(), gap_ns=operations_per_visit / plan.rate * 1e9)
 
     def roles(self, plan: Plan) -> Roles:
         """Patient sessions outlive a fault and remember what they saw. Impatient ones go on writing during it."""

@@ -276,7 +276,7 @@ class WatchWorkload(Workload):
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Let the watchers catch up, and put a key at every node: its revision shows whether that node is behind."""
         writer = frozenset({plan.concurrency - 1})
-        puts = [Op(f="put", key=KEYS[0], value=f"final {node}", node=node) for node in plan.node_names()]
+        puts = [Op(f="put", key=KEYS[0], value=f"final {node}", node=node) for node in plan.called_nodes()]
         state = self.generator(plan)
         for event in events:
             state = state.after(event)

@@ -333,6 +333,8 @@ def _measure_idle_s(
 
 def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Gap]:
     """A replicated system should serve during at least one of the faults that spare a majority."""
+    if run.plan.has_roles:
+        return
     mild_faults = [fault for fault in run.faults if _spares_a_majority(fault, run)]
     mild_ns = 0
     for fault in mild_faults:
@@ -524,12 +526,13 @@ def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[Gap]:
 def _need_several_nodes(run: RecordedRun) -> Iterator[Gap]:
     """Nodes that replicate nothing would pass, if the clients heard from only one of them."""
     plan = run.plan
-    if plan.nodes == 1 or len(run.answering) > 1 or not np.any(run.served):
+    nodes = len(plan.called_nodes())
+    if nodes == 1 or len(run.answering) > 1 or not np.any(run.served):
         return
     if not run.answering:
         yield Gap("The client does not say which nodes answered.", is_tolerated=True)
         return
-    detail = f"Only {run.answering[0]} of the {plan.nodes} nodes ever answered."
+    detail = f"Only {run.answering[0]} of the {nodes} nodes ever answered."
     if not plan.nemesis:
         yield Gap(detail, is_tolerated=True)
     elif run.shard_count:
@@ -543,7 +546,7 @@ def _need_several_nodes(run: RecordedRun) -> Iterator[Gap]:
 
 
 def _describe_nodes(run: RecordedRun) -> str:
-    nodes = run.plan.nodes
+    nodes = len(run.plan.called_nodes())
     answering = run.answering
     if nodes == 1 or not answering:
         return ""
@@ -561,7 +564,7 @@ def _count_inferred_changes(run: RecordedRun) -> int:
 
 
 def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
-    if run.plan.nodes == 1:
+    if run.plan.nodes == 1 or (run.plan.has_roles and run.changes_of_leader is None):
         return
     if run.changes_of_leader or _count_inferred_changes(run):
         return
@@ -604,7 +607,7 @@ def _describe_leaders(run: RecordedRun) -> str:
 
 def _must_hop(run: RecordedRun) -> bool:
     """Session guarantees are tested only by *hops*: reads that go to another node than the session used before."""
-    return run.plan.workload == "session" and run.plan.nodes > 1
+    return run.plan.workload == "session" and len(run.plan.called_nodes()) > 1
 
 
 def _need_hops(run: RecordedRun) -> Iterator[Gap]:

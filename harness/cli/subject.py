@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import difflib
 import os
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -101,10 +102,12 @@ def _set_system(subject: Subject, word: str) -> None:
 
 
 def _add_word(subject: Subject, word: str) -> None:
-    """Add a word that is not an option: a system or a plan."""
+    """Add a word that is not an option: a system, a plan, or a Compose file."""
     path = Path(word)
     if system_files.is_file(word) or word.partition("@")[0] in registry.names("systems"):
         _set_system(subject, word)
+    elif _is_compose_file(path):
+        subject.options += ["--on", "compose", "--compose-file", word]
     elif path.suffix in PLAN_SUFFIXES:
         _require_file(path)
         if subject.plan is not None:
@@ -112,6 +115,12 @@ def _add_word(subject: Subject, word: str) -> None:
         subject.plan = path
     else:
         _refuse_word(word)
+
+
+def _is_compose_file(path: Path) -> bool:
+    if path.suffix not in (".yaml", ".yml") or not os.path.isfile(path):  # noqa: PTH113 - Path raises for a long name
+        return False
+    return re.search(rb"^services *:", path.read_bytes(), re.MULTILINE) is not None
 
 
 def _refuse_word(word: str) -> NoReturn:

@@ -25,7 +25,7 @@ from typing import Any, Final, Protocol, TypeVar, runtime_checkable
 import msgspec
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.faults.targets import ClusterView
+from splitbrain.harness.faults.targets import ClusterView, resolve
 from splitbrain.harness.interfaces.protocols import POWER_OFF, Cluster, RunsPrograms
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
@@ -121,6 +121,13 @@ class FaultContext:
     random: Random
     program: str = ""
     probed: set[str] = field(default_factory=set)
+
+    def choose_nodes(self, view: ClusterView) -> tuple[str, ...]:
+        """Return the nodes that the target stands for now. A group or a role covers only those that faults may hit."""
+        nodes = self.cluster.nodes
+        if self.plan.services and not set(self.target.split(",")).intersection(nodes):
+            nodes = self.plan.hit_nodes()
+        return resolve(self.target, nodes, view.leader, self.random, view.roles)
 
     def interface(self, protocol: type[Interface]) -> Interface:
         """Return the fault interface of the cluster that implements a protocol, such as `Net` or `ShapesLinks`.

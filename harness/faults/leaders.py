@@ -240,7 +240,8 @@ class Leaders:
 
     async def _infer(self, *, may_use_answers: bool) -> None:
         """Guess the leader from traffic or from answers. Once one of the two has shown a leader, use only that."""
-        if self._owners.are_apart or self._calm_changes > CALM_CHANGES_MAX:
+        # An application takes part in most traffic and acknowledges every write, but does not lead.
+        if self._cluster.uncalled or self._owners.are_apart or self._calm_changes > CALM_CHANGES_MAX:
             self._note(None, "turns")
             return
         earlier_guess = self.leader

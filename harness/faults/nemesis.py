@@ -65,6 +65,7 @@ class FaultNemesis:
         self._plan = plan
         self._faults = faults
         self._cluster = cluster
+        self._hit_nodes = plan.hit_nodes() if plan.services else cluster.nodes
         self._find_cluster_status = find_cluster_status
         self._find_lock_holder = find_lock_holder
         self._head_start_s = head_start_s
@@ -263,7 +264,7 @@ class FaultNemesis:
         # A fault that aims at another role, while other faults are active, keeps their stand-in.
         if runner.context.target == LEADER or not others:
             self._stand_in_index += 1
-        nodes = self._cluster.nodes
+        nodes = self._hit_nodes
         return nodes[self._stand_in_index % len(nodes)]
 
     def _choose_shard(self, fault: PlannedFault, shards: Sequence[Shard]) -> Shard:
@@ -283,13 +284,13 @@ class FaultNemesis:
         self, shard: Shard, cluster_status: ClusterStatus, others: Sequence[FaultRunner]
     ) -> Mapping[str, str]:
         """Like `_find_roles`. The followers are the nodes that lead no shard, those of this shard first."""
-        followers = [node for node in self._cluster.nodes if cluster_status.role(node) != LEADER]
+        followers = [node for node in self._hit_nodes if cluster_status.role(node) != LEADER]
         followers.sort(key=lambda node: node not in shard.members)
         numbered = {f"follower-{number}": node for number, node in enumerate(followers, 1)}
         return {**self._find_roles(followers, cluster_status.lease_holder, others), **numbered}
 
     def _list_others(self, leader: str | None) -> list[str]:
-        return [node for node in self._cluster.nodes if node != leader]
+        return [node for node in self._hit_nodes if node != leader]
 
     def _note_leader(self, leader: str | None) -> None:
         if leader is not None and leader != self._leader:

@@ -19,7 +19,7 @@ from typing import Final
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_lifted
 from splitbrain.harness.faults.shapes import Shape, draw_shape, shape_from_cuts
-from splitbrain.harness.faults.targets import ClusterView, resolve, resolve_cuts
+from splitbrain.harness.faults.targets import ClusterView, resolve_cuts
 from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ReadsFilters
 from splitbrain.harness.verdicts.fault_facts import Verbs
 
@@ -153,7 +153,7 @@ class Partition:
             shape = "random-halves" if is_random else "isolate"
         if is_random:  # leaves the choice to the shape
             return draw_shape(shape, self.nodes, (), context.random)
-        targets = resolve(context.target, self.nodes, view.leader, context.random, view.roles)
+        targets = context.choose_nodes(view)
         if not targets:
             raise NotNow(f"the cluster has no {context.target}")
         return draw_shape(shape, self.nodes, targets, context.random)

@@ -21,7 +21,7 @@ from splitbrain.harness.faults.fault import (
     SparesNodes,
 )
 from splitbrain.harness.faults.phases import JOIN, NodePhases
-from splitbrain.harness.faults.targets import ClusterView, resolve
+from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.plan.script import CATCH_UP, START
 
@@ -143,7 +143,7 @@ class FaultRunner:
             self.fault.view = view
             return self.fault.choose_targets()
         context = self.context
-        targets = resolve(context.target, context.cluster.nodes, view.leader, context.random, view.roles)
+        targets = context.choose_nodes(view)
         if not targets:
             raise NotNow(f"the cluster has no {context.target}")
         if isinstance(self.fault, SparesNodes):

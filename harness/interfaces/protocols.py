@@ -24,6 +24,7 @@ from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.servers import Overrun, ServerExit
 from splitbrain.harness.interfaces.product_protocol import Image, Members
+from splitbrain.harness.plan.plan import Service
 from splitbrain.harness.plan.script import FileOperation, Trigger
 from splitbrain.harness.randomness.streams import Random, Streams
 
@@ -396,6 +397,7 @@ class Cluster:
         key_prefix: Keeps the keys of this run apart from earlier runs' keys; "" for a cluster that is new.
         aliases: The names by which the servers know each node, if they are not "n1" and "n2".
         offline: The nodes that have no network now, because their server is stopped.
+        uncalled: The nodes that no client calls, such as the database behind an application.
     """
 
     nodes: tuple[str, ...] = ()
@@ -412,6 +414,12 @@ class Cluster:
     key_prefix: str = ""
     aliases: Mapping[str, Sequence[str]] = MappingProxyType({})
     offline: Set[str] = frozenset()
+    uncalled: Set[str] = frozenset()
+
+    @property
+    def called(self) -> tuple[str, ...]:
+        """The nodes that clients call, as in `Plan.called_nodes`."""
+        return tuple(node for node in self.nodes if node not in self.uncalled)
 
     def address(self, node: str) -> tuple[str, int]:
         """Return the host and port where a client reaches the node's server."""
@@ -511,6 +519,14 @@ class Counted(Protocol):
 
     def count(self, options: Mapping[str, Any]) -> int:
         """Return the number of machines that these options name."""
+
+
+@runtime_checkable
+class HasServices(Protocol):
+    """An environment whose nodes may belong to services with different roles."""
+
+    def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
+        """Return the service of each node, those that clients call first; () if these options give no roles."""
 
 
 @runtime_checkable

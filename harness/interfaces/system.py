@@ -379,7 +379,7 @@ class System:
                 await asyncio.sleep(POLL_S)
 
         if not members.formed and await self.needs_forming(cluster):
-            await wait_for(lambda: _find_silent_nodes(members))
+            await wait_for(lambda: _find_silent_nodes([members[node] for node in cluster.called]))
             left_s = timeout_s - (loop.time() - began_s)
             await self._form(cluster, options, left_s)
         await wait_for(lambda: self.find_missing(cluster))
@@ -601,11 +601,11 @@ class System:
                 )
 
 
-async def _find_silent_nodes(members: Members) -> str:
+async def _find_silent_nodes(nodes: Sequence[Node]) -> str:
     """Say which nodes do not listen on their client port; "" if all do."""
-    answers = await asyncio.gather(*(is_listening(node.host, node.ports["client"]) for node in members.nodes))
+    answers = await asyncio.gather(*(is_listening(node.host, node.ports["client"]) for node in nodes))
     reasons = []
-    for node, listens in zip(members.nodes, answers, strict=True):
+    for node, listens in zip(nodes, answers, strict=True):
         if not listens:
             reasons.append(f"{node.name}: nothing listens at {node.host}:{node.ports['client']}")
     return "; ".join(reasons)

@@ -114,7 +114,7 @@ def find_log_checkers(run: Run, plan: Plan, system: System, history: History) ->
     for node in plan.node_names():
         files_by_node[node] = {path.name for path in (folder / node).glob("*")}
     unread = [node for node, files in files_by_node.items() if not files or MISSING_LOG in files]
-    if len(unread) == len(files_by_node):
+    if len(unread) == len(files_by_node) or plan.has_roles:  # with roles, only what clients saw is judged
         return [], unread
 
     lifecycle = system.lifecycle

@@ -23,6 +23,8 @@ Fields = Mapping[str, Any]
 """The fields of a plan that a user has set, by name."""
 FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration_s", "combine", "faults")
 """The fields with which a user chooses faults, instead of the default episodes."""
+COMPOSE_FILES: Final = ("docker-compose.yml", "compose.yaml", "compose.yml", "docker-compose.yaml")
+"""The names that Compose looks for. The first is our default, and stands for all of them."""
 UPGRADE_OPTIONS: Final = ("upgrade_to", "upgrade_server", "upgrade_image")
 """The options that ask for a rolling upgrade."""
 
@@ -39,6 +41,19 @@ class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_onl
     recovery_s_max: float | None = None
     unavailable_s_max: float | None = None
     success_share_min: float | None = None
+
+
+class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """The service that a node belongs to, and its role.
+
+    Attributes:
+        is_called: Whether clients send their operations to it.
+        is_hit: Whether faults aim at it. A cut has two ends, and the other one may be any node.
+    """
+
+    name: str
+    is_called: bool
+    is_hit: bool
 
 
 class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -75,6 +90,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         watch_files: Whether to count the servers' file calls by phase, even without crash points.
         thresholds: The required availability.
         world: On `sim`, the simulation settings that differ from the defaults (docs/reference/simulation-world.md).
+        services: The service of each node, if they have roles. `resolve` gets them from the environment.
     """
 
     system: str = "leader-follower"
@@ -105,6 +121,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     watch_files: bool = False
     thresholds: Thresholds = msgspec.field(default_factory=Thresholds)
     world: dict[str, Setting] = msgspec.field(default_factory=dict)
+    services: tuple[Service, ...] | msgspec.UnsetType = msgspec.UNSET
 
     def __post_init__(self) -> None:
         """Derive `nemesis` from an explicit list of faults."""
@@ -127,6 +144,23 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     def node_names(self) -> tuple[str, ...]:
         """Return n1, n2, ..."""
         return tuple(f"n{number}" for number in range(1, self.nodes + 1))
+
+    def find_services(self) -> dict[str, Service]:
+        """Return the service of each node, by the node's name; {} if the nodes have no roles."""
+        return dict(zip(self.node_names(), self.services or (), strict=False))
+
+    @property
+    def has_roles(self) -> bool:
+        """Whether clients call only some nodes. The nodes are then no replicas of one another, and have no majority."""
+        return len(self.called_nodes()) < self.nodes
+
+    def called_nodes(self) -> tuple[str, ...]:
+        """Return the nodes to which clients send operations. They come first among the nodes."""
+        return tuple(node for node, service in self.find_services().items() if service.is_called) or self.node_names()
+
+    def hit_nodes(self) -> tuple[str, ...]:
+        """Return the nodes that faults aim at, unless a target names others."""
+        return tuple(node for node, service in self.find_services().items() if service.is_hit) or self.node_names()
 
     def find_passwords(self) -> dict[str, list[str]]:
         """Return the passwords in the options, by the option's name. Options without any are left out."""
@@ -209,7 +243,16 @@ def read_fields(path: Path) -> dict[str, Any]:
         msgspec.convert(fields, Plan)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise PlanError(f"{path}: {_describe_error(str(error))}") from error
+    if path.suffix == ".toml" and fields.get("on") == "compose":
+        options = fields.setdefault("options", {})
+        options["compose_file"] = _find_compose_file(path.parent, str(options.get("compose_file", COMPOSE_FILES[0])))
     return fields
+
+
+def _find_compose_file(folder: Path, name: str) -> str:
+    """Return the path of a Compose file beside a plan. If there is none, its name counts from the current folder."""
+    names = COMPOSE_FILES if name == COMPOSE_FILES[0] else (name,)
+    return next((str(folder / candidate) for candidate in names if (folder / candidate).is_file()), name)
 
 
 def read_plan(path: Path) -> Plan:

@@ -89,7 +89,7 @@ class ClientPrograms:
         if self._is_prepared:
             return
         self._is_prepared = True
-        homes = [cluster.nodes[worker % len(cluster.nodes)] for worker in range(self._concurrency)]
+        homes = [cluster.called[worker % len(cluster.called)] for worker in range(self._concurrency)]
         requests = [_open_request(cluster, options, process, home) for process, home in enumerate(homes)]
         first = await self.open(requests[0])  # alone, so that a broken command fails once and not for every worker
         self.offered = first.operations
@@ -217,7 +217,7 @@ def _open_request(cluster: Cluster, options: Mapping[str, Any], process: int | s
 
 
 def _format_addresses(cluster: Cluster) -> dict[str, str]:
-    return {node: format_address(*cluster.address(node)) for node in cluster.nodes}
+    return {node: format_address(*cluster.address(node)) for node in cluster.called}
 
 
 def format_address(host: str, port: int) -> str:

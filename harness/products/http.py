@@ -66,6 +66,24 @@ def request_json(http: HTTPConnectionPool, method: str, path: str, body: Any = N
     return response.status, _decode(response.data)
 
 
+def open_pool(host: str, port: int, timeout_s: float, certified_name: str = "") -> HTTPConnectionPool:
+    """Like `open_http`, for an address. With `certified_name` it speaks HTTPS to a server of that name."""
+    import urllib3
+
+    if certified_name:
+        return urllib3.HTTPSConnectionPool(host, port, timeout=timeout_s, retries=False, server_hostname=certified_name)
+    return urllib3.HTTPConnectionPool(host, port, timeout=timeout_s, retries=False)
+
+
+def send_request(
+    http: HTTPConnectionPool, method: str, path: str, body: bytes | None, headers: Mapping[str, str]
+) -> tuple[int, Any]:
+    """Like `request_json`, with a body that is encoded already. A redirection is returned, and not followed."""
+    with _builtin_errors():
+        response = http.urlopen(method, path, body=body, headers=headers, redirect=False)
+    return response.status, _decode(response.data)
+
+
 class JsonStream:
     """A request whose answer goes on and on, with one JSON value per line. A thread of its own reads it.
 

@@ -279,13 +279,14 @@ class OwnServer(System):
 
     async def is_node_ready(self, cluster: Cluster, node: str) -> bool:
         members = self.members_of(cluster)
-        return not await self._why_not_ready(members[node], members)
+        return node in cluster.uncalled or not await self._why_not_ready(members[node], members)
 
     async def find_missing(self, cluster: Cluster) -> str:
         """The cluster is ready once every node is, and the leader command, if there is one, names a leader."""
         members = self.members_of(cluster)
-        reasons = await asyncio.gather(*(self._why_not_ready(node, members) for node in members.nodes))
-        by_node = zip(members.nodes, reasons, strict=True)
+        nodes = [members[name] for name in cluster.called]  # only these can tell if the services behind them are ready
+        reasons = await asyncio.gather(*(self._why_not_ready(node, members) for node in nodes))
+        by_node = zip(nodes, reasons, strict=True)
         missing = "; ".join(f"{node.name}: {reason}" for node, reason in by_node if reason)
         if missing or not self.settings["leader_command"]:
             return missing

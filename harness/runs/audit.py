@@ -414,7 +414,7 @@ def limit_final_audit_s(lifecycle: Lifecycle, nodes: int) -> float:
 
 def can_audit(plan: Plan, system: System, workload: Workload, *, is_real: bool) -> bool:
     """Whether a run has replicas that should agree, and a way to read them."""
-    if plan.nodes < 2 or not system.lifecycle.converges or not workload.is_audited:
+    if plan.nodes < 2 or plan.has_roles or not system.lifecycle.converges or not workload.is_audited:
         return False
     if system.can_read_replicas() or system.can_digest_replicas():
         return True

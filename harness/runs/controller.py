@@ -247,7 +247,7 @@ class Controller:
         # This comes before the wait, so that it sees the first election in the logs.
         leaders = Leaders(cluster, servers.cluster_status, election_pattern)
         if not await self._wait_until_ready(cluster, servers):
-            self._close_history(self._open_history(Holders(partial(_find_home_node, cluster)), stop))
+            self._close_history(self._open_history(Holders(partial(_find_home_node, self.plan)), stop))
             servers.write(self.run)
             return
 
@@ -259,7 +259,7 @@ class Controller:
         for observer in self.observers:
             observer.on_cluster(cluster)
 
-        holders = Holders(lambda process: _find_home_node(cluster, process % self.plan.concurrency))
+        holders = Holders(lambda process: _find_home_node(self.plan, process % self.plan.concurrency))
         head_start_s = HEAD_START_S if self._clients_rush_at_faults(script) else 0.0
         fault_nemesis = FaultNemesis(self.plan, faults, cluster, leaders.cluster_status, holders.node, head_start_s)
         first_leader = None
@@ -667,7 +667,7 @@ class Controller:
         plan = self.plan
         cluster = parts.cluster
         latest_write = self.workload.find_latest_write(parts.recorder.events) if self._is_real else None
-        living = [node for node in cluster.nodes if node not in parts.servers.dead]
+        living = [node for node in plan.called_nodes() if node not in parts.servers.dead]
         if latest_write is None or not plan.quiet_s or not living:
             await asyncio.sleep(plan.quiet_s)
             return
@@ -744,7 +744,7 @@ class Controller:
         def open_client(worker: int, process: int) -> Client:
             timeout_s = interpreter.timeouts.seconds(worker, process)
             open_at_node = partial(self._open_client, cluster, streams, process=process, hops=hops, timeout_s=timeout_s)
-            home = _find_home_node(cluster, worker)
+            home = _find_home_node(self.plan, worker)
             if hops or self.system.follows_node:  # a session that hops must stay with one client
                 return open_at_node(home)
             return ClientsByNode(open_at_node, home)
@@ -844,9 +844,10 @@ def _has_triggers(faults: Sequence[PlannedFault]) -> bool:
     return any(fault.after is not None for fault in faults)
 
 
-def _find_home_node(cluster: Cluster, worker: int) -> str:
+def _find_home_node(plan: Plan, worker: int) -> str:
     """Return the node that a worker's clients connect to first."""
-    return cluster.nodes[worker % len(cluster.nodes)]
+    nodes = plan.called_nodes()
+    return nodes[worker % len(nodes)]
 
 
 def _format_json(value: object) -> bytes:

@@ -38,6 +38,7 @@ from splitbrain.harness.interfaces.options import prefix_clashing
 from splitbrain.harness.interfaces.protocols import (
     Counted,
     EntersNamespace,
+    HasServices,
     Option,
     Simulated,
     Traced,
@@ -361,9 +362,11 @@ def find_environments_with(option_name: str) -> list[str]:
 
 
 def _with_node_count(plan: Plan, kind: EnvironmentKind, *, nodes_are_set: bool) -> Plan:
-    """Make every machine that the options name a node, unless the plan says how many nodes it wants."""
+    """Make every machine that the options name a node, unless the plan says how many. Also note their roles."""
     environment = kind(plan.seed, None)
     count = environment.count(plan.options) if isinstance(environment, Counted) else 0
+    services = environment.list_services(plan.options) if isinstance(environment, HasServices) else ()
+    plan = msgspec.structs.replace(plan, services=services or msgspec.UNSET)
     if count and not nodes_are_set:
         return msgspec.structs.replace(plan, nodes=count)
     if count and kind.attaches and count != plan.nodes:

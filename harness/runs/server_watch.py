@@ -345,7 +345,9 @@ class ServerWatch:
             return  # to serve only reads is a right answer to damage
         if any(self._states.get(node) != RUNNING for node in nodes):
             return
-        errors = [refusal.error or "" for refusal in await wait_for_a_write(events, nodes, ask, deadline_s)]
+        errors = [
+            refusal.error or "" for refusal in await wait_for_a_write(events, self._cluster.called, ask, deadline_s)
+        ]
         if not errors or any(error.startswith(CLIENT_ERRORS) for error in errors):
             return
         waited_s = asyncio.get_running_loop().time() - self._recovery_began_s

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from datetime import datetime
 from functools import partial
 from itertools import compress
@@ -44,6 +44,8 @@ HELPER_SCRIPT: Final = (Path(__file__).parent / "helper.sh").read_text(encoding=
 WAIT_UNTIL_READY: Final = f"until [ -e {HEARD_FOLDER}/../listening ]; do sleep 0.05; done"
 HELPER_START_S: Final = 30
 HELPER_EXIT_S: Final = 10
+EVERY_EXIT: Final = range(256)
+"""Where services have roles, only what clients see is judged. An application may well exit without its database."""
 LOG_LINES: Final = 20_000
 UNUSED_ADDRESS: Final = "127.255.255.{}"
 """Stands in for the address of a stopped container, once another container has taken that."""
@@ -55,15 +57,20 @@ class UserContainer:
     Attributes:
         node: Its name in the run.
         container: Its id.
-        address: Its IP address, which may change with a restart.
+        port: Where its server listens; 0 if that is unknown.
+        address: Its IP address, which may change with a restart. Of several, it is the one in `network`.
         forwarding: Where its ports are on this machine; None if there is a route to it.
         failure: Why a tunnel to it has ended early; "" if none has.
         attached_s: When the run began to use it, in Unix time by the engine's clock.
     """
 
-    def __init__(self, client: DockerClient, run_id: str, image: str, node: str, container: str) -> None:
+    def __init__(
+        self, client: DockerClient, run_id: str, image: str, node: str, container: str, port: int, network: str
+    ) -> None:
         self.node = node
         self.container = container
+        self.port = port
+        self.network = network
         self.address = ""
         self._client = client
         self._run_id = run_id
@@ -127,8 +134,8 @@ class UserContainer:
         if not details["State"]["Running"] or details["State"]["StartedAt"] == self._started_at:
             return False
         self.end_helper()
-        networks = details["NetworkSettings"]["Networks"].values()
-        self.address = next((network["IPAddress"] for network in networks if network["IPAddress"]), "")
+        addresses = {name: network["IPAddress"] for name, network in details["NetworkSettings"]["Networks"].items()}
+        self.address = addresses.get(self.network) or next(filter(None, addresses.values()), "")
         if not self.address:
             raise InfrastructureError(f"{self.node}: its container has no network of its own, so it cannot be cut off.")
         self._launch_helper()
@@ -299,17 +306,20 @@ class ComposeCluster(Cluster):
         ports: Mapping[str, int],
         run_id: str,
         lifecycle: Lifecycle,
+        uncalled: Set[str],
     ) -> None:
         self.nodes = tuple(containers)
+        self.uncalled = uncalled
         self.key_prefix = f"{run_id}-"
-        addresses = dict.fromkeys(containers, ("", ports["client"]))  # `HelperNet.refresh` fills in the hosts
+        addresses = {node: ("", containers[node].port) for node in containers}  # `HelperNet.refresh` fills in the hosts
         self.members: Members = members_at(addresses, ports)
         self.aliases = {node: container.find_aliases() for node, container in containers.items()}
-        self.faulty_port = ports.get("peer", ports["client"])
+        inner_ports = [container.port for node, container in containers.items() if node in uncalled and container.port]
+        self.faulty_port = inner_ports[0] if inner_ports else ports.get("peer", containers[self.nodes[0]].port)
         self.threads = Threads()
         self.helpers = HelperNet(containers, self.threads, self.members)
         nodes_by_id = {container.container: node for node, container in containers.items()}
-        self.watch = ExitWatch(client, nodes_by_id, lifecycle.normal_exits, self._restart)
+        self.watch = ExitWatch(client, nodes_by_id, EVERY_EXIT if uncalled else lifecycle.normal_exits, self._restart)
         self._restarts: list[asyncio.Task[None]] = []
         processes = UserProcesses(containers, self.threads, self.helpers, self.watch, lifecycle.stop)
         self._slow_stops = processes.slow_stops
@@ -326,9 +336,9 @@ class ComposeCluster(Cluster):
             return
         for node, host in choose_hosts(self.nodes).items():
             member = self.members[node]
-            numbers = {port: reserve_port(reservations, host, port) for port in set(member.ports.values())}
+            numbers = {port: reserve_port(reservations, host, port) for port in set(member.ports.values()) if port}
             member.host = host
-            member.ports = {name: numbers[port] for name, port in member.ports.items()}
+            member.ports = {name: numbers.get(port, 0) for name, port in member.ports.items()}
             self.aliases = {**self.aliases, node: [*self.aliases[node], containers[node].address]}
             containers[node].forwarding = Forwarding(host=host, ports=numbers, has_others=host != SHARED_HOST)
         await asyncio.gather(*(self.threads.run(container.open_tunnel) for container in containers.values()))

@@ -29,6 +29,7 @@ from splitbrain.harness.environments.compose.containers import (
     UserProcesses,
 )
 from splitbrain.harness.environments.compose.guard import end_guard, start_guard
+from splitbrain.harness.environments.compose.services import LABEL, Choice, Entry, choose_network, get_service_name
 from splitbrain.harness.environments.docker.containers import RUN_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
@@ -36,16 +37,18 @@ from splitbrain.harness.environments.docker.loopback import enter_namespace_with
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
 from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.plan.plan import COMPOSE_FILES, Service
 
-LABEL: Final = "com.docker.compose"
 OPTIONS: Final = (
-    Option("compose_file", default="docker-compose.yml", help="compose: the file of the running project"),
+    Option("compose_file", default=COMPOSE_FILES[0], help="compose: the file of the running project"),
     Option("service", default="", help="compose: the services that form the cluster, with commas; empty: all"),
+    Option("call", "", "compose: the services that clients call, as app or app:8080; empty: all", is_implicit=True),
+    Option("hit", "", "compose: the services that faults aim at; empty: all", is_implicit=True),
 )
 
 
 class ComposeEnvironment(Environment):
-    """Also implements `Tunable` and `Counted` of `harness.interfaces.protocols`."""
+    """Also implements `Tunable`, `Counted` and `HasServices` of `harness.interfaces.protocols`."""
 
     name = "compose"
     faults = frozenset({"net", "processes", CLIENTS}) | list_capabilities(HelperNet, UserProcesses)
@@ -63,10 +66,12 @@ class ComposeEnvironment(Environment):
         with connect() as client:
             entries = find_containers(client, options)
             helpers = client.api.containers(filters={"label": RUN_LABEL})
-        running = {entry["Labels"][f"{LABEL}.service"] for entry in entries}
-        missing = [name for name in _list_services(options) if name not in running]
+        running = {get_service_name(entry) for entry in entries}
+        choice = Choice.of(options)
+        missing = [name for name in choice.named if name not in running]
         if missing or not running:
-            command = shlex.join(["docker", "compose", "-f", options["compose_file"], "up", "-d", *missing])
+            to_start = missing if running else []  # a service needs those that the options do not name
+            command = shlex.join(["docker", "compose", "-f", str(_find_file(options)), "up", "-d", *to_start])
             what = " or ".join(missing) or "the project"
             return f"no container of {what} runs; start it with `{command}`"
         projects = sorted({entry["Labels"][f"{LABEL}.project"] for entry in entries})
@@ -76,11 +81,18 @@ class ComposeEnvironment(Environment):
         for helper in helpers:
             if helper["HostConfig"]["NetworkMode"] in networks:
                 return f"the run {helper['Labels'][RUN_LABEL]} is testing these containers; wait until it ends"
-        return None
+        return choice.why_roles_are_needed(entries) or None
 
     def count(self, options: Mapping[str, Any]) -> int:
         with connect() as client:
             return len(find_containers(client, options))
+
+    def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
+        choice = Choice.of(options)
+        if not choice.called and not choice.hit:
+            return ()
+        with connect() as client:
+            return tuple(choice.describe(entry) for entry in find_containers(client, options))
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         return {}
@@ -99,11 +111,15 @@ class ComposeEnvironment(Environment):
             entries = dict(zip(nodes, find_containers(client, options), strict=True))
             names = {node: entry["Names"][0].lstrip("/") for node, entry in entries.items()}
             self.tell(", ".join(f"{node} is {name}" for node, name in names.items()), "")
-            containers = {node: UserContainer(client, run_id, image, node, entries[node]["Id"]) for node in nodes}
-            ports = dict(system.ports)
-            if options.get("server_port") == 0:  # neither a product nor the user has named the port
-                ports["client"] = _find_exposed_port(entries[nodes[0]])
-            cluster = ComposeCluster(client, containers, ports, run_id, system.lifecycle)
+            choice = Choice.of(options)
+            network = choose_network(list(entries.values()), choice)
+            usual_port = 0 if options.get("server_port") == 0 else system.port  # 0: nobody has named the port
+            containers = {}
+            for node, entry in entries.items():
+                port = choice.find_port(entry, usual_port)
+                containers[node] = UserContainer(client, run_id, image, node, entry["Id"], port, network)
+            uncalled = {node for node, entry in entries.items() if not choice.describe(entry).is_called}
+            cluster = ComposeCluster(client, containers, system.ports, run_id, system.lifecycle, uncalled)
             guard = start_guard([entry["Id"] for entry in entries.values()])
             try:
                 await cluster.helpers.refresh()
@@ -120,45 +136,29 @@ class ComposeEnvironment(Environment):
                     raise InfrastructureError(container.failure)
 
 
-def find_containers(client: DockerClient, options: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """The running containers of the chosen services: in the order of the services, then by number.
+def find_containers(client: DockerClient, options: Mapping[str, Any]) -> list[Entry]:
+    """The running containers of the chosen services, in the order of the nodes.
 
     Raises:
         UsageError: The file does not exist.
     """
-    file = Path(options["compose_file"]).resolve()
-    if not file.exists():
-        raise UsageError(f"There is no {options['compose_file']}; name the file with --compose-file.")
-    services = _list_services(options)
+    file = _find_file(options).resolve()
 
-    def is_chosen(labels: Mapping[str, str]) -> bool:
+    def is_of_file(labels: Mapping[str, str]) -> bool:
         folder = Path(labels.get(f"{LABEL}.project.working_dir", ""))
         config_files = labels.get(f"{LABEL}.project.config_files", "").split(",")
-        if file not in [(folder / name).resolve() for name in config_files]:
-            return False
-        return not services or labels[f"{LABEL}.service"] in services
-
-    def sort_key(entry: Mapping[str, Any]) -> tuple[int, str, int]:
-        service = entry["Labels"][f"{LABEL}.service"]
-        number = int(entry["Labels"].get(f"{LABEL}.container-number", 1))
-        position = services.index(service) if services else 0
-        return position, service, number
+        return file in [(folder / name).resolve() for name in config_files]
 
     project = os.environ.get("COMPOSE_PROJECT_NAME")
     project_label = f"{LABEL}.project={project}" if project else f"{LABEL}.project"
     running = client.api.containers(filters={"label": [f"{LABEL}.oneoff=False", project_label], "status": "running"})
-    chosen = [entry for entry in running if is_chosen(entry["Labels"])]
-    return sorted(chosen, key=sort_key)
+    return Choice.of(options).select([entry for entry in running if is_of_file(entry["Labels"])])
 
 
-def _list_services(options: Mapping[str, Any]) -> list[str]:
-    return [name for name in options["service"].split(",") if name]
-
-
-def _find_exposed_port(entry: Mapping[str, Any]) -> int:
-    """Return the lowest TCP port that a container exposes."""
-    exposed = entry["Ports"] or ()
-    ports = [int(port["PrivatePort"]) for port in exposed if port["Type"] == "tcp"]
-    if not ports:
-        raise UsageError("The containers expose no port: say where the servers listen, with --server-port PORT.")
-    return min(ports)
+def _find_file(options: Mapping[str, Any]) -> Path:
+    named = Path(options["compose_file"])
+    candidates = [named.with_name(name) for name in COMPOSE_FILES] if named.name == COMPOSE_FILES[0] else [named]
+    for file in candidates:
+        if file.exists():
+            return file
+    raise UsageError(f"There is no {named}; name the file with --compose-file.")

@@ -1,0 +1,19 @@
+# A web service on PostgreSQL with a standby. MISTAKE=retry or MISTAKE=standby switches a mistake of app.py on.
+x-image: &image
+  build: {context: ., args: {BASE: "${BASE:-debian:bookworm-slim}"}}
+  init: true
+
+services:
+  app:
+    <<: *image
+    command: [python3, /service/app.py]
+    environment: {MISTAKE: "${MISTAKE:-}"}
+    expose: [8080]
+  db:
+    <<: *image
+    command: [sh, /service/primary.sh]
+    expose: [5432]
+  standby:
+    <<: *image
+    command: [sh, /service/standby.sh]
+    expose: [5432]

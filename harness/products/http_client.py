@@ -1,0 +1,370 @@
+"""The client of `--client http://{host}:{port}`. It sends the requests that the plan declares (`http_requests.py`).
+
+    system = with_http_client(system, plan, workload)
+
+A request is sent once. A change is `fail` only if no connection was made, or if the plan says that its status means a
+refusal. Whatever else goes wrong leaves it `info`. Before the first operation, each request is tried on a key of its
+own, because a mistake in the plan would otherwise look like a bug of the service.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import secrets
+from collections.abc import Awaitable, Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import partial
+from itertools import cycle
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import urlsplit
+
+from msgspec.structs import replace
+
+from splitbrain.harness.base.blocking_calls import call
+from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.harness.history.answers import MALFORMED
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.flags import format_flag
+from splitbrain.harness.products.client_programs import CLIENT, NamesOperations
+from splitbrain.harness.products.http import open_pool, send_request
+from splitbrain.harness.products.http_requests import (
+    Api,
+    MisfitError,
+    Request,
+    find_value,
+    format_values,
+    list_declared,
+    parse_api,
+)
+
+if TYPE_CHECKING:
+    from urllib3 import HTTPConnectionPool
+
+WORKLOADS: Final = {"write": "register", "append": "append", "increment": "counter", "add": "set"}
+"""The default workload is that of the first of these operations that the plan declares."""
+EMPTY: Final[Mapping[str, Any]] = {"write": None, "append": [], "increment": 0, "add": []}
+"""What a key holds before its first change, by the operation that changes it."""
+MARGIN_S: Final = 0.1
+"""The client gives up this long before the interpreter does, so that a read can still be `fail`."""
+QUOTE_MAX: Final = 120
+TRIAL_S: Final = 5.0
+"""How long one request of the trial may take."""
+CATCH_UP_S: Final = 10.0
+"""How long the trial waits until a read shows a change. Reads may lag: that is for the run to judge."""
+POLL_S: Final = 0.2
+TRIAL_VALUES: Final = (41, 42, 43)
+
+
+@dataclass
+class Service:
+    """What the clients of one run share.
+
+    Attributes:
+        change: The operation that changes the keys of this run's workload, such as "append".
+        is_secure: Whether the URL begins with https.
+        prefix: The path of the URL, which comes before the path of each request.
+        takes_null: Whether a compare-and-set from null creates a key. The trial finds that out.
+    """
+
+    api: Api
+    change: str
+    is_secure: bool
+    prefix: str
+    takes_null: bool = True
+
+
+class HttpClient:
+    """A `Client` that sends each operation as one request, to the node that it names or else to its own."""
+
+    def __init__(self, service: Service, cluster: Cluster, home: str, deadline_s: float) -> None:
+        self._service = service
+        self._api = service.api
+        self._cluster = cluster
+        self._home = home
+        self._timeout_s = max(deadline_s - MARGIN_S, deadline_s / 2)
+        self._pools: dict[tuple[str, int], HTTPConnectionPool] = {}
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="http-client")
+
+    async def invoke(self, op: Op) -> Op:
+        node = op.node or self._home
+        is_read = op.f == "read"
+        if op.f == "cas" and op.value[0] is None and not self._service.takes_null:
+            return op.fail("unsupported: the service does not take null for an absent key", node=node)
+        request = self._api.reads[self._service.change] if is_read else self._api.changes[op.f]
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                status, answer = await self._send(request, op, node)
+        except ConnectionRefusedError:
+            return op.fail("unreachable: the connection was refused", node=node)
+        except OSError as error:
+            await self.close()  # the thread may still wait for its answer
+            self._thread = ThreadPoolExecutor(1, thread_name_prefix="http-client")
+            reason = "timeout" if isinstance(error, TimeoutError) else f"{type(error).__name__}: {error}"
+            return op.fail(reason, node=node) if is_read else op.info(reason, node=node)
+        try:
+            return self._complete(op, request, status, answer, node)
+        except MisfitError as error:
+            flag = format_flag(request.option)
+            return op.info(f"{MALFORMED}{flag} got {answer!r:.{QUOTE_MAX}}, but {error}", node=node)
+
+    async def close(self) -> None:
+        """Close the connections, once the request that is under way has ended."""
+        for pool in self._pools.values():
+            self._thread.submit(pool.close)
+        self._pools = {}
+        self._thread.shutdown(wait=False)
+
+    async def _send(self, request: Request, op: Op, node: str) -> tuple[int, Any]:
+        path, body, headers = request.fill_in(format_values(op.f, op.key, op.value, _make_id()))
+        address = self._cluster.address(node)  # a restarted container may have a new one
+        if address not in self._pools:
+            name = next((value for header, value in headers.items() if header.lower() == "host"), address[0])
+            certified_name = name.partition(":")[0] if self._service.is_secure else ""
+            self._pools[address] = open_pool(*address, self._timeout_s, certified_name)
+        send = partial(send_request, self._pools[address], request.method, self._service.prefix + path, body, headers)
+        reply: tuple[int, Any] = await call(send, threads=self._thread)
+        return reply
+
+    def _complete(self, op: Op, request: Request, status: int, answer: Any, node: str) -> Op:
+        api = self._api
+        error = f"http-{status}" if answer is None else f"http-{status}: {answer!s:.{QUOTE_MAX}}"
+        if op.f == "read":
+            if status in api.absent:
+                return op.ok(copy.copy(EMPTY[self._service.change]), node=node)
+            if status in api.done:
+                return op.ok(self._read_value(answer, request), node=node)
+            return op.fail(error, node=node)
+        if op.f == "cas" and status in api.mismatch:
+            return op.fail("mismatch", node=node)
+        if status in api.refused or (op.f == "cas" and status in api.absent):
+            return op.fail(error, node=node)
+        if status not in api.done:
+            return op.info(error, node=node)
+        if op.f == "increment":
+            number = _require(int, "a whole number", find_value(answer, request.place)) if request.place else None
+            return replace(op.ok(node=node), value=number)
+        if op.f == "cas" and request.place and not _require(bool, "true or false", find_value(answer, request.place)):
+            return op.fail("mismatch", node=node)
+        return op.ok(node=node)
+
+    def _read_value(self, answer: Any, request: Request) -> Any:
+        value = find_value(answer, request.place)
+        empty = EMPTY[self._service.change]
+        if value is None:
+            return copy.copy(empty)
+        if isinstance(empty, list):
+            return _require(list, "a list", value)
+        if isinstance(value, dict | list):
+            raise MisfitError("that is no single value: say where the value is, as in `-> data.value`")
+        return value if empty is None else _require(int, "a whole number", value)
+
+
+def _make_id() -> str:
+    """Return a random UUID. No seed decides it, or a repeated run would look like a retry of the first one."""
+    digits = secrets.token_hex(15)
+    return f"{digits[:8]}-{digits[8:12]}-4{digits[12:15]}-8{digits[15:18]}-{digits[18:]}"
+
+
+def _require(kind: type, words: str, value: Any) -> Any:
+    if type(value) is not kind:
+        raise MisfitError(f"{value!r:.{QUOTE_MAX}} is not {words}: say where that is, as in `-> data.value`")
+    return value
+
+
+class Trial:
+    """Tries the requests of a run's workload, before any fault.
+
+    Args:
+        timeout_s: How long the service may take until it serves.
+    """
+
+    def __init__(self, service: Service, cluster: Cluster, nodes: tuple[str, ...], timeout_s: float) -> None:
+        self._service = service
+        self._client = HttpClient(service, cluster, nodes[0], TRIAL_S)
+        self._nodes = cycle(nodes)
+        self._node = next(self._nodes)
+        self._deadline_s = asyncio.get_running_loop().time() + timeout_s
+
+    async def run(self, *, is_first: bool, has_cas: bool) -> None:
+        """Wait until the service reads. Before the first operation of a run, also try the changes.
+
+        Raises:
+            SetupError: It does not serve in time, or an answer is not what the plan says.
+        """
+        change = self._service.change
+        try:
+            if change in self._service.api.reads:
+                await self._repeat(self._try_absent)
+            if is_first:
+                await self._repeat(self._try_change)
+            if is_first and has_cas:
+                await self._repeat(self._try_cas)
+        finally:
+            await self._client.close()
+
+    async def _repeat(self, attempt: Callable[[str], Awaitable[None]]) -> None:
+        """Make attempts until one is served, each with a new key, and at the next node: some may be followers."""
+        while True:
+            try:
+                return await attempt(f"trial-{secrets.token_hex(6)}")
+            except _NotServedError as error:
+                if asyncio.get_running_loop().time() >= self._deadline_s:
+                    raise SetupError(f"The service did not serve in time: {error}.") from error
+            self._node = next(self._nodes)
+            await asyncio.sleep(POLL_S)
+
+    async def _try_absent(self, key: str) -> None:
+        read = await self._ask("read", key, advice="If that means an absent key, list the status in --http-absent.")
+        if read.value != EMPTY[self._service.change]:
+            raise SetupError(f"{self._name('read')} returned {read.value!r:.{QUOTE_MAX}} for a key that nobody wrote.")
+
+    async def _try_change(self, key: str) -> None:
+        f = self._service.change
+        first, second, _ = TRIAL_VALUES
+        arguments = (1, 1) if f == "increment" else (first, second)
+        advice = "Check the request. If that means success, list the status in --http-done."
+        results = [(await self._ask(f, key, argument, advice=advice)).value for argument in arguments]
+        if f not in self._service.api.reads:
+            return  # ids need not begin at 1
+        if f == "increment" and results not in ([1, 2], [None, None]):
+            raise SetupError(
+                f"{self._name(f)} returned {results[0]} and {results[1]} for a new key, not 1 and 2."
+                " If it does not return the new number, leave out the `->`."
+            )
+        expected = {"write": second, "increment": 2}.get(f, [first, second])
+        await self._wait_for(key, expected, after=f)
+
+    async def _try_cas(self, key: str) -> None:
+        first, second, third = TRIAL_VALUES
+        await self._ask("write", key, first)
+        await self._wait_for(key, first, after="write")
+        await self._ask("cas", key, [first, second], advice="The key held {old}, so check the request.")
+        await self._wait_for(key, second, after="cas")
+        advice = "If that means that the key held another value, list the status in --http-mismatch."
+        wrong = await self._ask("cas", key, [third, first], advice=advice, may_mismatch=True)
+        if wrong.type == "ok":
+            raise SetupError(
+                f"{self._name('cas')} succeeded although the key did not hold {{old}}."
+                " If the answer says whether it wrote, name that field, as in `-> succeeded`."
+            )
+        creation = await self._client.invoke(Op(f="cas", key=f"{key}-new", value=[None, first], node=self._node))
+        self._service.takes_null = creation.type == "ok"
+
+    async def _wait_for(self, key: str, expected: Any, *, after: str) -> None:
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + CATCH_UP_S
+        while True:
+            value = (await self._ask("read", key)).value
+            is_unordered = after == "add"
+            if (sorted(value, key=str) if is_unordered else value) == expected:
+                return
+            if loop.time() >= deadline_s:
+                raise SetupError(
+                    f"{CATCH_UP_S:g} s after {self._name(after)}, {self._name('read')} returned"
+                    f" {value!r:.{QUOTE_MAX}}, not {expected!r}. There was no fault yet, so check that both requests"
+                    " mean the same object, and do what their names say (docs/reference/http.md)."
+                )
+            await asyncio.sleep(POLL_S)
+
+    async def _ask(self, f: str, key: str, value: Any = None, *, advice: str = "", may_mismatch: bool = False) -> Op:
+        """Return a success. Raises `SetupError` for an answer that waiting will not change."""
+        completion = await self._client.invoke(Op(f=f, key=key, value=value, node=self._node))
+        error = completion.error or ""
+        if completion.type == "ok" or (may_mismatch and error == "mismatch"):
+            return completion
+        if error.startswith(MALFORMED):
+            raise SetupError(f"{error.removeprefix(MALFORMED)}.")
+        is_refusal = any(error.startswith(f"http-{status}") for status in self._service.api.refused)
+        is_final = error.startswith(("http-2", "http-3", "http-4", "mismatch")) and not error.startswith("http-429")
+        answer = f"{self._name(f)} got `{error}` from {self._node}"
+        if is_final and not is_refusal:
+            raise SetupError(f"{answer}. {advice} If it means that nothing was done, list it in --http-refused.")
+        raise _NotServedError(answer)
+
+    def _name(self, f: str) -> str:
+        api = self._service.api
+        request = api.reads[self._service.change] if f == "read" else api.changes[f]
+        return format_flag(request.option)
+
+
+class _NotServedError(Exception):
+    """The service may still be starting, or this node may be a follower."""
+
+
+def choose_workload(options: Mapping[str, Any]) -> str | None:
+    """Return the workload that suits the requests in a plan's options; None if it has none."""
+    declared = list_declared(options)
+    for f, workload in WORKLOADS.items():
+        if f in declared:
+            has_read = options.get("http_read") or options.get("http_read_counter")
+            return "ids" if f == "increment" and not has_read else workload
+    return None
+
+
+def with_http_client(system: System, plan: Plan, workload: NamesOperations) -> System:
+    """Return a copy of the system whose clients send the plan's requests.
+
+    Raises:
+        PlanError: The URL or a request is malformed, the workload needs another one, or the plan is for the simulation.
+    """
+    if environment_traits(plan.on).is_simulated:
+        raise PlanError("An HTTP client needs real time, so it cannot run in the simulation: add --on local.")
+    url = urlsplit(str(plan.options[CLIENT.name]))
+    if url.netloc != "{host}:{port}" or url.query:
+        raise PlanError(
+            f"Write --client '{url.scheme}://{{host}}:{{port}}', perhaps with a path: splitbrain knows where each node"
+            " is. Name a port with --server-port or --call, and send a password in --http-headers."
+        )
+    api = parse_api(plan.options)
+    change = _find_change(api, plan, workload)
+    service = Service(api, change, is_secure=url.scheme == "https", prefix=url.path.rstrip("/"))
+    operations = frozenset({"read", *api.changes} if api.reads else api.changes)
+    is_first = True
+
+    async def wait_ready(cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        nonlocal is_first
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + timeout_s
+        await system.wait_ready(cluster, options, timeout_s)
+        trial = Trial(service, cluster, plan.called_nodes(), deadline_s - loop.time())
+        await trial.run(is_first=is_first, has_cas="cas" in operations & workload.operations)
+        is_first = False
+
+    def client(cluster: Cluster, home: str, options: Mapping[str, Any], _seed: int) -> HttpClient:
+        return HttpClient(service, cluster, home, options["deadline_s"])
+
+    # The system may be of any class, so the copy gets instance attributes, which hide the class attributes.
+    changed = copy.copy(system)
+    vars(changed).update(
+        operations=operations,
+        follows_node=True,
+        compares_by_reading=False,
+        reads_ranges=False,
+        client=client,
+        wait_ready=wait_ready,
+        can_read_replicas=lambda: False,
+        can_digest_replicas=lambda: False,
+        can_make_leaders=lambda: False,
+    )
+    return changed
+
+
+def _find_change(api: Api, plan: Plan, workload: NamesOperations) -> str:
+    """Return the operation that changes the workload's keys. Raises `PlanError` if the plan lacks a request."""
+    needed = workload.find_needed(plan)
+    change = next((f for f in WORKLOADS if f in needed), None)
+    if change is None or needed - {"read", "cas", change}:
+        raise PlanError(f"The {plan.workload} workload cannot be declared as HTTP requests; it needs a client program.")
+    if change not in api.changes:
+        raise PlanError(f"The {plan.workload} workload needs --http-{change}.")
+    if "read" in needed and change not in api.reads:
+        raise PlanError(f"The {plan.workload} workload needs --http-read.")
+    if "read" not in needed and not api.changes[change].place:
+        raise PlanError(f"The {plan.workload} workload needs the result of --http-{change}: say where, with `-> id`.")
+    return change

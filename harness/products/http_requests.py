@@ -1,0 +1,264 @@
+"""The HTTP requests that a plan declares, and where the value is in their answers.
+
+    http_write = 'PUT /items/{key} {"value": {value}}'
+    http_read = "GET /items/{key} -> data.value"
+
+The first line of a request has its method, its path, perhaps a body, and perhaps the place of the value behind `->`.
+Further lines are headers. `docs/reference/http.md` has the rules; `http_client.py` sends the requests.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+from urllib.parse import quote
+
+from splitbrain.harness.base.errors import PlanError, suggest_name
+from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.plan.flags import format_flag
+
+READS: Final = {
+    "write": "http_read",
+    "cas": "http_read",
+    "append": "http_read_list",
+    "increment": "http_read_counter",
+    "add": "http_read_set",
+}
+"""For each operation that changes something, the option that reads it back. Each falls back on `http_read`."""
+OPTIONS: Final = tuple(
+    Option(name, default, summary, is_implicit=True)
+    for name, default, summary in (
+        ("http_read", "", "HTTP: reads a key, and says where the value is: 'GET /items/{key} -> value'"),
+        ("http_write", "", "HTTP: replaces the value of a key: 'PUT /items/{key} {value}'"),
+        ("http_cas", "", "HTTP: writes {value} only if the key holds {old}"),
+        ("http_append", "", "HTTP: adds {value} to the end of a list"),
+        ("http_add", "", "HTTP: adds {value} to a set"),
+        ("http_increment", "", "HTTP: adds 1 to a counter"),
+        ("http_read_list", "", "HTTP: reads a list; empty: as --http-read"),
+        ("http_read_set", "", "HTTP: reads a set; empty: as --http-read"),
+        ("http_read_counter", "", "HTTP: reads a counter; empty: as --http-read"),
+        ("http_headers", "", "HTTP: headers of every request, one per line: 'Idempotency-Key: {id}'"),
+        ("http_done", "200,201,204", "HTTP: the statuses that mean success"),
+        ("http_absent", "404", "HTTP: the statuses with which a read says that there is no such key"),
+        ("http_mismatch", "412", "HTTP: the statuses with which --http-cas says that the key held another value"),
+        ("http_refused", "307,308", "HTTP: the statuses that mean that nothing was done, and never will be"),
+    )
+)
+FIRST_LINE: Final = re.compile(r"(?P<method>[A-Z]+) +(?P<path>/\S*)(?P<body>.*?)(?: +-> *(?P<place>[^\s\"']+))?")
+HEADER: Final = re.compile(r"(?P<name>[\w-]+): *(?P<value>.*)")
+PLACEHOLDER: Final = re.compile(r"\$\{(?P<variable>\w+)\}|\{(?P<name>[A-Za-z_]\w*)\}")
+NUMBER: Final = re.compile(r"-?\d{1,19}(?:\.0*)?")
+
+
+class MisfitError(Exception):
+    """An answer lacks the value, or has one of the wrong shape. The message is a clause."""
+
+
+@dataclass(frozen=True)
+class Request:
+    """One declared request, with its placeholders still open.
+
+    Attributes:
+        option: The name of the option that declares it.
+        place: Where the value is in the answer, as `find_value` takes it; "" if the plan does not say.
+    """
+
+    option: str
+    method: str
+    path: str
+    body: str
+    headers: Mapping[str, str]
+    place: str
+
+    def fill_in(self, values: Mapping[str, str]) -> tuple[str, bytes | None, dict[str, str]]:
+        """Return the path, the body and the headers, with these texts for the placeholders, by name."""
+        path = _fill_in(self.path, {name: quote(text, safe="") for name, text in values.items()})
+        headers = {name: _fill_in(text, values) for name, text in self.headers.items()}
+        if not self.body:
+            return path, None, headers
+        if "content-type" not in map(str.lower, headers):
+            is_form = re.match(r"[\w-]+=", self.body) is not None
+            headers["Content-Type"] = "application/x-www-form-urlencoded" if is_form else "application/json"
+        return path, _fill_in(self.body, values).encode(), headers
+
+
+@dataclass(frozen=True)
+class Api:
+    """All that a plan says about an HTTP service.
+
+    Attributes:
+        changes: The request of each declared operation that changes something, by its `f`.
+        reads: By the same `f`, the request that reads what it has changed; none if the plan has no read.
+        done, absent, mismatch, refused: The statuses of the options with these names.
+    """
+
+    changes: Mapping[str, Request]
+    reads: Mapping[str, Request]
+    done: frozenset[int]
+    absent: frozenset[int]
+    mismatch: frozenset[int]
+    refused: frozenset[int]
+
+
+def list_declared(options: Mapping[str, Any]) -> list[str]:
+    """List the operations that change something, and for which a plan's options have a request."""
+    return [f for f in READS if options.get(f"http_{f}")]
+
+
+def parse_api(options: Mapping[str, Any]) -> Api:
+    """Read the requests from a plan's options.
+
+    Raises:
+        PlanError: A request or a status is malformed, or no request changes anything.
+    """
+    settings = {option.name: options.get(option.name, option.default) for option in OPTIONS}
+    changes = {}
+    reads = {}
+    for f in list_declared(settings):
+        changes[f] = _parse_request(f"http_{f}", settings)
+        read_option = READS[f] if settings[READS[f]] else "http_read"
+        if settings[read_option]:
+            reads[f] = _parse_request(read_option, settings)
+        elif f != "increment":  # the numbers that increments return can be judged alone
+            raise PlanError(
+                f"Say how to read what {format_flag(f'http_{f}')} has written: --http-read 'GET /…/{{key}}'."
+            )
+    if not changes.keys() - {"cas"}:
+        raise PlanError(
+            "Say how the service changes a key: with --http-write, --http-append, --http-add or --http-increment,"
+            " as in --http-write 'PUT /items/{key} {value}' (docs/how-to/test-a-service.md)."
+        )
+    return Api(
+        changes=changes,
+        reads=reads,
+        done=_parse_statuses("http_done", settings),
+        absent=_parse_statuses("http_absent", settings),
+        mismatch=_parse_statuses("http_mismatch", settings),
+        refused=_parse_statuses("http_refused", settings),
+    )
+
+
+def find_value(answer: Any, place: str) -> Any:
+    """Return the part of a decoded answer that `place` names. A text that is a whole number becomes that number.
+
+    Args:
+        place: Names of fields and positions in lists, with dots. `*` stands for every element of a list. With `?` at
+            the end, a part that is missing is None. "" and "." are the whole answer.
+
+    Raises:
+        MisfitError: The answer has no such part.
+
+    >>> find_value({"cart": {"lines": [{"sku": "3"}, {"sku": 4}]}}, "cart.lines.*.sku")
+    [3, 4]
+    """
+    steps = [step for step in place.removesuffix("?").split(".") if step]
+    try:
+        return _to_numbers(_follow(answer, steps))
+    except LookupError:
+        if place.endswith("?"):
+            return None
+        raise MisfitError(f"it has no `{place}`") from None
+
+
+def _follow(part: Any, steps: list[str]) -> Any:
+    if not steps:
+        return part
+    step, *rest = steps
+    if isinstance(part, dict):
+        return _follow(part[step], rest)
+    if isinstance(part, list) and step == "*":
+        return [_follow(element, rest) for element in part]
+    if isinstance(part, list) and step.isdecimal():
+        return _follow(part[int(step)], rest)
+    raise LookupError(step)
+
+
+def _to_numbers(value: Any) -> Any:
+    """Workloads write whole numbers, and a service may keep them as texts or as floats."""
+    if isinstance(value, list):
+        return [_to_numbers(element) for element in value]
+    if isinstance(value, str | float) and NUMBER.fullmatch(str(value)):
+        return int(str(value).partition(".")[0])
+    return value
+
+
+def _parse_request(option: str, settings: Mapping[str, Any]) -> Request:
+    flag = format_flag(option)
+    first_line, _, own_headers = settings[option].strip().partition("\n")
+    match = FIRST_LINE.fullmatch(first_line.strip())
+    if match is None:
+        raise PlanError(f"{flag} must begin with a method and a path, as in 'GET /items/{{key}}', not {first_line!r}.")
+    headers = _parse_headers("--http-headers", settings["http_headers"]) | _parse_headers(flag, own_headers)
+    request = Request(
+        option=option,
+        method=match["method"],
+        path=match["path"],
+        body=match["body"].strip(),
+        headers=headers,
+        place=match["place"] or "",
+    )
+    _check_placeholders(request)
+    return request
+
+
+def _parse_headers(flag: str, text: str) -> dict[str, str]:
+    headers = {}
+    for line in filter(None, map(str.strip, text.splitlines())):
+        match = HEADER.fullmatch(line)
+        if match is None:
+            raise PlanError(f"{flag}: {line!r} is no header, such as 'Name: value'. A body belongs behind the path.")
+        headers[match["name"]] = match["value"]
+    return headers
+
+
+def _check_placeholders(request: Request) -> None:
+    """Refuse unknown placeholders, and a request that lacks one without which a correct service would seem wrong."""
+    flag = format_flag(request.option)
+    needed = ["key"]
+    known = ["key", "id"]
+    if not request.option.startswith("http_read"):
+        known.append("value")
+        if request.option != "http_increment":
+            needed.append("value")
+    if request.option == "http_cas":
+        known.append("old")
+        needed.append("old")
+
+    text = " ".join([request.path, request.body, *request.headers.values()])
+    used = [match["name"] for match in PLACEHOLDER.finditer(text) if match["name"]]
+    for name in used:
+        if name not in known:
+            raise PlanError(f"{flag}: {{{name}}} is no placeholder of this request.{suggest_name(name, known)}")
+    for name in needed:
+        if name not in used:
+            raise PlanError(f"{flag} must contain {{{name}}}.")
+    for match in PLACEHOLDER.finditer(text):
+        if match["variable"] and match["variable"] not in os.environ:
+            raise PlanError(f"{flag}: the environment has no variable {match['variable']}.")
+
+
+def _parse_statuses(option: str, settings: Mapping[str, Any]) -> frozenset[int]:
+    words = settings[option].replace(",", " ").split()
+    if not all(re.fullmatch(r"[1-5]\d\d", word) for word in words):
+        raise PlanError(f"{format_flag(option)} takes statuses with commas, such as 404,410, not {settings[option]!r}.")
+    return frozenset(map(int, words))
+
+
+def _fill_in(template: str, values: Mapping[str, str]) -> str:
+    def replace(match: re.Match[str]) -> str:
+        return os.environ[match["variable"]] if match["variable"] else values[match["name"]]
+
+    return PLACEHOLDER.sub(replace, template)
+
+
+def format_values(f: str, key: Any, value: Any, request_id: str) -> dict[str, str]:
+    """Return the text of each placeholder for one operation. Values are written as JSON."""
+    values = {"key": str(key), "id": request_id}
+    if f == "cas":
+        old, value = value
+        values["old"] = json.dumps(old)
+    return values | {"value": json.dumps(value)}
