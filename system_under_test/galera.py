@@ -180,7 +180,9 @@ class Galera(family.MysqlClients):
 
     # A node that returns receives the writes that it missed on "catch-up" (IST), or all data on "copy" (SST).
     ports = {"client": 3306, "peer": 4567, "catch-up": 4568, "copy": 4444}
-    lifecycle = sb.Lifecycle(start_s=180, elect_s=10, recover_s=120, are_estimates=True, crash_log=family.CRASH_LOG)
+    lifecycle = sb.Lifecycle(
+        start_s=180, elect_s=10, recover_s=120, are_estimates=True, may_lose_majority=False, crash_log=family.CRASH_LOG
+    )
     # Once a majority has died, nothing serves until all nodes are back. Frequent faults would never allow that.
     defaults = {"target": "one", "interval_s": 7.0}
     events = {

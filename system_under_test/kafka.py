@@ -18,7 +18,7 @@ from splitbrain.harness.interfaces.product_protocol import Address
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import SLOW_REQUEST
 from splitbrain.harness.plan import Plan
-from splitbrain.system_under_test.kafka_client import KafkaClient, create_topics
+from splitbrain.system_under_test.kafka_client import KafkaClient, add_topic, create_topics
 from splitbrain.system_under_test.kafka_metadata import TOPIC, ask_metadata, broker_id
 
 PORTS = {"client": 9092, "controller": 9093, "peer": 9094}
@@ -155,6 +155,7 @@ PROMISES = sb.PromiseTable(
     ),
     workloads=["kafka"],
     guarantees=["log-consistency", "offset-consistency"],
+    durability="log-consistency",
 )
 
 
@@ -322,5 +323,16 @@ class Kafka(sb.System):
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KafkaClient:
         return KafkaClient(self.members_of(cluster), options, seed)
 
+    def add_topic(self, cluster: sb.Members, node: sb.Node) -> str:
+        """Create a topic that no client uses, with a replica on every node."""
+        return f"created {add_topic(cluster)}"
+
 
 SYSTEM = Kafka()
+ADD_TOPIC = sb.product_fault(
+    product="kafka",
+    summary="a further topic is created",
+    inject=Kafka.add_topic,
+    is_maintenance=True,
+    real_event="An operator runs `kafka-topics.sh --create`.",
+)

@@ -39,6 +39,8 @@ POLL_S = 0.02
 """How long a poll waits for its first message."""
 PREPARE_S = 60.0
 """How long the creation of a topic may take."""
+ADD_TOPIC_S = 5.0
+"""The same during a run, where other faults wait for it."""
 BATCH_MAX = 500
 """The most messages that one poll returns, as in Kafka's Java consumer."""
 
@@ -86,6 +88,15 @@ def create_topics(cluster: sb.Members, replicas: list[int], options: Mapping[str
     if options.get("transactions"):
         producer = Producer(settings | {"transactional.id": "prepare"})
         producer.init_transactions(PREPARE_S)
+
+
+def add_topic(cluster: sb.Members) -> str:
+    """Create one more topic with a replica on every node, and return its name."""
+    admin = AdminClient(connection_settings(cluster))
+    name = f"spare-{len(admin.list_topics(timeout=ADD_TOPIC_S).topics)}"
+    topic = NewTopic(topic=name, num_partitions=1, replication_factor=len(cluster.nodes))
+    admin.create_topics([topic], request_timeout=ADD_TOPIC_S)[name].result()
+    return name
 
 
 def find_partition(key: str) -> int:

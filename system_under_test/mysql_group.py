@@ -127,7 +127,9 @@ class MysqlGroup(family.MysqlClients):
     executables = ["mysqld"]
 
     ports = {"client": 3306}
-    lifecycle = sb.Lifecycle(start_s=300, elect_s=10, recover_s=180, are_estimates=True, crash_log=family.CRASH_LOG)
+    lifecycle = sb.Lifecycle(
+        start_s=300, elect_s=10, recover_s=180, are_estimates=True, may_lose_majority=False, crash_log=family.CRASH_LOG
+    )
     # Once a majority has left, the group serves nothing until an operator comes. So faults hit one node, and are rare.
     defaults = {"target": "leader", "interval_s": 20.0, "duration_s": 12.0, "time_limit_s": 90.0}
     events = {

@@ -22,7 +22,13 @@ class TracedFiles:
     async def watch(self, node: str, points: Mapping[int, Trigger]) -> list[int]:
         question = {}
         for number, point in points.items():
-            question[number] = {"event": point.event, "file": point.glob, "when": point.when, "count": point.count}
+            question[number] = {
+                "event": point.event,
+                "file": point.glob,
+                "besides": point.excluded_globs,
+                "when": point.when,
+                "count": point.count,
+            }
         answer = await self._ask(node, "watch", json.dumps(question).encode())
         return [int(number) for number in json.loads(answer)]
 

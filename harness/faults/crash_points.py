@@ -17,7 +17,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, Literal
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import on_each_node
@@ -86,6 +86,7 @@ class CrashPoints:
         now_ns: Returns the time since the history began.
         leader: Returns the last known leader.
         phases: The phases of the nodes.
+        pause_s: The least time between two crashes, however soon the cluster serves.
     """
 
     def __init__(
@@ -96,7 +97,9 @@ class CrashPoints:
         now_ns: Callable[[], int],
         leader: Callable[[], str | None],
         phases: NodePhases,
+        pause_s: float = 0.0,
     ) -> None:
+        self._pause_s = pause_s
         self._phases = phases
         self._files = files
         self._announce = announce
@@ -110,6 +113,8 @@ class CrashPoints:
                 self._points[index] = CrashPoint(trigger=fault.after, armed_ns=armed_ns, hits_all=target == "all")
         self._injecting: CrashPoint | None = None
         self._resting_until_ns = 0
+        self._pausing_until_ns = 0
+        self._audit: Literal["none", "due", "running"] = "none"  # of the last crash
         self._nodes: Sequence[str] = ()
         self._armed_on: dict[str, Mapping[int, Trigger]] = {}  # by node, the points that its tracer has got
 
@@ -146,7 +151,16 @@ class CrashPoints:
             if op.type != "fail":
                 self._injecting.armed_ns = None
                 self._resting_until_ns = self._ns_from_now(REST_S_MAX)
+                self._pausing_until_ns = self._ns_from_now(self._pause_s)
+                self._audit = "due"
             self._injecting.settled.set()
+
+    def note_audit(self, is_running: bool) -> None:
+        """Let the first audit after a crash end before the next crash, whose repair could hide what this one did."""
+        if is_running and self._audit == "due":
+            self._audit = "running"
+        elif not is_running and self._audit == "running":
+            self._audit = "none"
 
     def _note_injection_begun(self, index: int) -> None:
         self._injecting = self._points.get(index)
@@ -205,7 +219,9 @@ class CrashPoints:
             return False
         if point.needs_cause:
             return self._now_ns() >= point.armed_ns
-        return self._now_ns() >= max(point.armed_ns, self._resting_until_ns)
+        if self._audit == "running":
+            return False
+        return self._now_ns() >= max(point.armed_ns, self._resting_until_ns, self._pausing_until_ns)
 
     async def _fire(self, index: int, node: str) -> None:
         """Offer a held server to the nemesis. Another node that has reached the same point stays held meanwhile."""

@@ -67,6 +67,8 @@ class Lifecycle:
             promises. Then only a server that stays away far longer than both `recover_s` and `start_s` is blamed.
         elect_s: How long it takes until a new leader serves after the old one is gone. It sets the pace of faults.
         elects: Whether it replaces a leader by itself. If not, no fault waits longer than `elect_s` for a successor.
+        may_lose_majority: Whether it serves again by itself after a majority was down. If not, a hunt draws no
+            episodes, and crashes one node at a time, with the pause of its `defaults` in between.
         converges: Whether its replicas hold the same data once they have caught up (`runs/audit.py`).
         normal_exits: Exit statuses with which a server may end by itself. The harness starts it again. Any other exit
             is a violation (`checkers/health/exits.py`).
@@ -81,6 +83,7 @@ class Lifecycle:
     are_estimates: bool = False
     elect_s: float = 5.0
     elects: bool = True
+    may_lose_majority: bool = True
     converges: bool = True
     normal_exits: Collection[int] = ()
     crash_log: str = ""

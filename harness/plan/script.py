@@ -53,6 +53,7 @@ True
 from __future__ import annotations
 
 import re
+from fnmatch import fnmatchcase
 from typing import Any, Final, Literal
 
 import msgspec
@@ -113,6 +114,10 @@ def mask_numbers(path: str) -> str:
     return re.sub(NUMBERS, "#", path)
 
 
+def _make_glob(file: str) -> str:
+    return mask_numbers(file).replace("[", "[[]")  # a bracket in a name is literal
+
+
 def describe_phase(phase: str) -> str:
     """Return the words for when something happens, such as "during stop"."""
     return PHASES.get(phase, f"during {phase}")
@@ -144,6 +149,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         when: For a disk event: whether the fault strikes before or after the call.
         phase: Only events of a node in this phase count: "start", "serving", "catch-up", or the kind of a fault that is
             a phase, such as "stop" or "etcd-defragment". "" for any. Another fault of the plan must cause it.
+        besides: For a disk event: files that do not count, written like `file`. A hunt lists those that it knows.
     """
 
     event: str
@@ -153,6 +159,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
     file: str = ""
     when: Literal["before", "after"] = "before"
     phase: str = ""
+    besides: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         _intern_defaults(self)
@@ -165,8 +172,16 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
     @property
     def glob(self) -> str:
         """The `fnmatch` pattern for the masked names of its files."""
-        pattern = mask_numbers(self.file).replace("[", "[[]")  # a bracket in a name is literal
-        return pattern or "*"
+        return _make_glob(self.file) or "*"
+
+    @property
+    def excluded_globs(self) -> list[str]:
+        """The same for the files that do not count."""
+        return [_make_glob(file) for file in self.besides]
+
+    def matches_file(self, path: str) -> bool:
+        masked = mask_numbers(path)
+        return fnmatchcase(masked, self.glob) and not any(fnmatchcase(masked, glob) for glob in self.excluded_globs)
 
     def matches_node(self, node: str, leader: str | None) -> bool:
         return self.node in ("", node) or (self.node == "leader" and node == leader)
@@ -191,7 +206,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
             moment = "at"
         if not self.is_file_call:
             return f'{moment} the event "{self.event}"{phase}'
-        special_names = {"": "a file", ".": "the data folder"}
+        special_names = {"": "a file of a new name" if self.besides else "a file", ".": "the data folder"}
         file = special_names.get(self.file, f"`{self.file}`")
         return f"{moment} {file} is {FILE_CALLS[self.event]}{phase}"
 

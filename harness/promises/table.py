@@ -92,6 +92,7 @@ class PromiseTable:
             that a break names.
         workloads: The workloads that test the guarantees.
         guarantees: What the system promises. Each is named after the checker that judges it.
+        durability: The one of these that rules out the loss of acknowledged writes.
         isolation: The level that its transactions keep, or the level for each value of the dimension `isolation`.
         possible: Says whether the system accepts a configuration. By default, it accepts all.
 
@@ -106,12 +107,14 @@ class PromiseTable:
         faults: Sequence[str] = (),
         workloads: Sequence[str] = ("register", "session"),
         guarantees: Sequence[str] = GUARANTEES,
+        durability: str = "durability",
         isolation: str | Mapping[str, str] = STRICT.name,
         possible: Callable[[Configuration], bool] = lambda _: True,
     ) -> None:
         self.dimensions = dimensions
         self.workloads = workloads
         self.guarantees = guarantees
+        self.durability = durability
         self.breaks = breaks
         self.possible = possible
         self._isolation = isolation
@@ -169,7 +172,7 @@ class PromiseTable:
 
     def survives_kills(self, configuration: Configuration) -> bool:
         """Whether durability is promised in this configuration if servers are killed."""
-        return self.promise(configuration, frozenset({"kill"}), "durability").holds
+        return self.promise(configuration, frozenset({"kill"}), self.durability).holds
 
 
 def _parse_faults(combination: str) -> Faults:

@@ -131,6 +131,7 @@ class Auditor:
         key_prefix: What these clients put before each key.
 
     Attributes:
+        listeners: Each is told whenever the next fault is to wait for an audit, and when no longer.
         audits: Those that have compared two replicas or more, in order; the final one also if replicas were silent.
     """
 
@@ -147,6 +148,7 @@ class Auditor:
         key_prefix: str,
     ) -> None:
         self.audits: list[Audit] = []
+        self.listeners: list[Callable[[bool], None]] = []
         self._system = system
         self._cluster = cluster
         self._recorder = recorder
@@ -170,7 +172,9 @@ class Auditor:
         # Eventual consistency is promised of every node, also of one that has shown no data yet.
         are_all_replicas = is_declared or read_f == READ_REPLICA or EVENTUAL in plan.promises
         replicas = set(cluster.nodes if are_all_replicas else ())
-        self._comparer: Comparer = KeyComparer(self._reader, self._changes, self._marks, replicas)
+        self._comparer: Comparer = KeyComparer(
+            self._reader, self._changes, self._marks, replicas, compares_mark=system.can_read_replicas()
+        )
         if system.can_digest_replicas():
             self._comparer = DigestComparer(system, system.members_of(cluster), self._marks, replicas)
         recorder.listeners.append(self._on_event)
@@ -181,6 +185,8 @@ class Auditor:
 
         def hold(is_held: bool) -> None:
             announce(Op(process=NEMESIS, type="info", f=AUDITING, value={"running": is_held}))
+            for listener in self.listeners:
+                listener(is_held)
 
         task = asyncio.create_task(self._audit_whenever_woken(hold))
         try:

@@ -559,9 +559,18 @@ class Controller:
                 if self.plan.traces_files:
                     await stack.enter_async_context(counting_file_calls(cluster, node_phases, self.file_operations))
                 if cluster.files is not None:
+                    pause_s = 0.0 if self.system.lifecycle.may_lose_majority else self.plan.interval_s
                     crash_points = CrashPoints(
-                        parts.script.faults, cluster.files, announce, recorder.elapsed_ns, find_leader, node_phases
+                        parts.script.faults,
+                        cluster.files,
+                        announce,
+                        recorder.elapsed_ns,
+                        find_leader,
+                        node_phases,
+                        pause_s,
                     )
+                    if parts.auditor is not None:
+                        parts.auditor.listeners.append(crash_points.note_audit)
                     recorder.listeners.append(crash_points.on_event)
                     await stack.enter_async_context(crash_points.armed(cluster.nodes))
                 yield triggers

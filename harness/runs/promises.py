@@ -125,7 +125,7 @@ def may_kill_all(test: ResolvedTest) -> bool:
     if uses_data_folder(test.plan):
         return True
     promises = promises_of(test.plan, test.system)
-    if promises is None or "durability" not in promises.guarantees:
+    if promises is None or promises.table.durability not in promises.guarantees:
         return False
     return promises.table.survives_kills(promises.settings)
 

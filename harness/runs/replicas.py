@@ -8,6 +8,9 @@ the history does not have. A replica that shows the mark has caught up with all 
     read again  n1: 17   n2: none   n3: none
     mark shown  n1: yes  n2: yes    n3: no          n2 has diverged from n1, and n3 is behind
 
+A key that clients are changing shows nothing. So a mark is compared in its place. A product may read it with its
+version, and a replica that has applied a write twice numbers all later ones differently.
+
 This needs no expected values, so it holds for any workload, and for writes whose outcome is unknown. A digest comes
 with the replica's position in its log, which takes the place of the mark.
 """
@@ -364,12 +367,14 @@ class KeyComparer:
 
     Attributes:
         replicas: It starts with those that the system declares. A node joins once it has the same value as another.
+        compares_mark: Whether a mark stands in for the keys that clients are changing.
     """
 
     reader: Reader
     changes: Changes
     marks: Marks
     replicas: set[str]
+    compares_mark: bool = False
     keys: int = 0
     unread: int = 0
     _nodes: Sequence[str] = ()
@@ -394,6 +399,9 @@ class KeyComparer:
                 break
         self.keys = len(answers)
         self.unread = len(items) - len(answers)
+        are_some_changing = len(self.changes.select_untouched(answers, self._since)) < len(answers)
+        if self.compares_mark and are_some_changing and len(self._nodes) > 1:
+            answers |= await self._read_new_mark()
         self._note(answers)
         return self._describe(self._nodes)
 
@@ -422,6 +430,14 @@ class KeyComparer:
         if behind:
             await self.marks.write_again_if_due(caught_up)
         return self._describe(nodes, diverged if len(caught_up) > 1 else None, behind)
+
+    async def _read_new_mark(self) -> dict[Item, Answers]:
+        """Write a mark, and return what each node has for it; nothing if the cluster does not take it."""
+        change, mark = self.marks.build_next()
+        if not await self.marks.write(change, self._nodes):
+            return {}
+        answers, _ = await self._read([mark], self._nodes)
+        return answers
 
     def _rank(self, item: Item) -> tuple[bool, int]:
         """Sort first what differed, then what has changed since it was compared, then what was compared long ago."""
@@ -494,7 +510,9 @@ class KeyComparer:
         return Comparison(replicas, differences, diverged, behind, distance=len(differences))
 
     def _build_difference(self, item: Item, answers: Answers) -> Difference:
-        return Difference(key=item.key, element=item.element, answers=answers, changed_by=self.changes.changed_by[item])
+        return Difference(
+            key=item.key, element=item.element, answers=answers, changed_by=self.changes.changed_by.get(item)
+        )
 
 
 @dataclass

@@ -31,7 +31,7 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
     """One kind of anomaly with one signature, as the first round with it showed it. A round can give several.
 
     Attributes:
-        anomaly, signature, guarantee, sentence: As in `Anomaly`.
+        anomaly, signature, guarantee, sentence: As in `Anomaly`. A hunt may add a signature of its own.
         headline: What reports call the kind.
         story_headline: The headline of that round's story; "" in an older report.
         promised: True if it breaks a declared promise; None if the system does not say.

@@ -85,9 +85,9 @@ class Balancer:
         chosen.append(alternative)
         return alternative
 
-    def count_turn(self, alternative: Hashable) -> None:
-        """Count a turn that an alternative has got in another way."""
-        self._uses[alternative] += 1
+    def count_turn(self, alternative: Hashable, turns: int = 1) -> None:
+        """Count turns that an alternative has got in another way, or that it is to lose."""
+        self._uses[alternative] += turns
 
     def give_back(self, alternative: Hashable) -> None:
         """Take back a turn of which nothing came. An alternative gets only a few more that way."""
@@ -123,6 +123,11 @@ class Picks:
     def happens(self, name: str, share: float) -> bool:
         """Decide whether this round has something that a `share` of all rounds have. A coin would leave long gaps."""
         return self._balancer.choose({(name, True): share, (name, False): 1 - share}, [], self.random)[1]
+
+    def take(self, alternative: Alternative) -> Alternative:
+        """Give a value its turn without a choice."""
+        self._balancer.count_turn(alternative)
+        return self.choose({alternative: 1.0})
 
     def choose_beside(self, weights: Mapping[Alternative, float], related: Iterable[Hashable]) -> Alternative:
         """Choose a value that has seldom met the `related` ones, whatever else the round has chosen."""

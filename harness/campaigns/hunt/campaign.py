@@ -435,7 +435,7 @@ class Hunt(Campaign):
             assert result.run is not None, "a round with a new kind of anomaly is kept"
             finding = HuntFinding(
                 anomaly=broken.anomaly,
-                signature=broken.signature,
+                signature=broken.cause,
                 guarantee=broken.guarantee,
                 headline=broken.headline,
                 story_headline=broken.headline if story is None else story.headline,

@@ -3,6 +3,9 @@
 A call that a server makes once for each snapshot is missed by an ordinary kill, so the rarest calls weigh most. But
 the moment just before a frequent call, such as the sync of the log, is short too. So those have a share of their own.
 Until a phase has been watched, its crash points name no file.
+
+A name that has just appeared is what a restarted server expects least: an empty log, or a folder without its files
+(Pillai et al., All File Systems Are Not Created Equal, OSDI 2014). So real servers crash once at each such place first.
 """
 
 from __future__ import annotations
@@ -56,6 +59,9 @@ SYNC_WEIGHTS: Final[Weights] = {
 ONE_NODE_SHARE: Final = 3.0
 """Other phases than serving are mostly those of one node, and there its crash alone weighs this much more."""
 CALL_WEIGHTS: Final = {"rename": 1.0, CREATE: 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
+NAMING_CALLS: Final = (CREATE, "rename")
+SELDOM_MAX: Final = 10
+"""A call that no round has made more often may not come again once it is missed."""
 TEMPORARY: Final = re.compile(r"\b(tmp|temp)\b")
 TEMPORARY_SHARE: Final = 0.3
 """Servers usually ignore temporary files when they start."""
@@ -78,6 +84,11 @@ class Crash:
     kind: str
     target: str
     trigger: Trigger
+
+    @property
+    def point(self) -> Point:
+        """Its file call."""
+        return Point(self.trigger.event, self.trigger.file, self.trigger.phase or SERVING)
 
     def describe(self) -> str:
         """Return a phrase such as "kill of all nodes just after `dump` is renamed"."""
@@ -170,14 +181,37 @@ class CrashPointCatalog:
         points = [point for point in self._list_rarest() if point.phase == phase and not self._is_frequent(point)]
         if not points:
             return self._weigh_unknown(phase)
+        return {point: self._weigh_place(point) / (1 + rank / LISTED_MAX) for rank, point in enumerate(points)}
+
+    def weigh_names(self, phase: str) -> dict[Point, float]:
+        """Return the weight of each place at which a name is known to appear in a phase, however often it does."""
         weights = {}
-        for rank, point in enumerate(points):
-            weights[point] = CALL_WEIGHTS[point.event] / (1 + rank / LISTED_MAX)
-            if TEMPORARY.search(point.file) and point.event != "rename":
-                weights[point] *= TEMPORARY_SHARE
-            if phase != SERVING and point._replace(phase=SERVING) in self._points:
-                weights[point] *= ORDINARY_SHARE
+        for point in self._list_rarest():
+            if point.phase == phase and point.event in NAMING_CALLS:
+                weights[point] = self._weigh_place(point)
         return weights
+
+    def _weigh_place(self, point: Point) -> float:
+        weight = CALL_WEIGHTS[point.event]
+        if TEMPORARY.search(point.file) and point.event != "rename":
+            weight *= TEMPORARY_SHARE
+        if point.phase != SERVING and point._replace(phase=SERVING) in self._points:
+            weight *= ORDINARY_SHARE
+        return weight
+
+    def list_files(self, event: str, phase: str) -> tuple[str, ...]:
+        """List the files on which servers are known to make a call in a phase, or while they serve."""
+        points = [point for point in self._points if point.event == event and point.phase in (phase, SERVING)]
+        return tuple(sorted({point.file for point in points}))
+
+    def is_seldom(self, point: Point) -> bool:
+        """Whether a call is known, and was made only a few times in each round."""
+        return point in self._points and self._points[point].count <= SELDOM_MAX
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no call is known yet."""
+        return not self._points
 
     def weigh_frequent(self) -> dict[Point, float]:
         """Return the weight of each call that serving nodes make all the time, the most frequent first."""
@@ -199,8 +233,7 @@ class CrashPointCatalog:
         """Return the settings under which the server was watched, but never made the call of one of these crashes."""
         settings: set[Column] = set()
         for crash in crashes:
-            trigger = crash.trigger
-            sightings = self._points.get(Point(trigger.event, trigger.file, trigger.phase or SERVING))
+            sightings = self._points.get(crash.point)
             if sightings is not None:
                 settings |= self._watched - sightings.settings
         return settings

@@ -1,17 +1,27 @@
 """Draws the crashes at file operations that a round of a hunt gets, and learns the crash points from its results.
 
 A round with crashes has some while the servers serve, and some in a few other phases. Its episodes cause these phases.
+
+A simulation soon tries everything. Real rounds are few, so they have more crashes, and take them in this order:
+
+1. just after a file of a new name is created or renamed, since it may be the only round that makes this file
+2. just after each known name appears, once for each phase
+3. all other ways to crash, by their weights
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Hashable, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
+
+import msgspec
 
 from splitbrain.harness.campaigns.hunt.balancer import Balancer
 from splitbrain.harness.campaigns.hunt.crash_points import (
     CALL_WEIGHTS,
+    NAMING_CALLS,
     Crash,
     CrashPointCatalog,
     Point,
@@ -22,7 +32,7 @@ from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.episodes import find_episode
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import CATCH_UP, CREATE, PHASES, SERVING, START, PlannedFault
+from splitbrain.harness.plan.script import CATCH_UP, CREATE, PHASES, SERVING, START, THERE, PlannedFault
 from splitbrain.harness.randomness.streams import Random
 from splitbrain.harness.verdicts.hunt import Column
 
@@ -33,11 +43,18 @@ SIMULATED_CRASH_EVERY: Final = 3
 """A simulation needs fewer, because it aims many ordinary kills at a disk call too."""
 RARE_CRASHES: Final = 4
 """How many crashes of a round are at rare calls of serving nodes. One more is at a frequent call."""
+REAL_RARE_CRASHES: Final = 8
+FREQUENT_ON_ONE_NODE: Final = 3
+"""A real single node gets this many at frequent calls. No replica hides an answer that it sends before its sync."""
+OFFERS_MAX: Final = 3
+"""A name that did not appear in so many rounds which waited for it no longer comes first."""
+KNOWN_FINDING_TURNS: Final = 2
+"""The turns that a crash point or another choice loses when it may have led to a finding, so that others come."""
 PHASES_PER_ROUND: Final = 2
 CRASHES_PER_PHASE: Final = 2
 PHASE_WEIGHTS: Final = {START: 1.0, CATCH_UP: 1.0}
-MAINTENANCE_WEIGHT: Final = 1.5
-"""The weight of a phase that is a product's own operation. No other round interrupts it."""
+MAINTENANCE_SHARE: Final = 0.3
+"""The first part of a round is left to its maintenance. An episode waits for a quiet moment, and crashes leave few."""
 MINOR_WEIGHT: Final = 0.5
 """The weight of a stop, and of an operation that makes no file calls of its own."""
 
@@ -45,18 +62,45 @@ MINOR_WEIGHT: Final = 0.5
 class CrashDraws:
     """The crashes of all rounds of one hunt.
 
+    Args:
+        spares_majority: Whether only one node may be down at a time. Rounds with crashes then have no episodes.
+
     Attributes:
         kinds: The kinds of faults that may strike at a crash point; empty if the hunt has no crash points.
         catalog: The crash points that rounds have seen.
         is_tracer_harmful: Whether the servers fail when they are traced.
     """
 
-    def __init__(self, kinds: Sequence[str], balancer: Balancer, *, is_simulated: bool = False) -> None:
+    def __init__(
+        self, kinds: Sequence[str], balancer: Balancer, *, is_simulated: bool = False, spares_majority: bool = False
+    ) -> None:
         self.kinds = list(kinds)
         self.catalog = CrashPointCatalog([event for event in CALL_WEIGHTS if event != CREATE or not is_simulated])
         self.is_tracer_harmful = False
         self._balancer = balancer
         self._is_simulated = is_simulated
+        self._spares_majority = spares_majority
+        self._offers: Counter[Point] = Counter()  # how many rounds have got a point as an untried one
+        self._tried: set[Point] = set()  # where a server has crashed just after the call
+
+    def _is_due(self, round_number: int) -> bool:
+        """Whether a round gets crashes whatever its size, if anything is promised under them."""
+        every = SIMULATED_CRASH_EVERY if self._is_simulated else CRASH_EVERY
+        return bool(self.kinds) and (round_number - FIRST_CRASH_ROUND) % every == 0
+
+    def choose_setup(self, round_number: int, usual_nodes: int) -> tuple[bool, int | None]:
+        """Return whether a round is to have the plain workload, and its number of nodes; None for any.
+
+        A crash harms only the last writes, and unusual workloads make few, or overwrite them at once. So the first real
+        rounds with crashes are plain, and then every second. One has a single node, whose losses no replica repairs.
+        """
+        if self._is_simulated or not self._is_due(round_number):
+            return False, None
+        earlier = (round_number - FIRST_CRASH_ROUND) // CRASH_EVERY
+        first_sizes = (usual_nodes, 1)
+        if earlier < len(first_sizes):
+            return True, first_sizes[earlier]
+        return earlier % 2 == 1, None
 
     def choose(
         self,
@@ -76,49 +120,105 @@ class CrashDraws:
             picks: What the round has drawn so far, as for `Balancer.choose`.
             nodes: The size of its cluster. A single node always gets crashes, since little else can happen to it.
         """
-        every = SIMULATED_CRASH_EVERY if self._is_simulated else CRASH_EVERY
-        is_due = nodes == 1 or (round_number - FIRST_CRASH_ROUND) % every == 0
-        if not is_due or not promised_kinds or not episodes:
+        if not (nodes == 1 or self._is_due(round_number)) or not promised_kinds or not episodes:
             return [], []
         picks.append(CRASH_POINTS)
-        rare = self.catalog.weigh_rare(SERVING)
-        crashes = [self._choose_crash(rare, promised_kinds) for _ in range(RARE_CRASHES)]
-        crashes.insert(1, self._choose_crash(self.catalog.weigh_frequent(), promised_kinds))
+        rare_count = RARE_CRASHES if self._is_simulated else REAL_RARE_CRASHES
+        crashes = self._choose_in_phase(SERVING, rare_count, promised_kinds)
+        frequent_count = FREQUENT_ON_ONE_NODE if nodes == 1 and not self._is_simulated else 1
+        for number in range(frequent_count):
+            crashes.insert(1 + 2 * number, self._choose_crash(self.catalog.weigh_frequent(), promised_kinds))
+        if self._spares_majority:
+            return crashes, []
 
         causes = find_causes(episodes, is_simulated=self._is_simulated)
         chosen_episodes = []
-        for _ in range(min(PHASES_PER_ROUND, len(causes))):
-            _, phase = self._balancer.choose({(CRASH_POINTS, phase): self._weigh_phase(phase) for phase in causes}, [])
-            _, episode = self._balancer.choose({(phase, name): 1.0 for name in causes.pop(phase)}, [])
+        for phase in self._choose_phases(causes):
+            _, episode = self._balancer.choose({(phase, name): 1.0 for name in causes[phase]}, [])
             chosen_episodes.append(episode)
-            points = self.catalog.weigh_rare(phase)
-            crashes += [self._choose_crash(points, promised_kinds) for _ in range(CRASHES_PER_PHASE)]
+            crashes += self._choose_in_phase(phase, CRASHES_PER_PHASE, promised_kinds)
         return crashes, list(dict.fromkeys(chosen_episodes))
 
-    def _weigh_phase(self, phase: str) -> float:
-        if phase in PHASE_WEIGHTS:
-            return PHASE_WEIGHTS[phase]
-        if find_fault(phase).system and not self.catalog.is_ordinary(phase):
-            return MAINTENANCE_WEIGHT
-        return MINOR_WEIGHT
+    def _choose_phases(self, phases: Collection[str]) -> list[str]:
+        """Choose the product's maintenance operations first, which are short and which no other round interrupts."""
+        maintenance = {phase: 1.0 for phase in phases if self._is_maintenance(phase)}
+        others = {phase: PHASE_WEIGHTS.get(phase, MINOR_WEIGHT) for phase in phases if phase not in maintenance}
+        chosen = self._take_turns(maintenance, PHASES_PER_ROUND)
+        return chosen + self._take_turns(others, max(1, PHASES_PER_ROUND - len(chosen)))
+
+    def _is_maintenance(self, phase: str) -> bool:
+        return phase not in PHASES and bool(find_fault(phase).system) and not self.catalog.is_ordinary(phase)
+
+    def _take_turns(self, phase_weights: Mapping[str, float], count: int) -> list[str]:
+        weights = {(CRASH_POINTS, phase): weight for phase, weight in phase_weights.items()}
+        phases = []
+        for _ in range(min(count, len(weights))):
+            turn = self._balancer.choose(weights, [])
+            del weights[turn]
+            phases.append(turn[1])
+        return phases
 
     def _choose_crash(self, points: Mapping[Point, float], kinds: Collection[str]) -> Crash:
         point = self._balancer.choose(points, [])
-        return self._balancer.choose(weigh_crashes(point, kinds), [])
+        return self._balancer.choose(self._weigh_crashes(point, kinds), [])
+
+    def _weigh_crashes(self, point: Point, kinds: Collection[str]) -> dict[Crash, float]:
+        weights = weigh_crashes(point, kinds)
+        return {crash: weights[crash] for crash in weights if crash.target == THERE or not self._spares_majority}
+
+    def _choose_in_phase(self, phase: str, count: int, kinds: Collection[str]) -> list[Crash]:
+        """Choose `count` crashes at the rare calls of a phase. Real servers also get those at new names."""
+        at_new_names = []
+        crashes = []
+        if not self._is_simulated:
+            at_new_names = [self._crash_at_new_name(event, phase, kinds) for event in NAMING_CALLS]
+            crashes = [self._crash_after(point, kinds) for point in self._offer_untried(phase, count)]
+        points = self.catalog.weigh_rare(phase)
+        crashes += [self._choose_crash(points, kinds) for _ in range(count - len(crashes))]
+        return [*at_new_names, *crashes]
+
+    def _offer_untried(self, phase: str, count: int) -> list[Point]:
+        """Return at most `count` untried places at which names appear. Rounds that run at once get different ones."""
+        weights = self.catalog.weigh_names(phase)
+        untried = [point for point in weights if point not in self._tried and self._offers[point] < OFFERS_MAX]
+        untried.sort(key=lambda point: (1 + self._offers[point]) / weights[point])
+        self._offers.update(untried[:count])
+        return untried[:count]
+
+    def _crash_after(self, point: Point, kinds: Collection[str]) -> Crash:
+        """Return the most promising crash just after a call."""
+        weights = self._weigh_crashes(point, kinds)
+        crash = max((crash for crash in weights if crash.trigger.when == "after"), key=weights.__getitem__)
+        self._balancer.count_turn(crash)
+        return crash
+
+    def _crash_at_new_name(self, event: str, phase: str, kinds: Collection[str]) -> Crash:
+        crash = self._crash_after(Point(event, "", phase), kinds)
+        trigger = msgspec.structs.replace(crash.trigger, besides=self.catalog.list_files(event, phase))
+        return replace(crash, trigger=trigger)
 
     def plan(self, crashes: Sequence[Crash], length_s: float, random: Random) -> list[PlannedFault]:
         """Arm the crashes one after another, so that the cluster can take new writes between them."""
-        totals = Counter(crash.trigger.phase for crash in crashes)
+        totals = Counter(crash.trigger.phase for crash in crashes if not self._may_come_once(crash))
         positions = Counter[str]()
+        has_maintenance = any(self._is_maintenance(crash.point.phase) for crash in crashes)
+        first_s = MAINTENANCE_SHARE * length_s if has_maintenance else 0.0
         faults = []
         for crash in crashes:
             phase = crash.trigger.phase
-            gap_s = length_s / (totals[phase] + 1)
-            # Every crash causes a start. But another phase may come only once, so it must find its crashes armed.
-            at_s = (positions[phase] + random.uniform(0.4, 0.8)) * gap_s if phase in ("", START) else 0.0
-            positions[phase] += 1
+            gap_s = (length_s - first_s) / (totals[phase] + 1)
+            at_s = 0.0
+            if not self._may_come_once(crash):
+                at_s = first_s + (positions[phase] + random.uniform(0.4, 0.8)) * gap_s
+                positions[phase] += 1
             faults.append(crash.plan(at_s=round(at_s, 3), duration_s=round(length_s / len(crashes) / 10, 3)))
         return faults
+
+    def _may_come_once(self, crash: Crash) -> bool:
+        """Whether a crash must be armed from the beginning. Every crash causes a start, but no other phase."""
+        if crash.trigger.phase:
+            return crash.trigger.phase != START
+        return not self._is_simulated and (bool(crash.trigger.besides) or self.catalog.is_seldom(crash.point))
 
     def wants_to_watch(self, crashes: Sequence[Crash], settings: Collection[Column]) -> bool:
         """Whether the servers of a round with these crashes and settings are to be traced."""
@@ -131,11 +231,26 @@ class CrashDraws:
             self.kinds = []
         elif plan.watch_files and facts.operations:
             self.catalog.learn(facts.file_operations, draw.settings)
+        for fault in plan.faults or ():
+            if fault.after is None or fault.after.describe() not in facts.happened:
+                continue
+            point = Crash(kind=fault.kind, target=fault.target, trigger=fault.after).point
+            if fault.after.when == "after":
+                self._tried.add(point)
+            if facts.broken:
+                self._balancer.count_turn(point, KNOWN_FINDING_TURNS)
 
     def list_points(self) -> list[str]:
         """Describe the crash points of serving nodes that reports name, the rarest first."""
-        crashes = [crash for point in self.catalog.list_points() for crash in weigh_crashes(point, self.kinds)]
+        crashes = [crash for point in self.catalog.list_points() for crash in self._weigh_crashes(point, self.kinds)]
         return list(dict.fromkeys(crash.trigger.describe() for crash in crashes))
+
+
+def repeat_causes(episodes: Sequence[str], crashes: Collection[Crash]) -> list[str]:
+    """Repeat each episode that is itself a phase in which crashes wait. Only one of them strikes each time."""
+    phases = {crash.trigger.phase for crash in crashes}
+    causes = [name for name in episodes if name in phases]
+    return [*causes * CRASHES_PER_PHASE, *(name for name in episodes if name not in causes)]
 
 
 def find_causes(episodes: Sequence[str], *, is_simulated: bool) -> dict[str, list[str]]:

@@ -69,7 +69,7 @@ def describe_missing_kinds(test: Test) -> list[str]:
     """Name the kinds of faults that a test's plan does not have, with a sentence for each reason."""
     by_reason = defaultdict(list)
     for name, reason in _find_obstacles(test).items():
-        if name not in test.plan.nemesis:
+        if name not in test.plan.nemesis and not find_fault(name).is_tailored:
             by_reason[reason or "add them to --nemesis"].append(name)
     return [f"Not tested: {join_words(names)} faults ({reason})." for reason, names in by_reason.items()]
 

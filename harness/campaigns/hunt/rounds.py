@@ -74,7 +74,12 @@ class Draw:
 
 @dataclass(frozen=True, kw_only=True)
 class BrokenPromise:
-    """The anomalies of a round that have one name and one signature, with the sentence of the smallest."""
+    """The anomalies of a round that have one name and one signature, with the sentence of the smallest.
+
+    Attributes:
+        is_of_single_node: Whether the hunt had shrunk the cluster to one node. What such a node loses has another cause
+            than what replication loses, so it is another finding, unless a signature tells the cause.
+    """
 
     anomaly: str
     guarantee: str
@@ -82,11 +87,17 @@ class BrokenPromise:
     sentence: str
     promised: bool | None = None
     signature: str = ""
+    is_of_single_node: bool = False
 
     @property
     def identity(self) -> str:
         """Equal for the same finding in different rounds."""
-        return name_finding(self.anomaly, self.signature)
+        return name_finding(self.anomaly, self.cause)
+
+    @property
+    def cause(self) -> str:
+        """What tells it apart from other findings with the same symptom."""
+        return self.signature or ("on a single node" if self.is_of_single_node else "")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -171,7 +182,9 @@ class Round(Case[RoundFacts]):
             return context.conclude(_as_untested(finished, reason), facts, is_worth_keeping=True)
 
         new_anomalies = {
-            broken.identity for broken in _find_broken_promises(finished) if broken.identity not in self.known
+            name_finding(broken.anomaly, broken.signature)
+            for broken in self._find_broken(finished)
+            if broken.identity not in self.known
         }
         check = InstrumentCheck()
         if new_anomalies:
@@ -193,7 +206,7 @@ class Round(Case[RoundFacts]):
             difference = _describe_difference(finished, context)
         why_not_recovered = _explain_failed_recovery(finished, events)
         facts = RoundFacts(
-            broken=_find_broken_promises(finished),
+            broken=self._find_broken(finished),
             happened=frozenset(effective_faults),
             crashes=describe_effective_crashes(self.plan, events),
             states=find_states(finished),
@@ -225,6 +238,10 @@ class Round(Case[RoundFacts]):
             reason = f"Two equal runs differ: {facts.difference}"
             return replace(result, outcome="harness", reason=reason, is_decided=False, is_surprising=False)
         return replace(result, outcome=outcome, reason=reason, is_decided=round_outcome == "valid", is_surprising=False)
+
+    def _find_broken(self, finished: FinishedRun) -> tuple[BrokenPromise, ...]:
+        is_of_single_node = self.draw.has_other_size and self.plan.nodes == 1 and not self.is_simulated
+        return tuple(replace(broken, is_of_single_node=is_of_single_node) for broken in _find_broken_promises(finished))
 
 
 def name_outcome(outcome: str, facts: RoundFacts) -> str:

@@ -161,6 +161,11 @@ class SettingDraws:
                 options[setting.source] = setting.values[column]
         return with_values(msgspec.structs.replace(plan, options=options), chosen), columns
 
+    def list_unpromising(self) -> set[Column]:
+        """List the values that the system `varies`, except the first of each setting."""
+        declared = [setting for setting in self._settings if not isinstance(setting.source, ChoicePlaceholder)]
+        return {column for setting in declared for column in list(setting.values)[1:]}
+
     def list_columns(self) -> list[Column]:
         """List each value of each setting."""
         return [column for setting in self._settings for column in setting.values]

@@ -172,8 +172,14 @@ class SetupDraws:
         needed = test.workload.option_needs.get(option, "")
         return "" if needed in (self.supported or ()) else needed
 
-    def choose(self, picks: Picks, *, may_resize: bool) -> tuple[Test, list[Column], list[Column]]:
+    def choose(
+        self, picks: Picks, *, may_resize: bool, is_plain: bool = False, nodes: int | None = None
+    ) -> tuple[Test, list[Column], list[Column]]:
         """Choose a setup. Without `may_resize`, it has the usual number of nodes.
+
+        Args:
+            is_plain: Whether it has the first workload, with its usual options.
+            nodes: The number of nodes that it gets if that is possible; None for any.
 
         Returns:
             Its test, its values, and those of them that go without saying.
@@ -185,15 +191,17 @@ class SetupDraws:
         if not workloads:
             offered = ", ".join(sorted(self.supported or ())) or "nothing"
             raise PlanError(f"The client offers {offered}, which is too little for a workload. Name one with -w.")
-        workload = picks.choose(workloads).value
+        workload = (picks.take(next(iter(workloads))) if is_plain else picks.choose(workloads)).value
         setup = replace(self._plainest, workload=workload)
 
         # Each step is kept only if the test still resolves.
         if self._sizes and may_resize:
             sizes = {size: weight for size, weight in self._sizes.items() if size not in self._dropped_sizes}
-            setup = self._prefer(replace(setup, nodes=int(picks.choose(sizes).value)), setup)
+            wanted = Column(name="nodes", value=str(nodes))
+            size = picks.take(wanted) if wanted in sizes else picks.choose(sizes)
+            setup = self._prefer(replace(setup, nodes=int(size.value)), setup)
         setup = self._prefer(replace(setup, configuration=self._promises.choose(picks)), setup)
-        if not picks.is_plain:
+        if not (is_plain or picks.is_plain):
             setup = self._add_options(setup, self._choose_unusual_options(workload, picks))
 
         test = self._find_test(setup)

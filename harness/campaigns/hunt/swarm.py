@@ -19,7 +19,7 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.campaigns.hunt import lengths
 from splitbrain.harness.campaigns.hunt.balancer import Balancer, Picks
-from splitbrain.harness.campaigns.hunt.crashes import CrashDraws, find_causes
+from splitbrain.harness.campaigns.hunt.crashes import KNOWN_FINDING_TURNS, CrashDraws, find_causes, repeat_causes
 from splitbrain.harness.campaigns.hunt.faults import FaultDraws, choose_kinds, describe_missing_kinds, plan_condition
 from splitbrain.harness.campaigns.hunt.loads import LoadDraws
 from splitbrain.harness.campaigns.hunt.novelty import Novelty
@@ -62,6 +62,18 @@ def _choose_options_for_faults(test: Test, fields: Fields) -> dict[str, Setting]
     return chosen
 
 
+def _are_faults_tuned(test: Test, fields: Fields) -> bool:
+    """Whether the targets and times of faults are given.
+
+    Most defaults of a system only slow the usual faults down to its pace, which episodes find by themselves.
+    """
+    defaults = test.system.defaults
+    has_only_own_faults = all(find_fault(kind).system for kind in test.plan.nemesis)
+    if "faults" in defaults or (has_only_own_faults and not FAULT_TUNING_FIELDS.isdisjoint(defaults)):
+        return True
+    return not FAULT_TUNING_FIELDS.isdisjoint(fields)
+
+
 class Swarm:
     """Draws the plans of a hunt's rounds, and learns from their results.
 
@@ -83,7 +95,10 @@ class Swarm:
         # Resolve twice: the first test shows which faults are available, and the second one has them.
         described = resolve(all_fields, base_image=base_image)
         self._user_fields = {*fields, *described.system.defaults}
-        may_use_episodes = FAULT_TUNING_FIELDS.isdisjoint(self._user_fields)
+        self._spares_majority = (
+            FAULT_TUNING_FIELDS.isdisjoint(fields) and not described.system.lifecycle.may_lose_majority
+        )
+        may_use_episodes = not self._spares_majority and not _are_faults_tuned(described, fields)
         if FAULT_FIELDS.isdisjoint(self._user_fields):
             if options := _choose_options_for_faults(described, fields):
                 all_fields["options"] = {**fields.get("options", {}), **options}
@@ -111,7 +126,9 @@ class Swarm:
         self._has_long_rounds = self.faults.uses_episodes and not is_simulated
         self._settings = SettingDraws(self.test, self.plan, self._typed_options)
         self._loads = LoadDraws(self.test, self.choose_length_s(), fields)
-        self._crashes = CrashDraws(self._list_crash_kinds(), self._balancer, is_simulated=is_simulated)
+        self._crashes = CrashDraws(
+            self._list_crash_kinds(), self._balancer, is_simulated=is_simulated, spares_majority=self._spares_majority
+        )
         self._rounds = 0
 
         # What their results have shown.
@@ -123,6 +140,8 @@ class Swarm:
         self._undecided: Counter[Hashable] = Counter()
         self._decided: set[Hashable] = set()
         self._refused_sizes: set[int] = set()
+        self._harmless: set[Hashable] = set()
+        self._common_picks: dict[str, set[Hashable]] = {}  # by the identity of a finding
 
     # ── what can be drawn ────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -133,7 +152,8 @@ class Swarm:
 
     def _list_crash_kinds(self) -> list[str]:
         available = available_faults(self.test.build_environment(), self.plan.options)
-        if not (self.faults.uses_episodes and CRASH_POINTS in available and may_kill_all(self.test)):
+        chooses_times = self.faults.uses_episodes or self._spares_majority
+        if not (chooses_times and CRASH_POINTS in available and may_kill_all(self.test)):
             return []
         return sorted(kind for kind in self.plan.nemesis if find_fault(kind).is_plain_crash)
 
@@ -168,7 +188,10 @@ class Swarm:
         picks = Picks(self._balancer, random, is_plain=self._rounds == 1)
         # Until real servers have worked, a failure with another size could as well be a mistake in their command.
         may_resize = self._has_served or self.test.environment.is_simulated
-        test, setup_values, usual_values = self._setups.choose(picks, may_resize=may_resize)
+        is_plain, nodes = self._crashes.choose_setup(self._rounds, self.plan.nodes)
+        test, setup_values, usual_values = self._setups.choose(
+            picks, may_resize=may_resize, is_plain=is_plain, nodes=nodes
+        )
 
         # The faults.
         crash_kinds = [kind for kind in self._crashes.kinds if self.faults.is_promised(test, {kind})]
@@ -178,12 +201,15 @@ class Swarm:
         for name in fault_names:
             self._balancer.count_turn(name)
         count = lengths.count_faults(self.profile, self._rounds, length_s, is_long=self._has_long_rounds)
-        fault_names = self.faults.choose(test, fault_names, count, picks, has_crashes=bool(crashes))
+        if self.faults.uses_episodes or not crashes:
+            fault_names = self.faults.choose(test, fault_names, count, picks, has_crashes=bool(crashes))
         kinds = self.faults.find_kinds(fault_names) | {crash.kind for crash in crashes}
         conditions = self.faults.choose_conditions(test, kinds, picks, has_crashes=bool(crashes))
 
         # The servers and the clients.
         avoided = self._crashes.catalog.find_settings_without(crashes)
+        if is_plain and self._crashes.catalog.is_empty:
+            avoided = self._settings.list_unpromising()
         plan, settings = self._settings.choose(reopen(test.plan, self._typed_options), avoided, picks)
         needs_writes = bool(crashes) or self.faults.has_lag(fault_names)
         load, load_values, usual_load_values = self._loads.choose(picks, needs_writes=needs_writes)
@@ -191,12 +217,14 @@ class Swarm:
         changes: dict[str, Any] = {"seed": seed, "time_limit_s": length_s, **load}
         if self.faults.uses_episodes:
             changes["faults"] = (
-                *self._plan_episodes(test, plan, fault_names, length_s, random),
+                *self._plan_episodes(test, plan, repeat_causes(fault_names, crashes), length_s, random),
                 *self._crashes.plan(crashes, length_s, random),
                 *(plan_condition(name, plan.node_names(), seed, length_s, random) for name in conditions),
             )
             changes["episodes"] = ()
             changes["combine"] = True
+        elif crashes:
+            changes["faults"] = tuple(self._crashes.plan(crashes, length_s, random))
         elif plan.faults is None and plan.nemesis:
             changes["nemesis"] = tuple(fault_names)
             if "target" not in self._user_fields and not may_kill_all(test):
@@ -265,12 +293,27 @@ class Swarm:
             self._refused_sizes.add(plan.nodes)
             self._setups.drop_size(plan.nodes)
             return
-        if self._novelty.add(facts.signs | facts.states) and is_decided:
+        self._avoid_known_findings(draw.picks, facts, is_decided=is_decided)
+        if self._novelty.add(facts.signs | facts.states) and is_decided and not facts.broken:
             self._balancer.reward(draw.picks)
         if is_decided:
             for name in {*draw.faults, *draw.conditions} - facts.happened:  # the round may have ended before its turn
                 self._balancer.give_back(name)
         self._retire_undecided(draw.picks, is_decided=is_decided)
+
+    def _avoid_known_findings(self, picks: Collection[Hashable], facts: RoundFacts, *, is_decided: bool) -> None:
+        """If a finding comes again, put off what all its rounds have drawn, and no valid round has."""
+        if is_decided and not facts.broken:
+            self._harmless.update(picks)
+        suspects: set[Hashable] = set()
+        for broken in facts.broken:
+            if broken.identity in self._common_picks:
+                self._common_picks[broken.identity].intersection_update(picks)
+                suspects |= self._common_picks[broken.identity]
+            else:
+                self._common_picks[broken.identity] = set(picks)
+        for pick in suspects - self._harmless:
+            self._balancer.count_turn(pick, KNOWN_FINDING_TURNS)
 
     def _retire_undecided(self, picks: Collection[Hashable], *, is_decided: bool) -> None:
         """Stop drawing what has never led to a decision, although other draws have."""
@@ -296,6 +339,8 @@ class Swarm:
             phases = list(find_causes(self.faults.names, is_simulated=self.test.environment.is_simulated))
             if unreached := self._states.describe_unreached(phases, has_followers=self.plan.nodes > 1):
                 sentences.append(unreached)
+        if self._spares_majority:
+            sentences.append("Not tested: episodes and crashes of all nodes, because the system must keep a majority.")
         if self._crashes.is_tracer_harmful:
             sentences.append("Not tested: crash points, because the servers fail when they are traced.")
         sentences += describe_missing_kinds(self.test)

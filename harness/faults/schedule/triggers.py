@@ -11,7 +11,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 from itertools import chain
 from typing import Final
 
@@ -30,7 +29,6 @@ from splitbrain.harness.plan.script import (
     PHASES,
     PlannedFault,
     Trigger,
-    mask_numbers,
 )
 
 ELECTED: Final = "elected"
@@ -143,7 +141,7 @@ class TriggerWatch:
                 continue
             if not trigger.matches_phase(self._phases.find(node)):
                 continue
-            if trigger.file and not fnmatchcase(mask_numbers(path), trigger.glob):
+            if (trigger.file or trigger.besides) and not trigger.matches_file(path):
                 continue
             if self._now_ns() < waiting.fault.at_s * 1e9:
                 continue

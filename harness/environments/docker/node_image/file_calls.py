@@ -81,7 +81,7 @@ class FileCall(NamedTuple):
 def lock_state(path: str) -> Iterator[dict[str, Any]]:
     """Lock and load the state of a node, and write it back if the block changes it.
 
-    points:   by id, each armed crash point: its event, file (a glob), when and count
+    points:   by id, each armed crash point: its event, file (a glob), besides (globs), when and count
     matches:  by id, how many calls have matched so far
     held:     the ids of those at which a thread is held
     hold:     until when a sync has to wait for a power failure, on the monotonic clock, and whether one does
@@ -224,6 +224,8 @@ def record_call(state: dict[str, Any], call: FileCall, when: str) -> str | None:
     holding_point = None
     for point, trigger in state["points"].items():
         if trigger["event"] != call.event or trigger["when"] != when or not fnmatchcase(call.file, trigger["file"]):
+            continue
+        if any(fnmatchcase(call.file, glob) for glob in trigger["besides"]):
             continue
         matches = state["matches"].get(point, 0) + 1
         state["matches"][point] = matches
