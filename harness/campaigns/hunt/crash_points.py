@@ -60,8 +60,8 @@ ONE_NODE_SHARE: Final = 3.0
 """Other phases than serving are mostly those of one node, and there its crash alone weighs this much more."""
 CALL_WEIGHTS: Final = {"rename": 1.0, CREATE: 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
 NAMING_CALLS: Final = (CREATE, "rename")
-SELDOM_MAX: Final = 10
-"""A call that no round has made more often may not come again once it is missed."""
+SELDOM_MAX: Final = 5
+"""If no round has made a call more often, each node may make it only once."""
 TEMPORARY: Final = re.compile(r"\b(tmp|temp)\b")
 TEMPORARY_SHARE: Final = 0.3
 """Servers usually ignore temporary files when they start."""

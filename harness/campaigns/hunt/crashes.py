@@ -199,26 +199,35 @@ class CrashDraws:
 
     def plan(self, crashes: Sequence[Crash], length_s: float, random: Random) -> list[PlannedFault]:
         """Arm the crashes one after another, so that the cluster can take new writes between them."""
-        totals = Counter(crash.trigger.phase for crash in crashes if not self._may_come_once(crash))
-        positions = Counter[str]()
+        duration_s = round(length_s / len(crashes) / 10, 3) if crashes else 0.0
         has_maintenance = any(self._is_maintenance(crash.point.phase) for crash in crashes)
         first_s = MAINTENANCE_SHARE * length_s if has_maintenance else 0.0
+        is_early = self._find_early(crashes)
+        totals = Counter(crash.trigger.phase for crash, early in zip(crashes, is_early, strict=True) if not early)
+        positions = Counter[str]()
         faults = []
-        for crash in crashes:
+        for crash, early in zip(crashes, is_early, strict=True):
             phase = crash.trigger.phase
-            gap_s = (length_s - first_s) / (totals[phase] + 1)
             at_s = 0.0
-            if not self._may_come_once(crash):
+            if not early:
+                gap_s = (length_s - first_s) / (totals[phase] + 1)
                 at_s = first_s + (positions[phase] + random.uniform(0.4, 0.8)) * gap_s
                 positions[phase] += 1
-            faults.append(crash.plan(at_s=round(at_s, 3), duration_s=round(length_s / len(crashes) / 10, 3)))
+            faults.append(crash.plan(at_s=round(at_s, 3), duration_s=duration_s))
         return faults
 
-    def _may_come_once(self, crash: Crash) -> bool:
-        """Whether a crash must be armed from the beginning. Every crash causes a start, but no other phase."""
-        if crash.trigger.phase:
-            return crash.trigger.phase != START
-        return not self._is_simulated and (bool(crash.trigger.besides) or self.catalog.is_seldom(crash.point))
+    def _find_early(self, crashes: Sequence[Crash]) -> list[bool]:
+        """Say of each crash whether it must be armed from the beginning, because its call may come only once."""
+        is_early = []
+        armed = set()
+        for crash in crashes:
+            if crash.trigger.phase:
+                is_early.append(crash.trigger.phase != START)  # every crash causes a start, but no other phase
+                continue
+            is_seldom = bool(crash.trigger.besides) or self.catalog.is_seldom(crash.point)
+            is_early.append(is_seldom and crash.point not in armed and not self._is_simulated)
+            armed.add(crash.point)
+        return is_early
 
     def wants_to_watch(self, crashes: Sequence[Crash], settings: Collection[Column]) -> bool:
         """Whether the servers of a round with these crashes and settings are to be traced."""

@@ -31,6 +31,7 @@ from splitbrain.harness.runs.resolve import resolve
 from tests.support.fake_machines import run_virtual
 
 AT_RENAME = PlannedFault(kind="kill", at_s=1.0, target="there", after=Trigger("rename"))
+AT_RENAME_LATER = PlannedFault(kind="kill", at_s=2.0, target="there", after=Trigger("rename"))
 
 
 class FakeFileWatcher:
@@ -111,6 +112,21 @@ def test_before_all_nodes_crash_the_first_waits_a_moment_for_the_others(second_s
 
     of_all = PlannedFault(kind="kill", at_s=1.0, target="all", after=Trigger("rename"))
     assert run_with_nemesis(nemesis, [of_all])[0] == (fired_s, TRIGGERED, "n1")
+
+
+def test_the_next_crash_waits_for_the_audit_of_the_last_one_and_for_no_later_audit():
+    async def nemesis(points, files):
+        await asyncio.sleep(1.1)
+        points.on_event(start(points, 0).ok())
+        points.on_event(Op(process=0, f="write").ok())
+        points.note_audit(is_running=True)
+        await asyncio.sleep(3)
+        points.note_audit(is_running=False)
+        points.note_audit(is_running=True)
+        await asyncio.sleep(0.2)
+
+    announced = run_with_nemesis(nemesis, (AT_RENAME, AT_RENAME_LATER))
+    assert [seconds for seconds, f, _ in announced if f == TRIGGERED][:2] == [1.0, 4.1]
 
 
 def test_a_busy_nemesis_loses_the_server_and_gets_a_later_call():

@@ -276,6 +276,37 @@ def test_an_audit_after_an_episode_holds_up_the_next_one_only_briefly(replica, o
     assert held_s <= actually_held_s <= held_s + 0.8
 
 
+class ByRevisions(ByKeys):
+    """Reads each value with its revision. n2 has applied `extra` writes twice."""
+
+    extra = 0
+
+    async def read_replica(self, node, keys, options):
+        first = self.extra if node == "n2" else 0
+        return {key: f"{first + index}: {value}" for index, (_, key, value) in enumerate(self.cluster.log)}
+
+
+@pytest.mark.parametrize(("extra", "outcome"), [(0, "valid"), (1, "replicas-differ")])
+def test_revisions_are_compared_while_clients_change_the_only_key(extra, outcome, tmp_path):
+    system = ByRevisions(Cluster({}))
+    system.extra = extra
+
+    async def work():
+        run = Audited(system, tmp_path)
+        with closing(run.recorder):
+            async with run.auditor.between_episodes(lambda _: None):
+                run.write("k0", 1)
+                run.recorder.record(Op(process=1, f="write", key="k0", value=2))
+                run.strike("start-kill")
+                run.strike("stop-kill")
+                await asyncio.sleep(20)
+        return run
+
+    run = run_virtual(work())
+    assert run.auditor.audits
+    assert run.outcome == outcome
+
+
 @pytest.mark.parametrize("kind", [ByKeys, ByDigests, Own])
 @pytest.mark.parametrize("seed", range(4))
 def test_replicas_are_accused_exactly_if_their_data_differs_once_all_is_applied(kind, seed, tmp_path):

@@ -1,9 +1,14 @@
 """Which crashes the rounds of a hunt get, and which states they reach."""
 
+from dataclasses import replace
+
+import pytest
+
 from splitbrain.harness.campaigns.hunt.balancer import Balancer
 from splitbrain.harness.campaigns.hunt.crash_points import CrashPointCatalog
 from splitbrain.harness.campaigns.hunt.crashes import CrashDraws
 from splitbrain.harness.campaigns.hunt.faults import choose_kinds
+from splitbrain.harness.campaigns.hunt.rounds import BrokenPromise, RoundFacts
 from splitbrain.harness.campaigns.hunt.states import LAGGED, SENT_SNAPSHOT, ReachedStates, find_states, name_crash
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.faults.schedule.episodes import LAG_WRITES, draw_episodes, find_episode
@@ -37,10 +42,81 @@ def test_before_anything_is_learned_rounds_crash_at_any_file_in_every_phase_and_
     assert phases == {"start", "catch-up", "stop", "etcd-defragment"}
 
 
+def test_real_servers_crash_just_after_each_name_appears_before_they_crash_twice_at_one():
+    names = [FileOperation("create", f"file-{letter}", 500 if letter == "a" else 1) for letter in "abcdefghijklmnop"]
+    others = [FileOperation("truncate", f"other-{letter}", 1) for letter in "abcdefgh"]
+    triggers = [crash.trigger for crashes, _ in draw_rounds([*names, *others], 2) for crash in crashes]
+    created = {trigger.file for trigger in triggers if (trigger.event, trigger.when) == ("create", "after")}
+    assert created >= {name.file for name in names}
+
+
+def test_a_crash_waits_from_the_beginning_for_a_name_that_no_round_has_seen():
+    draws = CrashDraws(KINDS, Balancer())
+    draws.catalog.learn([FileOperation("create", "log.#", 50)], ())
+    crashes, _ = draws.choose(2, KINDS, EPISODES, [], nodes=3)
+    faults = draws.plan(crashes, 30.0, Streams(1).stream("crashes"))
+    [trigger] = [fault.after for fault in faults if not fault.at_s and not fault.after.phase]
+    assert trigger.describe() == "just after a file of a new name is created"
+    assert trigger.matches_file("topic-7")
+    assert not trigger.matches_file("log.1f")
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_first_real_crashes_meet_the_plain_workload_and_all_maintenance_and_then_a_single_node(seed):
+    swarm = Swarm({"system": "etcd"})
+    rounds = []
+    for number in range(4):
+        plan, draw = swarm.draw(10 * seed + number, 30.0)
+        swarm.learn(plan, draw, RoundFacts(), is_decided=True)
+        rounds.append(plan)
+    _, second, _, fourth = rounds
+    assert [(plan.workload, plan.nodes) for plan in (second, fourth)] == [("register", 3), ("register", 1)]
+    assert {fault.after.phase for fault in second.faults if fault.after} >= {"etcd-compact", "etcd-defragment"}
+
+
+@pytest.mark.parametrize("system", ["kafka", "mysql", "kubernetes"])
+def test_a_system_whose_defaults_slow_faults_down_gets_episodes_and_crash_points(system):
+    swarm = Swarm({"system": system})
+    faults = [fault for seed in range(2) for fault in swarm.draw(seed, 30.0)[0].faults]
+    assert any(fault.episode for fault in faults)
+    assert any(fault.after for fault in faults)
+
+
+@pytest.mark.parametrize("system", ["galera", "mysql-group"])
+def test_a_system_that_must_keep_its_majority_crashes_one_node_at_a_time(system):
+    swarm = Swarm({"system": system})
+    first, second = [swarm.draw(seed, 30.0)[0] for seed in range(2)]
+    assert first.faults is None
+    assert first.target == swarm.test.system.defaults["target"]
+    assert {(fault.target, fault.episode, fault.after.phase) for fault in second.faults} == {("there", "", "")}
+
+
+def test_a_hunt_puts_off_what_leads_to_a_finding_that_it_has():
+    def count_rounds(facts):
+        swarm = Swarm({"system": "etcd"})
+        rounds = 0
+        for seed in range(30):
+            plan, draw = swarm.draw(seed, 10.0)
+            rounds += plan.workload == "watch"
+            swarm.learn(plan, draw, facts if plan.workload == "watch" else RoundFacts(), is_decided=True)
+        return rounds
+
+    gap = BrokenPromise(anomaly="resume-gap", guarantee="", headline="", sentence="")
+    assert count_rounds(RoundFacts(broken=(gap,))) < count_rounds(RoundFacts())
+
+
+def test_a_loss_on_a_single_node_is_another_finding_but_an_exit_with_the_same_reason_is_not():
+    loss = BrokenPromise(anomaly="lost-write", guarantee="", headline="", sentence="")
+    server_exit = replace(loss, anomaly="server-exit", signature="panic")
+    assert replace(loss, is_of_single_node=True).identity != loss.identity
+    assert replace(server_exit, is_of_single_node=True).identity == server_exit.identity
+
+
 def test_a_fault_that_was_written_for_a_known_bug_is_not_drawn():
     kinds = choose_kinds(resolve({"system": "etcd"}), (), uses_episodes=True)
     assert "etcd-defragment" in kinds
     assert "etcd-defragment-crash" not in kinds
+    assert "etcd-defragment-crash" not in " ".join(Swarm({"system": "etcd"}).describe_blind_spots())
 
 
 def test_no_round_has_both_crash_points_and_a_member_that_starts_empty():
