@@ -80,6 +80,7 @@ class CrashDraws:
         self._balancer = balancer
         self._is_simulated = is_simulated
         self._spares_majority = spares_majority
+        self._has_asked_for_one_node = False
         self._offers: Counter[Point] = Counter()  # how many rounds have got a point as an untried one
         self._tried: set[Point] = set()  # where a server has crashed just after the call
 
@@ -88,7 +89,7 @@ class CrashDraws:
         every = SIMULATED_CRASH_EVERY if self._is_simulated else CRASH_EVERY
         return bool(self.kinds) and (round_number - FIRST_CRASH_ROUND) % every == 0
 
-    def choose_setup(self, round_number: int, usual_nodes: int) -> tuple[bool, int | None]:
+    def choose_setup(self, round_number: int, usual_nodes: int, *, may_resize: bool) -> tuple[bool, int | None]:
         """Return whether a round is to have the plain workload, and its number of nodes; None for any.
 
         A crash harms only the last writes, and unusual workloads make few, or overwrite them at once. So the first real
@@ -97,9 +98,11 @@ class CrashDraws:
         if self._is_simulated or not self._is_due(round_number):
             return False, None
         earlier = (round_number - FIRST_CRASH_ROUND) // CRASH_EVERY
-        first_sizes = (usual_nodes, 1)
-        if earlier < len(first_sizes):
-            return True, first_sizes[earlier]
+        if not earlier:
+            return True, usual_nodes
+        if may_resize and not self._has_asked_for_one_node:
+            self._has_asked_for_one_node = True
+            return True, 1
         return earlier % 2 == 1, None
 
     def choose(

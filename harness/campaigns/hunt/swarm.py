@@ -188,7 +188,7 @@ class Swarm:
         picks = Picks(self._balancer, random, is_plain=self._rounds == 1)
         # Until real servers have worked, a failure with another size could as well be a mistake in their command.
         may_resize = self._has_served or self.test.environment.is_simulated
-        is_plain, nodes = self._crashes.choose_setup(self._rounds, self.plan.nodes)
+        is_plain, nodes = self._crashes.choose_setup(self._rounds, self.plan.nodes, may_resize=may_resize)
         test, setup_values, usual_values = self._setups.choose(
             picks, may_resize=may_resize, is_plain=is_plain, nodes=nodes
         )
