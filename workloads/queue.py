@@ -1,7 +1,8 @@
 """Enqueues and dequeues unique elements, to find lost and duplicated deliveries.
 
 At the end, every queue is drained. An acknowledged element counts as lost only if no dequeue returned it and the queue
-reported that it is empty.
+reported that it is empty. A queue that promises at-least-once may hold an element back for a consumer that is gone, so
+the drain is repeated while elements are missing.
 """
 
 from __future__ import annotations
@@ -12,18 +13,25 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from splitbrain.checkers.core.advisory import Extra
-from splitbrain.checkers.datatypes import TotalQueue
+from splitbrain.checkers.datatypes import ExactlyOnce
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending, phases
-from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.op import Op, encode_canonical
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.verdicts.guarantees import AT_LEAST_ONCE
 from splitbrain.workloads.keys import list_keys
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 from splitbrain.workloads.read_back import once_per_node
 
 PATIENCE: Final = 50
 """Give up draining a queue after this many failed dequeues in a row."""
+REDELIVERY_NS: Final = 35 * 10**9
+"""How long missing elements are waited for. SQS and NATS deliver an element again after 30 s by default."""
+PAUSE_NS: Final = 10**9
+"""The pause between two drains of the queues that lack elements."""
+DELIVERIES_MAX: Final = 10
+"""A drain of a queue that may deliver again ends after this many deliveries for each element."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +61,7 @@ class Drain:
             return BUSY, self
         return Op(process=ctx.process(thread), time=ctx.time_ns, f="dequeue", key=self.keys[0]), self
 
-    def update(self, ctx: Context, event: Op) -> Generator:
+    def update(self, ctx: Context, event: Op) -> Drain:
         """Go on with the next queue when this one is empty, gives more than it got, or never answers."""
         if event.type == "invoke" or not self.keys or event.key != self.keys[0]:
             return self
@@ -69,6 +77,60 @@ class Drain:
         return after
 
 
+@dataclass(frozen=True, slots=True)
+class PatientDrain:
+    """Generator of drains, until every acknowledged element has come out or `REDELIVERY_NS` have passed.
+
+    Attributes:
+        drain: The current one.
+        missing: The acknowledged elements that have not come out, each as (queue, JSON of the element).
+        due_ns: When the current drain begins.
+        end_ns: No drain begins after this; None before the first.
+    """
+
+    drain: Drain
+    missing: frozenset[tuple[Any, bytes]]
+    due_ns: int = 0
+    end_ns: int | None = None
+
+    def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
+        if self.end_ns is None:
+            return replace(self, end_ns=ctx.time_ns + REDELIVERY_NS).op(ctx)
+        if ctx.time_ns < self.due_ns:
+            return Pending(self.due_ns), self
+        step = self.drain.op(ctx)
+        if step is not None:
+            return step[0], self
+        if not ctx.all_free():
+            return BUSY, self
+        if not self.missing or ctx.time_ns >= self.end_ns:
+            return None
+        lacking = {key for key, _ in self.missing}
+        again = Drain(keys=tuple(key for key in self.drain.enqueued if key in lacking), enqueued=self.drain.enqueued)
+        return replace(self, drain=again, due_ns=ctx.time_ns + PAUSE_NS).op(ctx)
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        missing = self.missing
+        if event.type == "ok" and event.value is not None:
+            missing -= {(event.key, encode_canonical(event.value))}
+        return replace(self, drain=self.drain.update(ctx, event), missing=missing)
+
+
+def _find_missing(events: Sequence[Op]) -> frozenset[tuple[Any, bytes]]:
+    """Find the acknowledged elements that no dequeue returned, as in `PatientDrain`."""
+    sent = {}  # the latest element of each process
+    acknowledged = set()
+    received = set()
+    for op in events:
+        if op.f == "enqueue" and op.type == "invoke":
+            sent[op.process] = (op.key, encode_canonical(op.value))
+        elif op.f == "enqueue" and op.type == "ok":
+            acknowledged.add(sent[op.process])
+        elif op.f == "dequeue" and op.type == "ok":
+            received.add((op.key, encode_canonical(op.value)))
+    return frozenset(acknowledged - received)
+
+
 class QueueWorkload(ObjectWorkload):
     """Ends by emptying the queues instead of reading them."""
 
@@ -76,7 +138,10 @@ class QueueWorkload(ObjectWorkload):
         """Dequeue until nothing is left. Then ask every node whether it has more."""
         enqueued = Counter(op.key for op in events if op.f == "enqueue" and op.type == "invoke")
         keys = list_keys(events, ("enqueue",))
-        drain = Drain(keys=tuple(keys), enqueued=enqueued)
+        drain: Generator = Drain(keys=tuple(keys), enqueued=enqueued)
+        if AT_LEAST_ONCE in (*plan.promises, *plan.checkers):
+            deliveries_max = {key: DELIVERIES_MAX * count for key, count in enqueued.items()}
+            drain = PatientDrain(Drain(keys=tuple(keys), enqueued=deliveries_max), _find_missing(events))
         dequeues = [Op(f="dequeue", key=key) for key in keys]
         return phases(drain, once_per_node(plan, dequeues))
 
@@ -91,5 +156,5 @@ WORKLOAD = QueueWorkload(
         "queue", ops_per_key=400, reads=Option("dequeues", 0.45, "share of dequeues; with fewer than half, queues grow")
     ),
     # The order of a queue is judged where that needs no search, which can take longer than the run.
-    create_checkers=lambda: (TotalQueue(), Extra(Linearizability("queue", may_search=False))),
+    create_checkers=lambda: (ExactlyOnce(), Extra(Linearizability("queue", may_search=False))),
 )

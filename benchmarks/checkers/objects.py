@@ -30,7 +30,7 @@ import sessions
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
-from splitbrain.checkers.datatypes import FencedLock, LinearizableCounter, SetFull, TotalQueue
+from splitbrain.checkers.datatypes import ExactlyOnce, FencedLock, LinearizableCounter, SetFull
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.history import Header
@@ -298,7 +298,7 @@ CASES = {
     "queue": Case(model="queue", checker=Linearizability("queue"), make_object=lambda: ReferenceQueue(0.5)),
     "queue, long": Case(model="queue", checker=Linearizability("queue"), make_object=lambda: ReferenceQueue(0.6)),
     "total queue": Case(
-        model="total-queue", checker=TotalQueue(), make_object=lambda: ReferenceQueue(0.5), finish=Recording.drain
+        model="total-queue", checker=ExactlyOnce(), make_object=lambda: ReferenceQueue(0.5), finish=Recording.drain
     ),
     "stack": Case(model="stack", checker=Linearizability("stack"), make_object=lambda: ReferenceStack(0.5)),
     "stack, deep": Case(model="stack", checker=Linearizability("stack"), make_object=lambda: ReferenceStack(0.6)),

@@ -1,6 +1,6 @@
 """Re-checks verdicts on a queue that keeps no order.
 
-Definition (after `total-queue` in Jepsen, jepsen.io). What goes in comes out, once, and nothing else does:
+Exactly-once (after `total-queue` in Jepsen, jepsen.io): what goes in comes out, once, and nothing else does.
 
     queue-invented  a dequeue returned an element whose enqueue had not begun
     queue-twice     an element came out more often than it can have been put in
@@ -9,6 +9,9 @@ Definition (after `total-queue` in Jepsen, jepsen.io). What goes in comes out, o
 
 An element has vanished if its enqueue was acknowledged and no dequeue returned it. In the certificate of a valid
 verdict, `doubtful` pairs each such enqueue with an indeterminate dequeue of its own, which may have taken the element.
+
+At-least-once has no rule queue-twice, and an enqueue that failed may have happened. The queue was found empty only by
+the last dequeue that says so, and only if no dequeue that began after it got an element.
 """
 
 from collections.abc import Mapping, Sequence
@@ -20,9 +23,18 @@ from splitbrain.harness.history import History
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
 
-def verify_total_queue(history: History, verdict: Verdict) -> Checks:
+def verify_exactly_once(history: History, verdict: Verdict) -> Checks:
     """Check each queue, or each anomaly."""
-    queues = {key: _QueueHistory(ops) for key, ops in by_key(operations(history)).items()}
+    return _list_checks(history, verdict, may_redeliver=False)
+
+
+def verify_at_least_once(history: History, verdict: Verdict) -> Checks:
+    """Check each queue, or each anomaly."""
+    return _list_checks(history, verdict, may_redeliver=True)
+
+
+def _list_checks(history: History, verdict: Verdict, *, may_redeliver: bool) -> Checks:
+    queues = {key: _QueueHistory(ops, may_redeliver=may_redeliver) for key, ops in by_key(operations(history)).items()}
     if verdict.answer != "valid":
         return [partial(_check_anomaly, queues, anomaly) for anomaly in verdict.anomalies]
     pairs = entries(verdict.certificate, "doubtful")
@@ -30,23 +42,28 @@ def verify_total_queue(history: History, verdict: Verdict) -> Checks:
 
 
 class _QueueHistory:
-    """The operations on one queue. `enqueues_of` and `dequeues_of` are by element, and leave out those that failed."""
+    """The operations on one queue. `enqueues_of` and `dequeues_of` are by element."""
 
-    def __init__(self, ops: Sequence[Operation]) -> None:
+    def __init__(self, ops: Sequence[Operation], *, may_redeliver: bool) -> None:
+        self.may_redeliver = may_redeliver
         self.by_index = {op.invoke: op for op in ops}
         self.is_used = any(op.f in ("enqueue", "dequeue") for op in ops)
-        self.enqueues_of = group((json_of(op.argument), op) for op in select(ops, "enqueue"))
+        outcomes = ["ok", "info", "fail"] if may_redeliver else ["ok", "info"]
+        self.enqueues_of = group((json_of(op.argument), op) for op in select(ops, "enqueue", kinds=outcomes))
         delivered = [op for op in select(ops, "dequeue", kinds=["ok"]) if not op.found_nothing]
         self.dequeues_of = group((json_of(op.result), op) for op in delivered)
         self.empty_dequeues = [op for op in select(ops, "dequeue", kinds=["ok", "fail"]) if op.found_nothing]
         self.indeterminate_dequeues = select(ops, "dequeue", kinds=["info"])
+        if may_redeliver and self.empty_dequeues:
+            last = max(self.empty_dequeues, key=lambda op: op.invoke)
+            is_drained = all(op.invoke < last.response for op in delivered)
+            self.empty_dequeues = [last] if is_drained else []
 
     def check_valid(self, pairs: Sequence[tuple[int, int]] | None) -> str:
         """Check the queue, given pairs (enqueue, indeterminate dequeue that is claimed to have taken its element)."""
         for element, dequeues in self.dequeues_of.items():
-            is_duplicated = len(dequeues) > len(self.enqueues_of.get(element, ()))
             first_dequeue = min(dequeues, key=lambda op: op.response)
-            if is_duplicated or self._is_invented(first_dequeue):
+            if self._is_duplicated(element) or self._is_invented(first_dequeue):
                 return f"element {element.decode()} came out twice, or before it was put in."
 
         takers = {enqueue: self.by_index[dequeue] for enqueue, dequeue in pairs or ()}
@@ -78,10 +95,13 @@ class _QueueHistory:
                 return dequeue in self.dequeues_of.get(json_of(dequeue.result), ()) and self._is_invented(dequeue)
             case "queue-twice":
                 [element] = {json_of(self.by_index[index].result) for index in claim["dequeues"]}
-                return len(self.dequeues_of[element]) > len(self.enqueues_of[element])
+                return element in self.enqueues_of and self._is_duplicated(element)
             case "queue-lost":
                 return self._are_lost(claim["pairs"])
         return False
+
+    def _is_duplicated(self, element: bytes) -> bool:
+        return not self.may_redeliver and len(self.dequeues_of[element]) > len(self.enqueues_of.get(element, ()))
 
     def _is_invented(self, dequeue: Operation) -> bool:
         enqueues = self.enqueues_of.get(json_of(dequeue.result), ())

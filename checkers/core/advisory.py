@@ -1,6 +1,6 @@
 """Wraps an advisory checker: if it answers "unknown", the outcome of the run is unaffected.
 
-    Extra(Linearizability("queue"))    total-queue decides whether a run is valid; the order is checked where possible
+    Extra(Linearizability("queue"))    exactly-once decides whether a run is valid; the order is checked where possible
 
 A violation that it finds counts like any other.
 

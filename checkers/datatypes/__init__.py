@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from splitbrain.checkers.datatypes.counter import LinearizableCounter
     from splitbrain.checkers.datatypes.fenced_lock import FencedLock
     from splitbrain.checkers.datatypes.grow_only import AppendOnly, SetFull
-    from splitbrain.checkers.datatypes.total_queue import TotalQueue
+    from splitbrain.checkers.datatypes.total_queue import AtLeastOnce, ExactlyOnce
 else:
     __getattr__ = build_lazy_getattr(
         __name__,
@@ -23,8 +23,9 @@ else:
             "AppendOnly": "grow_only",
             "SetFull": "grow_only",
             "FencedLock": "fenced_lock",
-            "TotalQueue": "total_queue",
+            "AtLeastOnce": "total_queue",
+            "ExactlyOnce": "total_queue",
         },
     )
 
-__all__ = ["AppendOnly", "FencedLock", "LinearizableCounter", "SetFull", "TotalQueue"]
+__all__ = ["AppendOnly", "AtLeastOnce", "ExactlyOnce", "FencedLock", "LinearizableCounter", "SetFull"]

@@ -1,6 +1,6 @@
-"""Checks that every acknowledged element comes out of a queue once, and nothing else does. The order does not matter.
+"""Checks that every acknowledged element comes out of a queue, and nothing else does. The order does not matter.
 
-This is the total-queue test of Jepsen, with real time taken into account. It has three rules:
+`ExactlyOnce` has three rules:
 
     queue-invented   an element came out that no client can have put in before
     queue-twice      an element came out more often than it can have been put in
@@ -18,6 +18,11 @@ by earliest deadline first is optimal, and takes O(n log n).
 
 An element that came out although its enqueue was indeterminate counts as "recovered".
 
+`AtLeastOnce` is the total-queue test of Jepsen, with real time taken into account. It counts the elements that came out
+again, and allows them. It also allows an element whose enqueue failed: a broker may deliver what it did not confirm.
+Such a queue looks empty while an element is on its way to a consumer, and delivers it later. So only a *drain* shows a
+loss: the last dequeue that found the queue empty, if no later one got an element. In a run, it must be a final read.
+
 Limits: the rules are exact for elements that are put in once; others are decided in favor of the queue. If the queue
 was found empty while it held an element that came out later, only the linearizability checker reports that.
 """
@@ -26,11 +31,13 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Any, Final
 
-from splitbrain.checkers.certificates.total_queue import verify_total_queue
+import msgspec
+
+from splitbrain.checkers.certificates.total_queue import verify_at_least_once, verify_exactly_once
 from splitbrain.checkers.core.calls import Call, find_earliest_ends, group_by_key, select_anomalies
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
@@ -39,24 +46,28 @@ from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.base.words import format_count
 from splitbrain.harness.history import History
 from splitbrain.harness.history.infer_model import DRAIN
+from splitbrain.harness.history.op import FINAL_READS
 from splitbrain.harness.history.operations import FAIL, NEVER, OK
+from splitbrain.harness.verdicts.guarantees import AT_LEAST_ONCE, EXACTLY_ONCE
 from splitbrain.harness.verdicts.verdict import Anomaly, Verdict
 
-GUARANTEE: Final = "total-queue"
+QUEUE_MODELS: Final = ("queue", "total-queue")
 
 
 @dataclass(frozen=True)
-class TotalQueue:
+class ExactlyOnce:
     """Checks that queues lose nothing, deliver nothing twice, and invent nothing."""
 
     info = CheckerInfo(
-        name="total-queue",
+        name=EXACTLY_ONCE,
         polls_budget=True,
+        models=QUEUE_MODELS,
         needs_dequeues=True,
         cost="O(n log n)",
-        source="the total-queue test of Jepsen",
+        source="after the total-queue test of Jepsen",
     )
-    verify = staticmethod(verify_total_queue)
+    verify = staticmethod(verify_exactly_once)
+    allows_redelivery = False
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
@@ -74,11 +85,14 @@ class TotalQueue:
         why_inconclusive = "" if keys else "no operation is an enqueue or a dequeue."
         totals = {"lost": 0, "duplicates": 0, "invented": 0, "recovered": 0}
         matchings = []
+        unaccounted = 0
+        drains_begin = _find_start_of_drains(history)
         for calls in keys.values():
             if budget.spent():
                 why_inconclusive = "the time ran out"
                 break
-            queue = _QueueCalls(calls)
+            queue = _RedeliveringQueueCalls(calls, drains_begin) if self.allows_redelivery else _QueueCalls(calls)
+            unaccounted += len(queue.missing)
             anomalies += queue.find_anomalies(totals)
             why_inconclusive = why_inconclusive or queue.explain_undrained()
             matchings.append({"key": queue.key, "doubtful": queue.match_indeterminate()})
@@ -89,7 +103,7 @@ class TotalQueue:
             return Verdict(
                 checker=name,
                 answer="invalid",
-                summary=_summarize_damage(totals, acknowledged),
+                summary=_summarize_damage(totals, acknowledged, allows_redelivery=self.allows_redelivery),
                 anomalies=select_anomalies(anomalies),
                 counts=counts,
             )
@@ -97,15 +111,43 @@ class TotalQueue:
             summary = "Not every queue was seen empty at the end."
             return Verdict(checker=name, answer="unknown", summary=summary, counts=counts, reason=why_inconclusive)
         summary = f"All of {acknowledged:,} acknowledged elements came out, or may have, and none twice."
+        if self.allows_redelivery:
+            summary = _summarize_deliveries(acknowledged, unaccounted, totals["duplicates"])
         return Verdict(checker=name, answer="valid", summary=summary, counts=counts, certificate={"keys": matchings})
 
 
-def _summarize_damage(totals: dict[str, int], acknowledged: int) -> str:
+@dataclass(frozen=True)
+class AtLeastOnce(ExactlyOnce):
+    """Checks that queues lose nothing and invent nothing. Counts the elements that come out again, and allows them."""
+
+    info = replace(ExactlyOnce.info, name=AT_LEAST_ONCE, guarantees=None, source="the total-queue test of Jepsen")
+    verify = staticmethod(verify_at_least_once)
+    allows_redelivery = True
+
+
+def _find_start_of_drains(history: History) -> int:
+    """Return the event after which a dequeue that finds a queue empty can count as its drain."""
+    marker = next((op.index for op in history.fault_events if op.f == FINAL_READS), None)
+    if marker is None:
+        return NEVER if history.header.plan else -1  # a run that was cut off has drained nothing
+    has_final_reads = bool((history.operations.invoke > marker).any())
+    return marker if has_final_reads else -1
+
+
+def _summarize_deliveries(acknowledged: int, unaccounted: int, redeliveries: int) -> str:
+    summary = f"{acknowledged - unaccounted:,} of {acknowledged:,} acknowledged elements came out"
+    summary += f"; {redeliveries:,} came again, which is allowed." if redeliveries else ", none twice."
+    if unaccounted:
+        summary += f" Indeterminate dequeues may have taken the other {unaccounted:,}."
+    return summary
+
+
+def _summarize_damage(totals: dict[str, int], acknowledged: int, *, allows_redelivery: bool) -> str:
     damage = []
     if totals["lost"]:
         damage.append(f"{totals['lost']:,} of {acknowledged:,} acknowledged elements were lost")
     if totals["duplicates"]:
-        damage.append(f"{totals['duplicates']:,} came out again")
+        damage.append(f"{totals['duplicates']:,} came out again" + (", which is allowed" if allows_redelivery else ""))
     if totals["invented"]:
         damage.append(f"{totals['invented']:,} were never put in")
     return "; ".join(damage) + "."
@@ -142,6 +184,10 @@ class _QueueCalls:
         undrained_count: The number of elements that no client got, and that may still be in the queue.
     """
 
+    guarantee = EXACTLY_ONCE
+    lacking_evidence = "was not seen empty afterwards"
+    allows_redelivery = False
+
     def __init__(self, calls: Sequence[Call]) -> None:
         self.key = calls[0].key
         self.enqueues_of: dict[Hashable, list[Call]] = {}
@@ -150,7 +196,7 @@ class _QueueCalls:
         empty_dequeues: list[Call] = []
         for call in calls:
             if call.f == "enqueue":
-                if call.status != FAIL:
+                if call.status != FAIL or self.allows_redelivery:
                     self.enqueues_of.setdefault(to_token(call.argument), []).append(call)
             elif _found_empty(call):
                 empty_dequeues.append(call)
@@ -202,7 +248,8 @@ class _QueueCalls:
             totals["recovered"] += max(0, explained_count - acknowledged_count)
             if enqueues and len(dequeues) > len(enqueues):
                 totals["duplicates"] += len(dequeues) - len(enqueues)
-                anomalies.append(self._describe_duplicate(enqueues, dequeues))
+                if not self.allows_redelivery:
+                    anomalies.append(self._describe_duplicate(enqueues, dequeues))
 
         totals["lost"] += self._count_lost()
         return anomalies + self._find_losses()
@@ -240,7 +287,7 @@ class _QueueCalls:
         if not self.undrained_count:
             return ""
         elements = format_count(self.undrained_count, "element")
-        return f"{elements} never left queue{format_name(self.key)}, which was not seen empty afterwards."
+        return f"{elements} never left queue{format_name(self.key)}, which {self.lacking_evidence}."
 
     # ── anomalies ────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -248,7 +295,7 @@ class _QueueCalls:
         """The last of the calls is the culprit."""
         return Anomaly(
             name=name,
-            guarantee=GUARANTEE,
+            guarantee=self.guarantee,
             sentence=sentence,
             key=self.key,
             ops=tuple(sorted({call.invoke for call in calls})),
@@ -272,7 +319,9 @@ class _QueueCalls:
         invocations = [call.invoke for call in shown]
         calls = [*enqueues, *shown]
         anomaly = self._build_anomaly("duplicate-element", "queue-twice", calls, sentence, dequeues=invocations)
-        return add_retry_caveat(anomaly)
+        anomaly = add_retry_caveat(anomaly)
+        advice = f"If the queue may deliver again, add --promises {AT_LEAST_ONCE}."
+        return msgspec.structs.replace(anomaly, sentence=f"{anomaly.sentence} {advice}")
 
     def _describe_loss(self, elements: Sequence[_MissingElement], taker_count: int) -> Anomaly:
         """Report that these elements, one more than there are takers, cannot all have been taken."""
@@ -294,3 +343,22 @@ class _QueueCalls:
         empty_dequeues = [element.empty_dequeue for element in elements]
         pairs = [[element.enqueue.invoke, element.empty_dequeue.invoke] for element in elements]
         return self._build_anomaly("lost-element", "queue-lost", enqueues + empty_dequeues, sentence, pairs=pairs)
+
+
+class _RedeliveringQueueCalls(_QueueCalls):
+    """The calls on a queue that may deliver again. Of the dequeues that found it empty, only its drain counts."""
+
+    guarantee = AT_LEAST_ONCE
+    lacking_evidence = "was not drained at the end"
+    allows_redelivery = True
+
+    def __init__(self, calls: Sequence[Call], drains_begin: int) -> None:
+        self._drains_begin = drains_begin
+        super().__init__(calls)
+
+    def _collect_missing(self, empty_dequeues: Sequence[Call]) -> None:
+        last_delivery = max((call.invoke for calls in self.dequeues_of.values() for call in calls), default=-1)
+        drains = [
+            call for call in empty_dequeues[-1:] if call.invoke > self._drains_begin and call.response > last_delivery
+        ]
+        super()._collect_missing(drains)

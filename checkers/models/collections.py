@@ -69,7 +69,7 @@ def _choose_queue_checkers(header: Header, _: Collection[str]) -> list[Checker]:
     """Our workloads drain their queues, so lost elements can be found. Other histories are only checked for order."""
     checkers = [create_linearizability(header)]
     if header.workload:
-        checkers.append(create_checker("datatypes:TotalQueue"))
+        checkers.append(create_checker("datatypes:ExactlyOnce"))
     return checkers
 
 
@@ -97,8 +97,8 @@ STACK: Final = _declare_sequence(
 TOTAL_QUEUE: Final = Model(
     name="total-queue",
     fs=("enqueue", "dequeue", "drain"),
-    checkers=import_checkers("datatypes:TotalQueue"),
-    summary="what was enqueued comes out, once, in any order: enqueue, dequeue, drain (a list)",
+    checkers=import_checkers("datatypes:AtLeastOnce"),
+    summary="what was enqueued comes out at least once, in any order: enqueue, dequeue, drain (a list)",
     begins_empty=True,
     has_stateless_processes=True,
 )

@@ -32,6 +32,7 @@ from splitbrain.harness.judging.outcome import build_unjudged_result
 from splitbrain.harness.judging.whole_history import judge_file
 from splitbrain.harness.plan.flags import format_flag
 from splitbrain.harness.publishing.progress import show_progress
+from splitbrain.harness.verdicts.guarantees import is_isolation_level
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.protocols import Progress
@@ -81,6 +82,13 @@ def build_parser() -> Parser:
     )
 
     add = parser.add_argument_group("how to judge").add_argument
+    add(
+        "--promises",
+        type=arguments.names,
+        default=(),
+        help="judge only these guarantees, comma-separated, such as at-least-once or snapshot-isolation (default: those"
+        " of the model)",
+    )
     add(
         "--checkers",
         type=arguments.names,
@@ -132,6 +140,7 @@ def main(argv: Sequence[str]) -> int:
     args.path = _find_path(args.path)
     if args.convert_to is not None:
         return _convert(parser, args)
+    _apply_promises(parser, args)
     if args.html is not None:
         validate_page(args.html, args.path)
     try:
@@ -152,6 +161,19 @@ def main(argv: Sequence[str]) -> int:
     if args.html is not None and not args.json:
         sys.stdout.write(f" page    {args.html}\n")
     return checked.result.exit_code
+
+
+def _apply_promises(parser: Parser, args: argparse.Namespace) -> None:
+    """Express --promises by --level and --checkers: a guarantee is a level, or has a checker of its name."""
+    if args.promises and (args.level or args.checkers):
+        parser.error("--promises chooses the level and the checkers: leave out --level and --checkers")
+    levels = [name for name in args.promises if is_isolation_level(name)]
+    if levels and len(args.promises) > 1:
+        parser.error("--promises takes an isolation level only by itself")
+    if levels:
+        args.level = levels[0]
+    elif args.promises:
+        args.checkers = args.promises
 
 
 @contextmanager

@@ -148,7 +148,7 @@ def _add_guarantees(parser: Parser, defaults: Plan) -> None:
         type=arguments.names,
         metavar="NAMES",
         help="what your system promises, such as linearizability,durability or read-your-writes,monotonic-reads or"
-        " snapshot-isolation or eventual; nothing else is judged",
+        " snapshot-isolation or eventual or at-least-once; nothing else is judged",
     )
     group.add_argument(
         "--level",

@@ -37,6 +37,8 @@ from splitbrain.harness.verdicts.verdict import MISSED_WRITES, Outcome, Verdict,
 
 _EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
 _GUARANTEES_IN_WORDS: Final = {
+    "at-least-once": "at-least-once delivery",
+    "exactly-once": "exactly-once delivery",
     "eventual": "eventual consistency",
     "read-your-writes": "read-your-writes",
     "sequential": "sequential consistency",

@@ -22,13 +22,19 @@ if TYPE_CHECKING:
     from splitbrain.checkers.models import Model
     from splitbrain.harness.promises.table import PromiseTable
 
-_FORMER_CHECKERS: Final = ("linearizable-mutex", "linearizable-queue", "linearizable-set", "linearizable-stack")
-"""Stored plans and verdicts may name these. The checker `linearizability` applies their rules."""
+_FORMER_CHECKERS: Final = {
+    "linearizable-mutex": "linearizability",
+    "linearizable-queue": "linearizability",
+    "linearizable-set": "linearizability",
+    "linearizable-stack": "linearizability",
+    "total-queue": "exactly-once",
+}
+"""Stored plans and verdicts may name these. Each has the checker that applies its rules now."""
 
 
 def get_current_name(checker: str) -> str:
     """Return the checker that does the job of one that a stored plan or verdict names."""
-    return "linearizability" if checker in _FORMER_CHECKERS else checker
+    return _FORMER_CHECKERS.get(checker, checker)
 
 
 def create_planned_checkers(plan: Plan) -> list[Checker]:

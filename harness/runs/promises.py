@@ -20,7 +20,9 @@ from splitbrain.harness.promises.explain import RunPromises
 from splitbrain.harness.promises.table import Break, PromiseTable
 from splitbrain.harness.verdicts.fault_facts import find_facts
 from splitbrain.harness.verdicts.guarantees import (
+    AT_LEAST_ONCE,
     EVENTUAL,
+    EXACTLY_ONCE,
     LEVELS,
     OF_OBJECTS,
     OF_SESSIONS,
@@ -154,7 +156,7 @@ def check_names(plan: Plan) -> None:
         raise PlanError(f"--level: {describe_unknown(plan.level)}.")
     for name in plan.promises:
         if name not in OF_OBJECTS and not is_isolation_level(name) and name not in registry.names("checkers"):
-            known = [*OF_OBJECTS, EVENTUAL, *level_names]
+            known = [*OF_OBJECTS, EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE, *level_names]
             raise PlanError(f"--promises: there is no guarantee {name!r}.{suggest_name(name, known)}")
     promised_levels = [name for name in plan.promises if is_isolation_level(name)]
     if len(promised_levels) > 1:
@@ -168,6 +170,8 @@ def choose_workload(fields: Mapping[str, object]) -> str | None:
         names = ()
     if fields.get("level") or any(is_isolation_level(name) for name in names):
         return "txn"
+    if AT_LEAST_ONCE in names or EXACTLY_ONCE in names:
+        return "queue"
     if "linearizability" in names:
         return None
     if any(name in OF_OBJECTS and name != "durability" for name in names):

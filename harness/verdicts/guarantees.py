@@ -27,6 +27,9 @@ from typing import Final
 TRANSACTIONS: Final = "transactions"
 """The guarantee that transactions keep the isolation level that was asked for."""
 EVENTUAL: Final = "eventual"
+AT_LEAST_ONCE: Final = "at-least-once"
+"""The guarantee that a queue delivers every acknowledged element, perhaps several times and in any order."""
+EXACTLY_ONCE: Final = "exactly-once"
 CONVERGENCE: Final = "convergence"
 """The guarantee that replicas which have caught up hold the same data."""
 
@@ -195,7 +198,7 @@ OF_OBJECTS: Final = ("causal", *OBJECTS)
 """The guarantees of single objects. "causal" is also an isolation level, but means this in `--promises`."""
 OF_SESSIONS: Final = tuple(name for name in OF_OBJECTS if name not in ("durability", "linearizability"))
 """The guarantees that relate the operations of one client to each other."""
-OF_LINEARIZABLE_OBJECTS: Final = ("append-only", "counter", "fenced-lock", "set-full", "total-queue", "unique-ids")
+OF_LINEARIZABLE_OBJECTS: Final = ("append-only", "counter", "fenced-lock", "set-full", EXACTLY_ONCE, "unique-ids")
 """The guarantees of lists, counters and other objects that follow from their linearizability."""
 
 
@@ -212,6 +215,8 @@ def list_implied(name: str) -> list[str]:
     """
     if name == "causal":
         name = "causal-convergent"
+    if name == EXACTLY_ONCE:
+        return [EXACTLY_ONCE, AT_LEAST_ONCE]
     names = list(dict.fromkeys(_walk_down(name, OBJECTS)))
     if "causal-convergent" in names:
         names.append("causal")
@@ -241,13 +246,16 @@ def find_covering(names: Sequence[str], promised: Collection[str]) -> str | None
         candidates += ["durability", EVENTUAL, *OF_OBJECTS, TRANSACTIONS]
     elif EVENTUAL in names:
         candidates.append("durability")  # followers that lag still converge, unless acknowledged writes are lost
+    elif AT_LEAST_ONCE in names:
+        candidates += [EXACTLY_ONCE, "linearizability"]
     elif any(_follows_from_linearizability(name) for name in names):
         candidates.append("linearizability")
     return next((name for name in candidates if name in promised), None)
 
 
 def _follows_from_linearizability(name: str) -> bool:
-    return name in OF_LINEARIZABLE_OBJECTS or name.startswith("linearizable-")  # the latter in older runs
+    is_of_older_runs = name == "total-queue" or name.startswith("linearizable-")
+    return name in OF_LINEARIZABLE_OBJECTS or is_of_older_runs
 
 
 def is_only_presumed(guarantee: str, broken: Sequence[str]) -> bool:
@@ -273,12 +281,12 @@ def find_tested(judged: Iterable[str], level: Level) -> tuple[set[str], set[str]
             if level == STRICT:
                 guarantees.update(list_implied("linearizability"))
         elif _follows_from_linearizability(name):
-            guarantees.add(name)
+            guarantees.update(list_implied(name))
             guarantees.update(list_implied("linearizability"))
         else:
             guarantees.update(list_implied(name))
     if "linearizability" in guarantees:
         guarantees.add(EVENTUAL)  # the final reads must show every acknowledged change
-    if EVENTUAL in guarantees:
+    if EVENTUAL in guarantees or AT_LEAST_ONCE in guarantees:
         guarantees.add("durability")
     return guarantees, levels

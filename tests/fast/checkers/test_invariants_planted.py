@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes import SetFull, TotalQueue
+from splitbrain.checkers.datatypes import ExactlyOnce, SetFull
 from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
@@ -180,10 +180,10 @@ def test_a_set_counts_each_kind_of_damage_once():
 
 def test_a_null_dequeue_means_empty_and_an_indeterminate_enqueue_can_be_recovered():
     story = [(0, "enqueue", 1, "info"), (1, "dequeue", None, 1), (1, "enqueue", 2, 2), (1, "dequeue", None, 2)]
-    counts = judge(TotalQueue(), history_of([*story, (1, "dequeue", None, None)])).counts
+    counts = judge(ExactlyOnce(), history_of([*story, (1, "dequeue", None, None)])).counts
     assert counts["recovered"] == 1
     assert counts["lost"] == 0
-    lost = judge(TotalQueue(), history_of([(0, "enqueue", 1, 1), (1, "dequeue", None, None)]))
+    lost = judge(ExactlyOnce(), history_of([(0, "enqueue", 1, 1), (1, "dequeue", None, None)]))
     assert lost.answer == "invalid"
     assert lost.counts["lost"] == 1
 

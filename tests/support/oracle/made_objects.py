@@ -6,7 +6,7 @@ maker.part(FakeQueue(), 8)        events of one key, with processes of its own
 
 from random import Random
 
-from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull, TotalQueue
+from splitbrain.checkers.datatypes import AppendOnly, AtLeastOnce, ExactlyOnce, FencedLock, LinearizableCounter, SetFull
 from splitbrain.harness.history.op import Op
 from tests.support.oracle import objects as oracle
 
@@ -222,7 +222,8 @@ CASES = {
     "list": (AppendOnly(), FakeList, oracle.grown_holds, 8, 0.0001),
     "set": (SetFull(), FakeSet, oracle.grown_holds, 8, 0.0001),
     "counter": (LinearizableCounter(), FakeCounter, oracle.counter_holds, 7, 0.0001),
-    "queue": (TotalQueue(), FakeQueue, oracle.queue_holds, 8, 0.2),
+    "queue": (ExactlyOnce(), FakeQueue, oracle.queue_holds, 8, 0.2),
+    "queue that redelivers": (AtLeastOnce(), FakeQueue, oracle.redelivering_queue_holds, 8, 0.2),
     "lock": (FencedLock(), FakeLock, oracle.lock_holds, 8, 0.03),
 }
 # Cases that the fast rules cannot decide, so the checkers must search.

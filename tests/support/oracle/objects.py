@@ -41,6 +41,27 @@ def lock_holds(events):
     return holds(events, fenced, (None, -1))
 
 
+def redelivering_queue_holds(events):
+    """Whether nothing is invented, and each element that the drain missed has its own indeterminate dequeue."""
+    ops = operations(events)
+    enqueues = [op for op in ops if op.f == "enqueue"]
+    dequeues = [op for op in ops if op.f == "dequeue" and op.outcome == "ok"]
+    for dequeue in dequeues:
+        if not any(op.argument == dequeue.result and op.start < dequeue.end for op in enqueues):
+            return False
+
+    empties = [op for op in ops if op.outcome == "fail" and op.error == "empty"]
+    received = {op.result for op in dequeues}
+    indeterminate = [op for op in ops if op.f == "dequeue" and op.outcome == "info"]
+    for drain in empties:
+        if any(op.start > drain.start for op in empties) or any(op.start > drain.end for op in dequeues):
+            continue
+        missing = [op for op in enqueues if op.outcome == "ok" and op.end < drain.start and op.argument not in received]
+        choices = permutations(indeterminate, len(missing))
+        return any(all(taker.start < drain.end for taker in takers) for takers in choices)
+    return True
+
+
 def queue_holds(events):
     """Whether each dequeue matches its own enqueue, and each missing element its own indeterminate dequeue."""
     ops = operations(events)

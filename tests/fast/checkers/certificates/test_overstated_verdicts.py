@@ -187,7 +187,7 @@ def test_a_dequeue_that_found_nothing_invented_nothing():
     run(story, 0, "dequeue", None, 5)
     empty = run(story, 0, "dequeue", None, None)
     history = story.history()
-    verdict = check(load("total-queue"), history)
+    verdict = check(load("exactly-once"), history)
     assert verify(history, relabel(verdict, certificate={"dequeue": empty}))
 
 

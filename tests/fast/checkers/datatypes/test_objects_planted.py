@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull, TotalQueue
+from splitbrain.checkers.datatypes import AppendOnly, ExactlyOnce, FencedLock, LinearizableCounter, SetFull
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
@@ -154,7 +154,7 @@ PLANTED = {
         phrase="got 2",
     ),
     "element lost": PlantedObjectAnomaly(
-        checker=TotalQueue(),
+        checker=ExactlyOnce(),
         story=[enqueue(0, 5), dequeue(1, EMPTY)],
         wrong_entry=1,
         correction=dequeue(1, 5),
@@ -163,7 +163,7 @@ PLANTED = {
         phrase="no client ever received it",
     ),
     "one of two lost": PlantedObjectAnomaly(
-        checker=TotalQueue(),
+        checker=ExactlyOnce(),
         story=[enqueue(0, 5), enqueue(0, 6), dequeue(1, "info"), dequeue(2, EMPTY)],
         wrong_entry=1,
         correction=enqueue(0, 6, NO_LEADER),
@@ -172,7 +172,7 @@ PLANTED = {
         phrase="1 indeterminate dequeue cannot",
     ),
     "element twice": PlantedObjectAnomaly(
-        checker=TotalQueue(),
+        checker=ExactlyOnce(),
         story=[enqueue(0, 5), dequeue(1, 5), dequeue(2, 5)],
         wrong_entry=2,
         correction=dequeue(2, EMPTY),
@@ -181,7 +181,7 @@ PLANTED = {
         phrase="once at most. Either the system applied it twice, or a client",
     ),
     "element invented": PlantedObjectAnomaly(
-        checker=TotalQueue(),
+        checker=ExactlyOnce(),
         story=[dequeue(1, 5)],
         wrong_entry=0,
         correction=dequeue(1, EMPTY),
@@ -190,7 +190,7 @@ PLANTED = {
         phrase="never put in",
     ),
     "failed element": PlantedObjectAnomaly(
-        checker=TotalQueue(),
+        checker=ExactlyOnce(),
         story=[enqueue(0, 5, NO_LEADER), dequeue(1, 5)],
         wrong_entry=0,
         correction=enqueue(0, 5),
@@ -486,7 +486,7 @@ def test_the_verifier_refuses_to_call_a_planted_mistake_valid(name):
     assert verify(history, judge(PLANTED[name].checker, twin)) != []
 
 
-@pytest.mark.parametrize("checker", [LinearizableCounter(), TotalQueue(), FencedLock(), AppendOnly(), SetFull()])
+@pytest.mark.parametrize("checker", [LinearizableCounter(), ExactlyOnce(), FencedLock(), AppendOnly(), SetFull()])
 def test_the_verifier_refuses_empty_and_malformed_certificates(checker):
     history = history_of([increment(0, 1), enqueue(0, 1), acquire(0, 1), append(0, 1), add(0, 1)])
     assert verify(history, Verdict(checker.info.name, "invalid")) != []
@@ -524,7 +524,7 @@ def test_the_verifier_refuses_an_order_against_real_time(name):
 UNDECIDED = {
     "an increment by a string": (LinearizableCounter(), [increment(0, 2, by="two")], "not a whole number"),
     "a string as a number": (LinearizableCounter(), [increment(0, "one")], "not a whole number"),
-    "a queue that nobody found empty": (TotalQueue(), [enqueue(0, 5)], "not seen empty"),
+    "a queue that nobody found empty": (ExactlyOnce(), [enqueue(0, 5)], "not seen empty"),
     "a string as a token": (FencedLock(), [acquire(0, "mine")], "not a whole number"),
     "a token from an indeterminate acquire": (
         FencedLock(),
@@ -559,7 +559,7 @@ def test_an_element_that_was_there_at_first_is_not_new():
     ("checker", "story"),
     [
         (LinearizableCounter(), [increment(0, 1)]),
-        (TotalQueue(), [enqueue(0, 1), dequeue(0, 1)]),
+        (ExactlyOnce(), [enqueue(0, 1), dequeue(0, 1)]),
         (FencedLock(), [acquire(0, 1)]),
         (AppendOnly(), [append(0, 1)]),
         (SetFull(), [add(0, 1)]),
@@ -569,7 +569,7 @@ def test_the_verdict_is_unknown_if_the_budget_is_spent(checker, story):
     ticks = iter(range(0, 100_000_000_000, 10_000_000_000))  # 10 s pass between two readings of the clock
     verdict = checker.check(history_of(story), Budget(1, now_ns=lambda: next(ticks)))
     assert verdict.answer == "unknown"
-    assert ("time ran out" if isinstance(checker, TotalQueue) else "budget of 1 s was spent") in verdict.reason
+    assert ("time ran out" if isinstance(checker, ExactlyOnce) else "budget of 1 s was spent") in verdict.reason
 
 
 def test_a_counter_may_start_anywhere():

@@ -357,7 +357,7 @@ def test_drains_count_for_delivery_and_are_refused_for_order(tmp_path, capsys):
 
 
 @pytest.mark.parametrize(
-    "checker", ["append-only", "counter", "durability", "fenced-lock", "set-full", "total-queue", "transactions"]
+    "checker", ["append-only", "counter", "durability", "fenced-lock", "set-full", "at-least-once", "transactions"]
 )
 def test_a_checker_that_has_nothing_to_judge_says_so(checker, tmp_path, capsys):
     text = '{"process":0,"f":"ping"}\n{"process":0,"type":"ok","f":"ping"}\n'

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes import TotalQueue
+from splitbrain.checkers.datatypes import ExactlyOnce
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.drains import expand_drains
@@ -20,7 +20,7 @@ from tests.support.oracle.rechecked import verify
 def check_queue(*lines: tuple[int, str, str, Any]) -> str:
     events = [Op(process=process, type=type_, f=f, value=value) for process, type_, f, value in lines]  # type: ignore[arg-type]  # types are written out
     history = History(Header(), expand_drains(events))
-    verdict = TotalQueue().check(history, Budget())
+    verdict = ExactlyOnce().check(history, Budget())
     assert verify(history, verdict) == []
     return verdict.answer
 
@@ -56,7 +56,7 @@ def test_a_drain_without_a_list_is_refused() -> None:
 
 def test_raw_drains_are_not_passed_over() -> None:
     events = [Op(0, process=0, f="drain"), Op(1, process=0, type="ok", f="drain", value=[])]
-    assert TotalQueue().check(History(Header(), events), Budget()).answer == "unknown"
+    assert ExactlyOnce().check(History(Header(), events), Budget()).answer == "unknown"
 
 
 def draw_drained(random: Random, elements: list[int]) -> list[int]:

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull, TotalQueue
+from splitbrain.checkers.datatypes import AppendOnly, ExactlyOnce, FencedLock, LinearizableCounter, SetFull
 from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
@@ -52,7 +52,7 @@ CHECKERS = [
     Comments(),
     Availability(),
     LogPattern(),
-    TotalQueue(),
+    ExactlyOnce(),
     SetFull(),
     AppendOnly(),
     FencedLock(),

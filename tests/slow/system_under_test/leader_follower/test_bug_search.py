@@ -25,7 +25,7 @@ QUICK = {
     "ack-before-fsync": "durability",
     "cas-outside-log": "linearizability",
     "increment-outside-log": "counter",
-    "dequeue-outside-log": "total-queue",
+    "dequeue-outside-log": "exactly-once",
     "lock-released-by-other": "fenced-lock",
     "lease-not-honoured": "linearizability",
     "vote-not-persisted": "replicas",
